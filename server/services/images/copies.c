@@ -35,39 +35,6 @@ static int record_holder(const char *fingerprint, uint64_t member, struct error 
     return status;
 }
 
-static void shuffle(uint64_t *members, size_t count)
-{
-    for (size_t i = count; i > 1; i--) {
-        uint32_t r;
-        random_bytes(&r, sizeof r);
-        uint64_t swap = members[i - 1];
-        members[i - 1] = members[r % i];
-        members[r % i] = swap;
-    }
-}
-
-/* Addresses of online holders in random order; the texts live in arena. */
-static size_t sources(const struct holders *holders, struct arena *arena, char **out)
-{
-    uint64_t online[IMAGE_HOLDERS_MAX];
-    size_t n = 0, count = 0;
-    for (size_t i = 0; i < holders->count; i++) {
-        if (member_online(the_daemon, holders->members[i])) {
-            online[n++] = holders->members[i];
-        }
-    }
-    shuffle(online, n);
-    const struct view *view = view_get();
-    for (size_t i = 0; i < n; i++) {
-        const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, online[i]);
-        if (member != NULL) {
-            out[count++] = arena_strdup(arena, member->address);
-        }
-    }
-    view_unref(view);
-    return count;
-}
-
 /* Members that may get a copy: online, not evacuated, without the file; in random order. */
 static size_t candidates(const struct holders *holders, uint64_t *out)
 {
@@ -80,7 +47,7 @@ static size_t candidates(const struct holders *holders, uint64_t *out)
         }
     }
     view_unref(view);
-    shuffle(out, n);
+    image_members_shuffle(out, n);
     return n;
 }
 
@@ -94,12 +61,7 @@ int image_replicate(const char *fingerprint, struct error *err)
     int status = image_holders_read(fingerprint, holders, err);
     size_t n = status == STATUS_OK ? candidates(holders, targets) : 0, have = holders->count;
     for (size_t i = 0; i < n && status == STATUS_OK && (wanted < 0 || have < (uint64_t)wanted); i++) {
-        struct arena arena;
-        arena_init(&arena);
-        char **addresses = arena_alloc(&arena, (IMAGE_HOLDERS_MAX + 1) * sizeof *addresses);
-        size_t count = sources(holders, &arena, addresses);
-        status = count > 0 ? image_file_fetch(fingerprint, targets[i], addresses, count, err) : error_set(err, STATUS_UNAVAILABLE, "Image not available on any online node");
-        arena_clear(&arena);
+        status = image_file_copy(holders, targets[i], err);
         if (status == STATUS_OK) {
             status = record_holder(fingerprint, targets[i], err);
             have += status == STATUS_OK;
@@ -293,19 +255,15 @@ static int locate_image(struct rpc_call *call, const Covey__Internal__V1__Locate
 {
     struct arena *arena = rpc_arena(call);
     struct holders *holders = arena_alloc(arena, sizeof *holders);
-    int status = image_holders_read(request->fingerprint, holders, err);
+    int status = image_holders_read_online(request->fingerprint, holders, err);
     if (status != STATUS_OK) {
         return status;
     }
     Covey__Internal__V1__LocateImageResponse *out = arena_alloc(arena, sizeof *out);
     covey__internal__v1__locate_image_response__init(out);
     out->records = holders->records;
-    out->members = arena_alloc(arena, (holders->count + 1) * sizeof *out->members);
-    for (size_t i = 0; i < holders->count; i++) {
-        if (member_online(the_daemon, holders->members[i])) {
-            out->members[out->n_members++] = holders->members[i];
-        }
-    }
+    out->members = holders->members;
+    out->n_members = holders->count;
     *response = out;
     return STATUS_OK;
 }

@@ -35,16 +35,88 @@ int image_holders_read(const char *fingerprint, struct holders *out, struct erro
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_holders, out, NULL, err);
 }
 
+void image_members_shuffle(uint64_t *members, size_t count)
+{
+    for (size_t i = count; i > 1; i--) {
+        uint32_t number;
+        random_bytes(&number, sizeof number);
+        const uint64_t last = members[i - 1];
+        members[i - 1] = members[number % i];
+        members[number % i] = last;
+    }
+}
+
+/* Keeps the online holders, in random order. Those that may have just died come last, since each costs a timeout. */
+static void keep_online(struct holders *holders)
+{
+    size_t online = 0, connected = 0;
+    image_members_shuffle(holders->members, holders->count);
+    for (size_t i = 0; i < holders->count; i++) {
+        const uint64_t member = holders->members[i];
+        if (!member_online(the_daemon, member)) {
+            continue;
+        }
+        holders->members[online++] = member;
+        if (member_connected(member)) {
+            holders->members[online - 1] = holders->members[connected];
+            holders->members[connected++] = member;
+        }
+    }
+    holders->count = online;
+}
+
+int image_holders_read_online(const char *fingerprint, struct holders *out, struct error *err)
+{
+    if (image_holders_read(fingerprint, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    keep_online(out);
+    return STATUS_OK;
+}
+
 int image_holder(const char *fingerprint, uint64_t *member, int64_t *records, struct error *err)
 {
     struct holders *holders = xcalloc(1, sizeof *holders);
-    int status = image_holders_read(fingerprint, holders, err);
+    const int status = image_holders_read_online(fingerprint, holders, err);
     *member = 0;
     *records = holders->records;
-    for (size_t i = 0; i < holders->count && *member == 0; i++) {
-        *member = member_online(the_daemon, holders->members[i]) ? holders->members[i] : 0;
+    for (size_t i = 0; status == STATUS_OK && i < holders->count && *member == 0; i++) {
+        if (image_file_fetch(fingerprint, holders->members[i], NULL, 0, ERROR_IGNORED) == STATUS_OK) {
+            *member = holders->members[i];
+        }
     }
     free(holders);
+    return status;
+}
+
+int image_is_available(const char *fingerprint, bool *available, struct error *err)
+{
+    uint64_t holder = 0;
+    int64_t records = 0;
+    const int status = *fingerprint != '\0' ? image_holder(fingerprint, &holder, &records, err) : STATUS_OK;
+    *available = holder != 0;
+    return status;
+}
+
+int image_file_copy(const struct holders *holders, uint64_t member, struct error *err)
+{
+    struct arena arena;
+    arena_init(&arena);
+    struct holders *sources = arena_memdup(&arena, holders, sizeof *holders);
+    keep_online(sources);
+    char **addresses = arena_alloc(&arena, (sources->count + 1) * sizeof *addresses);
+    size_t count = 0;
+    const struct view *view = view_get();
+    for (size_t i = 0; i < sources->count; i++) {
+        const Covey__Internal__V1__ViewMember *source = view_member_by_id(view, sources->members[i]);
+        if (source != NULL && source->id != member) {
+            addresses[count++] = arena_strdup(&arena, source->address);
+        }
+    }
+    view_unref(view);
+    const int status = count > 0 ? image_file_fetch(holders->fingerprint, member, addresses, count, err)
+                                 : error_set(err, STATUS_UNAVAILABLE, IMAGE_UNAVAILABLE);
+    arena_clear(&arena);
     return status;
 }
 

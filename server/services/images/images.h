@@ -118,7 +118,7 @@ Api_Images_CreateImage image_create;
 int image_keep(struct op *op, const char *step, const Covey__Internal__V1__RegisterImageRequest *request, struct error *err);
 /* copies.c: copies on as many members as cluster.images_minimal_replica says. */
 int image_replicate(const char *fingerprint, struct error *err);
-/* holders.c: an online member that has the file, 0 = none. *records: in all projects. */
+/* holders.c: a member that confirms that it has the file, 0 = none. *records: in all projects. */
 int image_holder(const char *fingerprint, uint64_t *member, int64_t *records, struct error *err);
 /* keep.c: removes the record, and the file when it was the last one; `step` names the write in the operation. */
 int image_remove(struct op *op, const char *step, const char *project, const char *fingerprint, struct error *err);

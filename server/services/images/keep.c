@@ -140,8 +140,9 @@ int image_keep(struct op *op, const char *step, const Covey__Internal__V1__Regis
         status = record_locked(op, step, request, err);
         name_unlock(IMAGE_LOCK, request->fingerprint);
     }
-    /* An instance waits for a newly cached image, whose copies are left to the next synchronization. */
-    if (status == STATUS_OK && (!request->cached || !str_empty(request->replaces))) {
+    if (status == STATUS_OK && request->cached && str_empty(request->replaces)) {
+        images_defer_copies(); /* an instance is waiting for the image */
+    } else if (status == STATUS_OK) {
         status = image_replicate(request->fingerprint, err);
     }
     if (status == STATUS_OK) {
@@ -201,6 +202,7 @@ struct removal {
     const char *project, *fingerprint;
     bool last; /* no other project has it */
     bool only_if_expired;
+    bool needs_holders; /* it is refused while a member with the file is offline */
     int64_t cache_days; /* images.remote_cache_expiry of the server */
     Covey__V1__Image *image;
 };
@@ -265,12 +267,29 @@ static int holders_online(const char *fingerprint, struct error *err)
     return status;
 }
 
+/* The record is gone already. If the member does not answer, images_remove_unknown() removes the file later. */
+static int remove_file(const char *fingerprint, uint64_t member, struct error *err)
+{
+    struct error failure = ERROR_INIT;
+    const int status = image_file_remove(fingerprint, member, &failure);
+    if (status == STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (!failure.not_leader && (status == STATUS_UNAVAILABLE || status == STATUS_DEADLINE_EXCEEDED)) {
+        log_warn("image.orphan", "fingerprint=%.12s member=%" PRIu64 " error=\"%s\"", fingerprint, member,
+                 failure.text);
+        return STATUS_OK;
+    }
+    *err = failure;
+    return status;
+}
+
 static int delete_locked(struct op *op, const char *step, struct removal *in, struct error *err)
 {
     struct buf members = {0};
     bool gone = false;
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, removal_read, in, NULL, err);
-    if (status == STATUS_OK && in->last) {
+    if (status == STATUS_OK && in->last && in->needs_holders) {
         status = holders_online(in->fingerprint, err);
     }
     if (status == STATUS_OK || status == STATUS_NOT_FOUND) { /* this operation may have removed the rows earlier */
@@ -281,7 +300,7 @@ static int delete_locked(struct op *op, const char *step, struct removal *in, st
         struct holders *now = xcalloc(1, sizeof *now);
         status = image_holders_read(in->fingerprint, now, err);
         if (status == STATUS_OK && now->records == 0) { /* it may have been uploaded again since */
-            status = image_file_remove(in->fingerprint, member, err);
+            status = remove_file(in->fingerprint, member, err);
             gone = true;
         }
         free(now);
@@ -332,7 +351,11 @@ static int delete_run(struct op *op, struct error *err)
     if (request == NULL) {
         return err->code;
     }
-    return image_remove(op, "delete", project_or_default(request->project), request->fingerprint, err);
+    const struct removal in = {.arena = op_arena(op),
+                               .project = project_or_default(request->project),
+                               .fingerprint = request->fingerprint,
+                               .needs_holders = true};
+    return remove_image(op, "delete", in, err);
 }
 
 static const struct op_kind delete_kind = {

@@ -1,6 +1,7 @@
 /* See registry.h. */
 #include "registry.h"
 
+#include "holders.h"
 #include "proto/core/size.h"
 #include "routes.h"
 #include "server/core/base/keys.h"
@@ -395,8 +396,12 @@ int registry_bring(struct op *op, const struct image_wish *wish, char fingerprin
     if (wish->replaces != NULL) {
         return update_for_all(op, wish, cached.pull, fingerprint, err);
     }
+    bool available = false;
+    if (wish->cached && image_is_available(cached.fingerprint, &available, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     memcpy(fingerprint, cached.fingerprint, sizeof cached.fingerprint);
-    if (wish->cached && cached.is_current &&
+    if (available && cached.is_current &&
         (cached.by_digest || (!wish->newest && image_keeps_up_to_date(wish->project)))) {
         return STATUS_OK;
     }
@@ -405,7 +410,7 @@ int registry_bring(struct op *op, const struct image_wish *wish, char fingerprin
     if (status == STATUS_OK) {
         return fetch_and_record(op, &own, remote, fingerprint, err);
     }
-    if (!wish->cached || cached.fingerprint[0] == '\0' || !daemon_leads(the_daemon) ||
+    if (!available || !daemon_leads(the_daemon) ||
         (status != STATUS_UNAVAILABLE && status != STATUS_RESOURCE_EXHAUSTED)) {
         return status;
     }

@@ -1,6 +1,6 @@
 /* Images of other servers. The leader chooses the member that downloads and holds the file
- * (server/agent/images/download.c); other members copy it from there. A file that any project already has is not
- * downloaded again. This runs in operations, and every step can be repeated. */
+ * (server/agent/images/download.c); other members copy it from there. A file is downloaded again only if no
+ * online member has it. This runs in operations, and every step can be repeated. */
 #include "admission.h"
 #include "holders.h"
 #include "registry.h"
@@ -331,72 +331,75 @@ static int admit_download(const struct image_wish *wish, const Covey__Internal__
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_admitted, &admission, NULL, err);
 }
 
-/* Sets *found and applies the request's options if the project has the image. */
-static int adopt_local(struct op *op, const struct image_wish *wish, const char *fingerprint, bool *found,
-                       struct error *err)
+static int find_local(const struct image_wish *wish, const char *fingerprint, bool *found, struct error *err)
 {
     struct local_lookup here = {.wish = wish, .fingerprint = fingerprint};
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_local, &here, NULL, err);
+    *found = here.found[0] != '\0';
+    return status;
+}
+
+/* Applies the request's options to the image that the project has. */
+static int adopt_local(struct op *op, const struct image_wish *wish, const char *fingerprint, struct error *err)
+{
     struct adoption adoption = {
         .wish = wish, .fingerprint = fingerprint, .source = update_source(wish, fingerprint, op_arena(op))};
     char step[32];
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_local, &here, NULL, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    *found = here.found[0] != '\0';
-    if (!*found) {
-        return STATUS_OK;
-    }
     op_set_metadata(op, "fingerprint", json_string(fingerprint));
     /* In an update, the caller transfers the options of the former image. */
     return wish->step != NULL ? STATUS_OK
                               : op_write(op, step_of(wish, "adopt", step), adopt_write, &adoption, NULL, err);
 }
 
+/* A member that has the file already only reads it. */
+static int download_file(struct op *op, const struct image_wish *wish, const Covey__Internal__V1__RemoteImage *remote,
+                         char *fingerprint, uint64_t member, const Covey__Internal__V1__ImageFacts **made,
+                         struct error *err)
+{
+    struct arena *arena = op_arena(op);
+    Covey__Internal__V1__DownloadImageRequest request = COVEY__INTERNAL__V1__DOWNLOAD_IMAGE_REQUEST__INIT;
+    request.server = image_server(wish->source, arena);
+    request.unpacked_bytes_max = registry_unpacked_bytes_max();
+    request.image = arena_memdup(arena, remote, sizeof *remote);
+    request.image->facts = arena_memdup(arena, remote->facts, sizeof *remote->facts);
+    request.image->facts->fingerprint = fingerprint;
+    return image_produce(op, member, agent_download_image_stream(&request), "rootfs", remote->facts->size, made, err);
+}
+
 /* The caller holds the lock of this download. `fingerprint` changes if a registry's image gets its file. */
 static int download_locked(struct op *op, const struct image_wish *wish, const Covey__Internal__V1__RemoteImage *remote,
                            char fingerprint[65], struct error *err)
 {
-    struct arena *arena = op_arena(op);
-    Covey__Internal__V1__DownloadImageRequest request = COVEY__INTERNAL__V1__DOWNLOAD_IMAGE_REQUEST__INIT;
     Covey__Internal__V1__RegisterImageRequest record;
     const Covey__Internal__V1__ImageFacts *made = NULL;
     char step[32];
     uint64_t holder = 0;
     int64_t records = 0;
     bool found = false;
-    const int status = adopt_local(op, wish, fingerprint, &found, err);
-    if (status != STATUS_OK || found) {
-        return status;
-    }
-    if (admit_download(wish, remote->facts, err) != STATUS_OK) {
+    if (find_local(wish, fingerprint, &found, err) != STATUS_OK ||
+        image_holder(fingerprint, &holder, &records, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* If another project has the image, its holder only reads the file and downloads nothing. */
-    if (image_holder(fingerprint, &holder, &records, err) != STATUS_OK) {
-        return (int)err->code;
+    if (found && holder != 0) {
+        return adopt_local(op, wish, fingerprint, err);
     }
     holder = holder != 0 ? holder : wish->member;
-    request.server = image_server(wish->source, arena);
-    request.unpacked_bytes_max = registry_unpacked_bytes_max();
-    request.image = arena_memdup(arena, remote, sizeof *remote);
-    request.image->facts = arena_memdup(arena, remote->facts, sizeof *remote->facts);
-    request.image->facts->fingerprint = fingerprint;
-    const struct agent_stream stream = agent_download_image_stream(&request);
-    if (image_produce(op, holder, stream, "rootfs", remote->facts->size, &made, err) != STATUS_OK ||
+    if ((!found && admit_download(wish, remote->facts, err) != STATUS_OK) ||
+        download_file(op, wish, remote, fingerprint, holder, &made, err) != STATUS_OK ||
         build_record(op, wish, remote->facts, made, &record, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!str_eq(fingerprint, made->fingerprint)) {
-        snprintf(fingerprint, 65, "%s", made->fingerprint);
-        if (adopt_local(op, wish, fingerprint, &found, err) != STATUS_OK) {
-            return (int)err->code;
-        }
+    snprintf(fingerprint, 65, "%s", made->fingerprint);
+    if (find_local(wish, fingerprint, &found, err) != STATUS_OK ||
+        (found && image_hold(fingerprint, holder, err) != STATUS_OK)) {
+        return (int)err->code;
     }
     if (found) {
-        return image_hold(fingerprint, holder, err);
+        images_defer_copies();
+        return adopt_local(op, wish, fingerprint, err);
     }
     record.member = holder;
-    record.source = update_source(wish, fingerprint, arena);
+    record.source = update_source(wish, fingerprint, op_arena(op));
     record.auto_update =
         record.source != NULL && (wish->options != NULL ? record.auto_update : updates_cached(wish->project));
     return image_keep(op, step_of(wish, "record", step), &record, err);
@@ -413,10 +416,14 @@ int image_bring(struct op *op, const struct image_wish *wish, char fingerprint[6
         return registry_bring(op, wish, fingerprint, err);
     }
     if (wish->cached && str_empty(wish->source->secret) && image_keeps_up_to_date(wish->project)) {
-        int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_local, &cached, NULL, err);
-        if (status != STATUS_OK || cached.found[0] != '\0') {
+        bool available = false;
+        if (daemon_read(the_daemon, DB_LINEARIZABLE, read_local, &cached, NULL, err) != STATUS_OK ||
+            image_is_available(cached.found, &available, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (available) {
             memcpy(fingerprint, cached.found, sizeof cached.found);
-            return status;
+            return STATUS_OK;
         }
     }
     int status = image_resolve(op, wish->project, wish->source, wish->member, &remote, err);

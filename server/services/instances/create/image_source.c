@@ -2,9 +2,9 @@
  * server. */
 #include "create.h"
 
-#include "server/cluster/agents.h"
 #include "server/cluster/cluster.h"
 #include "server/services/images/images.h"
+#include "server/services/images/provide.h"
 #include "server/services/instances/admission/requirements.h"
 #include <string.h>
 
@@ -19,64 +19,9 @@ const struct instance_source source_none = {.trigger = "create", .fill = create_
 
 /* ---- an image of this cluster ---- */
 
-enum { ADDRESSES_MAX = 64 };
-
-struct image_holders {
-    const struct instance *instance;
-    const char *fingerprint;
-    bool here;
-    char *addresses[ADDRESSES_MAX];
-    size_t count;
-    struct arena *arena;
-};
-
-static int read_holders(struct sql *sql, void *ud, struct error *err)
-{
-    struct image_holders *in = ud;
-    in->count = 0;
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT DISTINCT nodes.id, nodes.address FROM images_nodes JOIN images ON images.id "
-                                   "= image_id JOIN nodes ON nodes.id = node_id"
-                                   " WHERE images.fingerprint = ?1 ORDER BY nodes.id",
-                                   "s", in->fingerprint);
-    while (sql_next(s)) {
-        if ((uint64_t)sql_int(s, 0) == in->instance->member) {
-            in->here = true;
-        } else if (in->count < ADDRESSES_MAX && member_online(the_daemon, (uint64_t)sql_int(s, 0))) {
-            in->addresses[in->count++] = arena_strdup(in->arena, sql_text(s, 1));
-        }
-    }
-    return sql_done(s, err);
-}
-
-static int write_holder(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    const struct image_holders *in = ud;
-    return sql_exec(sql, err,
-                    "INSERT INTO images_nodes (image_id, node_id) SELECT id, ?2 FROM images WHERE fingerprint = ?1"
-                    " AND NOT EXISTS (SELECT 1 FROM images_nodes WHERE image_id = images.id AND node_id = ?2)",
-                    "si", in->fingerprint, (int64_t)in->instance->member);
-}
-
 int instance_fetch_image(struct op *op, const struct instance *instance, const char *fingerprint, struct error *err)
 {
-    struct image_holders in = {.instance = instance, .fingerprint = fingerprint, .arena = op_arena(op)};
-    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_holders, &in, NULL, err);
-    if (status != STATUS_OK || in.here) {
-        return status;
-    }
-    if (in.count == 0) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Image not available on any online node");
-    }
-    Covey__Internal__V1__PullImageRequest request = COVEY__INTERNAL__V1__PULL_IMAGE_REQUEST__INIT;
-    request.fingerprint = (char *)fingerprint;
-    request.addresses = in.addresses;
-    request.n_addresses = in.count;
-    if (agent_pull_image(to_agent(instance->member, op_arena(op), INSTANCE_CREATE_MS), &request, NULL, err) !=
-        STATUS_OK) {
-        return (int)err->code;
-    }
-    return op_write(op, "image", write_holder, &in, NULL, err);
+    return image_provide(op, instance->project, fingerprint, instance->member, err);
 }
 
 static int resolve_image(struct sql *sql, struct creation *creation, struct error *err)
