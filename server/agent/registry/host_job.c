@@ -13,6 +13,7 @@ static const struct kind {
     bool stops;         /* goes first, and takes an offered mark */
 } kinds[HOST_JOB_KINDS] = {
     [HOST_JOB_CHANGE] = {0},
+    [HOST_JOB_APPLY] = {.adds = true, .takes_name = true},
     [HOST_JOB_CREATE] = {.adds = true, .takes_name = true},
     [HOST_JOB_START] = {.adds = true, .keeps_added = true, .takes_name = true},
     [HOST_JOB_STOP] = {.stops = true},

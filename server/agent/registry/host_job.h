@@ -18,6 +18,7 @@ struct rpc_call;
 /* host_job.c has the table of their properties. */
 enum host_job_kind {
     HOST_JOB_CHANGE,     /* any other work on an instance that the registry knows */
+    HOST_JOB_APPLY,      /* applies the configuration; the entry may be that of another instance or copy */
     HOST_JOB_CREATE,     /* gives the name to a root volume, or settles a live move */
     HOST_JOB_START,      /* includes the change of file owners before it */
     HOST_JOB_STOP,       /* also the first half of a restart, even by force */

@@ -36,6 +36,7 @@ struct instance {
     int64_t settle_at;            /* the earliest time for that query, in monotonic ms */
     struct host_job *jobs;        /* that have the busy mark; NULL while the entry is idle */
     bool halted;                  /* the container stopped without a request (exit_reason.h) */
+    int64_t change_generation;    /* the highest of its configuration that was applied; protected by the busy mark */
     char operation[64];           /* the operation of the last start */
     struct owners_job *owners;    /* the change of file owners that holds the busy mark, or its result; may be NULL */
     struct volatile_key *started; /* the keys that the last start returned */

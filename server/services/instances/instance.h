@@ -47,7 +47,8 @@ struct instance {
     size_t profile_count;
     struct spec own, expanded;
     struct power power; /* only of an instance that was loaded alone; power_read() gives it for others */
-    bool follows; /* its host is being given devices that the database does not have yet (update.c) */
+    unsigned pending;          /* enum change_part: what is stored, but may not be in effect yet */
+    const char *pending_error; /* why the last attempt to apply that failed, or NULL */
     struct job *job; /* NULL when loaded; a caller sets it for steps that need the claims of its job on other objects */
 };
 
@@ -86,7 +87,6 @@ int config_put(struct sql *sql, int64_t instance, const char *key, const char *v
 /* It does not run any more: volatile keys that name interfaces of its host go. */
 int instance_forget_interfaces(struct sql *sql, int64_t id, struct error *err);
 #define TEMPLATE_TRIGGER "volatile.apply_template"
-#define FOLLOWS_KEY "volatile.devices.follow" /* struct instance, follows */
 /* The next start applies the templates of its image that are for this: "copy", "rename" (a creation sets "create" by itself). */
 int instance_defer_template(struct sql *sql, int64_t id, const char *trigger, struct error *err);
 int config_flag(const struct settings *config, const char *key, bool fallback);
@@ -121,16 +121,12 @@ void instance_event_renamed(const struct instance *instance, const char *former,
 /* What is known of it without its member. */
 Covey__V1__Instance *instance_show(const struct instance *instance, struct arena *arena);
 char *instance_etag(const struct instance *instance, struct arena *arena);
-/* A running instance gets the devices that are stored for it by now: all of them, or it keeps those that it has until its next start. May block. */
-int instance_follow_devices(const char *project, const char *name, struct arena *arena, struct error *err);
 /* Whether its NICs can be in one network with each other, and with those of its member's other instances (nics.c). Those that it had `before` stay. Of `who`
  * project, name and member count. Inside a transaction. */
 int instance_check_nics(struct sql *sql, const struct instance *who, const struct device_set *before, const struct device_set *devices,
                         struct arena *arena, struct error *err);
 /* The same of an instance that comes to another member as it is: only beside those that are there. */
 int instance_check_neighbours(struct sql *sql, const struct instance *who, struct arena *arena, struct error *err);
-/* On a new leader: hosts that were given devices which the former one did not store any more take them back. */
-void instances_settle_devices(void);
 /* The identity and the ids of a container are not the user's to lose or change: programs that know no volatile keys send configurations without them. */
 void instance_keep_volatile(const struct settings *old, struct settings *next, struct arena *arena);
 int instance_store_profiles(struct sql *sql, const struct instance *instance, const int64_t *ids, size_t count, struct error *err);

@@ -201,7 +201,7 @@ static int update(struct sql *sql, struct work *work, struct error *err)
         guest_renew_id(&plan->next.config, work->arena);
     }
     const char *follows = NULL; /* spec_store() deletes the key */
-    if ((plan->instance->follows && (work->followed ? guest_devices_followed(sql, plan->instance, work->arena, err)
+    if ((plan->instance->pending && (work->followed ? guest_devices_followed(sql, plan->instance, work->arena, err)
                                                     : guest_devices_read_mark(sql, plan->instance->id, work->arena, &follows, err)) != STATUS_OK) ||
         instance_fill_volatile(sql, &plan->next, &plan->expanded.devices, work->arena, err) != STATUS_OK ||
         store_row(sql, work, plan->instance, err) != STATUS_OK ||
@@ -359,7 +359,7 @@ int instance_follow_devices(const char *project, const char *name, struct arena 
         return err->code;
     }
     struct decision in = {.instance = instance->id, .keys = keys, .applied = &instance->expanded, .arena = arena};
-    return changes_apply(&instance->own.config, &keys, arena) || instance->follows
+    return changes_apply(&instance->own.config, &keys, arena) || instance->pending
                ? daemon_write(the_daemon, NULL, store_decision, &in, NULL, NULL, NULL, err)
                : STATUS_OK;
 }

@@ -99,7 +99,11 @@ struct storage_driver {
      * volume belongs to another driver. */
     int (*volume_remove)(struct host *host, const char *path, struct error *err);
     int (*volume_resize)(const char *path, int64_t bytes,
-                         struct error *err);  /* 0 means no limit; UNIMPLEMENTED if quotas are unavailable */
+                         struct error *err); /* 0 means no limit; UNIMPLEMENTED if quotas are unavailable */
+    /* Optional. Refuses what volume_resize would refuse, as far as that is known, and changes nothing. Sets *taken to
+     * the disk space that the larger volume would take from the pool at once. */
+    int (*volume_check_resize)(const struct pool *pool, const char *path, int64_t bytes, bool in_use, int64_t *taken,
+                               struct error *err);
     int64_t (*volume_used)(const char *path); /* bytes, or -1 if that would take reading the whole volume */
     /* The quota in bytes, or at most 0 without one. NULL if each volume has its own file system. */
     int64_t (*volume_limit)(const char *path);

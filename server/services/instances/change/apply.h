@@ -40,5 +40,7 @@ void instance_follow_profiles(const struct instance *instance, struct arena *are
 /* Makes the next sweep compare the limits of all running instances with the database. */
 void apply_later(void);
 void apply_sweep(void);
+int instance_follow_devices(const char *project, const char *name, struct arena *arena, struct error *err);
+void instances_settle_devices(void);
 
 #endif

@@ -5,6 +5,8 @@
 #include "server/core/base/settings.h"
 #include <jansson.h>
 
+#define FOLLOWS_KEY "volatile.devices.follow"
+
 struct instance;
 
 /* These emit the differences between two expanded configurations: of the `user.*` keys; the removed, updated and added

@@ -5,6 +5,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/restrictions.h"
 #include "server/model/machine_hardware.h"
+#include "server/services/instances/change/apply.h"
 #include "server/services/placement/machine_hosts.h"
 #include <stdlib.h>
 
@@ -68,7 +69,7 @@ int machine_prepare_start(const struct instance *instance, Covey__Internal__V1__
 
 int machine_follow_devices(const struct instance *instance, struct arena *arena, struct error *err)
 {
-    if (!instance->follows || instance_follow_devices(instance->project, instance->name, arena, err) == STATUS_OK) {
+    if (!instance->pending || instance_follow_devices(instance->project, instance->name, arena, err) == STATUS_OK) {
         return STATUS_OK;
     }
     if (!err->not_leader && err->code != STATUS_UNKNOWN && err->code != STATUS_UNAVAILABLE) {

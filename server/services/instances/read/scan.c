@@ -285,8 +285,8 @@ static void read_config(struct reading *in, struct instance *one)
 {
     for (struct cursor *row = cursor_seek(in, TABLE_CONFIG, one->id); row->id == one->id; cursor_step(row)) {
         const struct setting setting = {copy_text(in, row, 1), copy_text(in, row, 2)};
-        if (strcmp(setting.key, FOLLOWS_KEY) == 0) {
-            one->follows = true; /* internal: not part of the configuration */
+        if (strcmp(setting.key, "volatile.devices.follow") == 0) {
+            one->pending = true; /* internal: not part of the configuration */
         } else if (setting.value[0] != '\0') {
             append_setting(&one->own.config, setting, in->arena); /* the rows are sorted by key */
         }
