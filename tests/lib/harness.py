@@ -90,6 +90,10 @@ def request_in_world(head):
     return b" ".join([method, worlds.CURRENT.request(method.decode(), path.decode(), None)[1].encode(), rest])
 
 
+def with_port(host, port=PORT):
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
 def volumes_in(folder):
     """What a pool has in one of its folders, half made or half removed ones included. Links are for people."""
     folder = on_host(folder)
@@ -188,9 +192,9 @@ class Member:
         self.test = CURRENT
         self.index = index
         self.name = name or (f"node{index}" if worlds.CURRENT.clustered else worlds.SingleServer.NAME)
-        self.host = host
-        self.address = f"{host}:{PORT}"
-        self.core_address = f"{core_host or host}:{PORT}"
+        self.host = worlds.CURRENT.host_address(host)
+        self.address = with_port(self.host)
+        self.core_address = with_port(worlds.CURRENT.host_address(core_host or host))
         self.dir = os.path.join(self.test.dir, str(index))
         self.logfile = os.path.join(self.test.dir, f"{self.name}-{index}.log")
         self.stderr = os.path.join(self.test.dir, f"{self.name}-{index}.stderr")
@@ -213,6 +217,7 @@ class Member:
 
     def start(self, wait=True, extra=()):
         assert not self.alive(), f"{self.name} runs already"
+        worlds.CURRENT.starting(self)
         if peer_is_lxd():
             command = [shutil.which("lxd"), "--logfile", self.logfile, "--group", "root"]
         else:
@@ -472,6 +477,7 @@ class Cluster:
         if not peer_is_lxd():  # a join does not wait for the role of a member that is slow to report
             expected = expected_roles(len(self.members), config or {})
             wait_until(lambda: self.role_counts() == expected, 60, f"{expected} voters, stand-bys and spares")
+        worlds.CURRENT.formed(self)
 
     def running(self):
         return [member for member in self.members if member.alive()]
@@ -639,7 +645,9 @@ def _run_one(name):
     CURRENT = Test(name)
     failure = skipped = None
     try:
+        worlds.CURRENT.entered()
         function()
+        worlds.CURRENT.finished()
         for member in CURRENT.members:
             if not member.expected_down and not member.alive():
                 raise AssertionError(f"daemon of {member.name} ended by itself with {member.process.returncode}")

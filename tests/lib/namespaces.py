@@ -10,6 +10,7 @@ import os
 import subprocess
 
 import harness
+import worlds
 from harness import Cluster, Member, Skip
 
 NETWORK = "10.77.0"  # nobody else sees it
@@ -84,6 +85,7 @@ class NetworkCluster(Cluster):
         for address in (host, f"{CLIENTS}.{index}"):
             _run("ip", "-n", name, "addr", "add", f"{address}/24", "dev", "eth0")
         _run("ip", "-n", name, "link", "set", "eth0", "up")
+        worlds.CURRENT.host_created(self, index, name)
         return name
 
     def member(self, index, host, core_host):

@@ -11,7 +11,7 @@ import zlib
 
 DIRECTORY = pathlib.Path(__file__).resolve().parents[1] / "suites"
 OWN_BUILDS = ("debian13", "asan", "tsan")
-WORLDS = ("single", "timers", "names", *OWN_BUILDS)
+WORLDS = tuple(sorted(path.name for path in (DIRECTORY / "worlds").iterdir()))
 SHARES = (1, 2, 3, 4)
 # The rotating tests are spread over these slots. Shares 1 and 2 get fewer, because each has another build.
 SLOTS = (1, 1, 3, 2, 2, 2, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4)

@@ -1,6 +1,11 @@
 """Runs an unchanged scenario under other conditions. COVEY_WORLD names the world, which rewrites what the harness sends
-to covey. Worlds that only use another build need nothing here."""
+to covey, or changes the hosts. Worlds that only use another build need nothing here.
+
+A larger world NAME is the object WORLD of the module world_NAME. The harness imports that module, which therefore
+imports the harness only inside its functions."""
 import contextlib
+import importlib
+import importlib.util
 import json
 import os
 import re
@@ -12,6 +17,25 @@ class World:
     """The usual world, which changes nothing."""
     clustered = True
     wait_factor = 1
+
+    def entered(self):
+        """Called on the test host, before the scenario begins."""
+
+    def finished(self):
+        """Called when the scenario has passed, while its members still run. Raises to fail it."""
+
+    def host_address(self, address):
+        """The IP address that stands for this IPv4 address of a member's host."""
+        return address
+
+    def host_created(self, cluster, index, namespace):
+        """Called when a NetworkCluster has given a host its network namespace, with eth0 and its addresses."""
+
+    def starting(self, member):
+        """Called before each start of a member's daemon."""
+
+    def formed(self, cluster):
+        """Called when the members of a new cluster have joined and have their roles."""
 
     def environment(self, variables):
         return variables
@@ -180,4 +204,12 @@ class AwkwardNames(World):
 
 
 WORLDS = {"single": SingleServer, "timers": DefaultTimers, "names": AwkwardNames}
-CURRENT = WORLDS.get(os.environ.get("COVEY_WORLD"), World)()
+
+
+def find_world(name):
+    if name and importlib.util.find_spec(f"world_{name}"):
+        return importlib.import_module(f"world_{name}").WORLD
+    return WORLDS.get(name, World)()
+
+
+CURRENT = find_world(os.environ.get("COVEY_WORLD"))
