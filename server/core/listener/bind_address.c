@@ -1,7 +1,8 @@
 /* Binding a listen address, see bind_address.h. */
 #include "bind_address.h"
 
-#include "proto/core/core.h"
+#include "server/model/address.h"
+#include "server/model/address_lookup.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -14,19 +15,24 @@
 
 enum { BACKLOG = 512 };
 
+static bool has_ipv6(void)
+{
+    const int fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return errno != EAFNOSUPPORT;
+    }
+    close(fd);
+    return true;
+}
+
 static int resolve(const char *address, struct addrinfo **out)
 {
-    char host[300];
-    snprintf(host, sizeof host, "%s", address);
-    char *port = strrchr(host, ':');
-    *port++ = '\0';
-    char *name = host;
-    if (*name == '[') {
-        name++;
-        name[strcspn(name, "]")] = '\0';
+    if (!address_wildcard(address)) {
+        return address_lookup(address, out);
     }
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
-    return getaddrinfo(*name != '\0' ? name : NULL, port, &hints, out);
+    const struct addrinfo hints = {
+        .ai_family = has_ipv6() ? AF_INET6 : AF_INET, .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
+    return getaddrinfo(NULL, strrchr(address, ':') + 1, &hints, out);
 }
 
 static int bind_one(const struct addrinfo *to, const char *address, struct bind_failure *why)
@@ -88,4 +94,35 @@ int bind_address(const char *address, const char *covering, struct bind_failure 
         freeaddrinfo(wanted);
     }
     return fd;
+}
+
+bool bind_covers(int fd, const char *address)
+{
+    union {
+        struct sockaddr any;
+        struct sockaddr_in v4;
+        struct sockaddr_in6 v6;
+    } own = {.v6 = {0}};
+    struct addrinfo bound = {.ai_addr = &own.any, .ai_addrlen = sizeof own};
+    const char *port = strrchr(address, ':');
+    int64_t number = 0;
+    if (port == NULL || parse_i64(port + 1, 1, UINT16_MAX, &number) != 0 ||
+        getsockname(fd, &own.any, &bound.ai_addrlen) != 0) {
+        return false;
+    }
+    const bool v6 = own.any.sa_family == AF_INET6;
+    if (ntohs(v6 ? own.v6.sin6_port : own.v4.sin_port) != number) {
+        return false;
+    }
+    /* An IPv4 wildcard is bound only on a host without IPv6. */
+    if (v6 ? IN6_IS_ADDR_UNSPECIFIED(&own.v6.sin6_addr) : own.v4.sin_addr.s_addr == INADDR_ANY) {
+        return true;
+    }
+    struct addrinfo *found = NULL;
+    if (resolve(address, &found) != 0) {
+        return false;
+    }
+    const bool covered = same_address(&bound, found);
+    freeaddrinfo(found);
+    return covered;
 }

@@ -105,8 +105,9 @@ static void peer_text(const struct sockaddr_storage *peer, char *out, size_t siz
     char host[INET6_ADDRSTRLEN] = "";
     if (peer->ss_family == AF_INET6) {
         const struct sockaddr_in6 *in6 = (const struct sockaddr_in6 *)peer;
-        inet_ntop(AF_INET6, &in6->sin6_addr, host, sizeof host);
-        snprintf(out, size, "[%s]:%u", host, ntohs(in6->sin6_port));
+        const bool v4 = IN6_IS_ADDR_V4MAPPED(&in6->sin6_addr); /* a client of a wildcard */
+        inet_ntop(v4 ? AF_INET : AF_INET6, v4 ? (const void *)&in6->sin6_addr.s6_addr32[3] : (const void *)&in6->sin6_addr, host, sizeof host);
+        snprintf(out, size, v4 ? "%s:%u" : "[%s]:%u", host, ntohs(in6->sin6_port));
     } else {
         const struct sockaddr_in *in4 = (const struct sockaddr_in *)peer;
         inet_ntop(AF_INET, &in4->sin_addr, host, sizeof host);
@@ -364,8 +365,8 @@ static bool same_port(const char *a, const char *b)
     return strcmp(strrchr(a, ':'), strrchr(b, ':')) == 0;
 }
 
-/* Closes present sockets that are not wanted and stand in the way of `address`. */
-static void make_way(const char *const wanted[2], const char *address)
+/* Closes present sockets that are not wanted and stand in the way of `address`. Returns whether there were any. */
+static bool make_way(const char *const wanted[2], const char *address)
 {
     struct listening *kept[2] = {listener.listening[0], listener.listening[1]};
     bool any = false;
@@ -379,13 +380,15 @@ static void make_way(const char *const wanted[2], const char *address)
         struct error err = ERROR_INIT;
         covey_assert(listening_install(kept, &err) == STATUS_OK); /* nothing new is watched */
     }
+    return any;
 }
 
 /* What is to be listened on. */
 struct wanted {
-    const char *address[2]; /* core, and cluster unless core covers it; "" = none */
+    const char *address[2]; /* core, and cluster unless core should cover it; "" = none */
     bool optional[2];       /* may be missing for now */
     const char *cluster;    /* the cluster's address, also when core covers it */
+    bool retries;           /* core is tried again and again, so the cluster's own socket must not stay closed for it */
 };
 
 static struct wanted wanted_of(const char *core, const char *cluster)
@@ -404,6 +407,11 @@ static struct listening *listening_at(const char *address)
     return NULL;
 }
 
+static bool listening_covers(const struct listening *listening, const char *address)
+{
+    return listening != NULL && (strcmp(listening->address, address) == 0 || bind_covers(listening->watched.fd, address));
+}
+
 /* Binds what is wanted and not there yet, then closes the rest. Present sockets stay until the new ones are bound, but one in whose place a new one comes
  * (a wildcard on its port). `err` tells of an optional address that is missing, too. With `changing`. */
 static int listening_exchange(const struct wanted *wanted, struct error *err)
@@ -417,14 +425,18 @@ static int listening_exchange(const struct wanted *wanted, struct error *err)
     }
     for (int i = 0; i < 2 && status == STATUS_OK; i++) {
         const char *address = wanted->address[i];
+        if (i == 1 && address[0] == '\0' && strcmp(wanted->cluster, wanted->address[0]) != 0 && !listening_covers(made[0], wanted->cluster)) {
+            address = wanted->cluster; /* core is missing, or is bound to another address of its name */
+            made[1] = listening_at(address);
+        }
         if (address[0] == '\0' || made[i] != NULL) {
             continue;
         }
         struct bind_failure why;
         made[i] = listening_open(address, wanted->cluster, 1, &why);
         if (made[i] == NULL && why.in_use) {
-            make_way(wanted->address, address);
-            made[i] = listening_open(address, wanted->cluster, BIND_TRIES, &why);
+            const bool once = make_way(wanted->address, address) && wanted->retries;
+            made[i] = listening_open(address, wanted->cluster, once ? 1 : BIND_TRIES, &why);
         }
         if (made[i] == NULL) {
             error_set(err, STATUS_INTERNAL, "Cannot listen on %s HTTPS socket \"%s\": %s", strcmp(address, wanted->cluster) == 0 ? what[1] : what[i], address, why.reason);
@@ -462,18 +474,20 @@ int listener_set(const char *core, const char *cluster, struct error *err)
         if (listener.listening[i] != NULL) {
             snprintf(before[i], sizeof before[i], "%s", listener.listening[i]->address);
         }
-        const char *former = i == 0 ? listener.core : listener.cluster;
-        wanted.optional[i] = strcmp(wanted.address[i], former) == 0 && listening_at(former) == NULL; /* missing already */
     }
+    /* Only an address that is missing already may stay so. */
+    const bool serves_cluster = listening_covers(listener.listening[0], cluster) || listening_covers(listener.listening[1], cluster);
+    wanted.optional[0] = strcmp(core, listener.core) == 0 && listening_at(core) == NULL;
+    wanted.optional[1] = strcmp(cluster, listener.cluster) == 0 && !serves_cluster;
     snprintf(before_cluster, sizeof before_cluster, "%s", listener.cluster);
     int status = listening_exchange(&wanted, &missing);
     if (status == STATUS_OK) {
         remember(core, cluster);
     } else { /* put the former ones back */
         *err = missing;
-        struct wanted former = {.address = {before[0], before[1]}, .cluster = before_cluster};
+        struct wanted former = {.address = {before[0], before[1]}, .optional = {true, true}, .cluster = before_cluster};
         struct error again = ERROR_INIT;
-        if (listening_exchange(&former, &again) != STATUS_OK) {
+        if (listening_exchange(&former, &again) != STATUS_OK || again.code != STATUS_OK) {
             log_error("listener.restore", "error=\"%s\"", again.text);
         }
     }
@@ -525,7 +539,7 @@ int listener_try(struct error *err)
     pthread_mutex_lock(&listener.changing);
     listener_get(core, sizeof core, cluster, sizeof cluster);
     struct wanted wanted = wanted_of(core, cluster);
-    wanted.optional[0] = wanted.optional[1] = true;
+    wanted.optional[0] = wanted.optional[1] = wanted.retries = true;
     listening_exchange(&wanted, err);
     pthread_mutex_unlock(&listener.changing);
     return err->code;

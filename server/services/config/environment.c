@@ -147,6 +147,9 @@ json_t *server_addresses(void)
     const char *port = strrchr(core, ':');
     covey_assert(port != NULL);
     add_interfaces(out, port + 1, true, !str_prefix(core, "0.0.0.0:"));
+    if (json_array_size(out) == 0) { /* 0.0.0.0 accepts IPv6 too */
+        add_interfaces(out, port + 1, false, true);
+    }
     return out;
 }
 
