@@ -6,11 +6,13 @@
 #include "request_mask.h"
 #include "request_spelling.h"
 #include "proto/rpc/bytes.h"
+#include "proto/rpc/call_request.h"
 #include "server/cluster/cluster.h"
 #include "server/core/listener/gateway_socket.h"
 #include "server/core/operations/operations.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/state.h"
+#include "server/services/config/listen_keys.h"
 #include "stopping.h"
 #include <fcntl.h>
 #include <inttypes.h>
@@ -48,13 +50,13 @@ static bool taken_while(const struct method *method, enum rpc_phase now)
 }
 
 /* Why this phase of the daemon does not take the call; STATUS_OK if it does. */
-static int phase_check(const struct method *method, struct error *err)
+static int phase_check(const struct method *method, const ProtobufCMessage *request, struct error *err)
 {
     switch (daemon_phase()) {
     case DAEMON_STARTING:
-        return taken_while(method, RPC_PHASE_STARTING) ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, "LXD daemon setup in progress");
+        return taken_while(method, RPC_PHASE_STARTING) || config_corrects_listeners(request) ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, "LXD daemon setup in progress");
     case DAEMON_BLOCKED:
-        return taken_while(method, RPC_PHASE_BLOCKED) ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, DAEMON_BLOCKED_TEXT);
+        return taken_while(method, RPC_PHASE_BLOCKED) || config_corrects_listeners(request) ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, DAEMON_BLOCKED_TEXT);
     case DAEMON_REMOVED:
         return taken_while(method, RPC_PHASE_REMOVED) ? STATUS_OK : error_set(err, STATUS_PERMISSION_DENIED, DAEMON_REMOVED_TEXT);
     case DAEMON_STOPPING:
@@ -66,9 +68,9 @@ static int phase_check(const struct method *method, struct error *err)
 }
 
 /* Whether this member takes the call at the moment. A call that another member passed on may find a better one: it is told so, and asks again. */
-static int gate(struct rpc_call *call, struct error *err)
+static int gate(struct rpc_call *call, const ProtobufCMessage *request, struct error *err)
 {
-    int status = phase_check(rpc_call_method(call), err);
+    int status = phase_check(rpc_call_method(call), request, err);
     if (status == STATUS_OK) {
         return fence(call, err);
     }
@@ -167,7 +169,7 @@ int route_call(void *ud, struct rpc_call *call, const ProtobufCMessage *request,
     if (attempt == 0 && rpc_call_forwarded(call) == 0 && !taken_while(method, RPC_PHASE_STARTING)) {
         wait_started(call);
     }
-    if (attempt == 0 && (gate(call, err) != STATUS_OK || description_check(request, err) != STATUS_OK)) { /* before anybody is waited for */
+    if (attempt == 0 && (gate(call, request, err) != STATUS_OK || description_check(request, err) != STATUS_OK)) { /* before anybody is waited for */
         return err->code;
     }
     switch (method->route) {
@@ -257,7 +259,7 @@ bool confirm_call(void *ud, struct rpc_call *call, void (*done)(struct rpc_call 
 int admit_call(void *ud, struct rpc_call *call, struct error *err)
 {
     db_thread_confirmed(rpc_call_confirmed(call));
-    int status = gate(call, err);
+    int status = gate(call, rpc_call_request(call), err);
     if (status == STATUS_OK) {
         status = request_mask_apply(call, err);
     }

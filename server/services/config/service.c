@@ -5,6 +5,9 @@
 #include "proto/rpc/roles.h"
 #include "server/core/base/conceal.h"
 #include "server/core/base/keys.h"
+#include "listen_keys.h"
+#include "proto/core/hint.h"
+#include "proto/rpc/response_warnings.h"
 #include "retry.h"
 #include "server.h"
 #include "proto/rpc/account.h"
@@ -15,6 +18,7 @@
 #include "server/core/base/etag.h"
 #include "server/core/listener/listener.h"
 #include "server/core/base/mask.h"
+#include "server/core/base/phase.h"
 #include "server/agent/system/resources.h"
 #include "server/cluster/noun.h"
 #include <netdb.h>
@@ -126,7 +130,8 @@ static int check_addresses(const struct config_change *change, const json_t *loc
 {
     const char *core = after(change, local, "core.https_address"), *cluster = after(change, local, "cluster.https_address");
     if (daemon_clustered(the_daemon) && strcmp(cluster, before(local, "cluster.https_address")) != 0) {
-        return error_invalid(err, "config.cluster.https_address", "Changing cluster.https_address is currently not supported");
+        error_invalid(err, "config.cluster.https_address", "Changing cluster.https_address is currently not supported");
+        return error_hint(err, "stop the daemon, and run \"covey admin cluster set-address\"");
     }
     const char *metrics = after(change, local, "core.metrics_address");
     if (strcmp(metrics, before(local, "core.metrics_address")) != 0 && check_resolves(change, "core.metrics_address", metrics, err) != STATUS_OK) {
@@ -179,6 +184,19 @@ static int set_global(struct rpc_call *call, const struct config_change *change,
     return status;
 }
 
+/* A member's listen addresses are its own, and a wrong one may be the reason why there is no leader. */
+static int announce_listeners(struct rpc_call *call, const struct config_change *change, const json_t *local, const char *if_match, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    const int status = set_global(call, change, local, if_match, &why);
+    if (status == STATUS_UNAVAILABLE || status == STATUS_UNKNOWN || status == STATUS_DEADLINE_EXCEEDED) {
+        rpc_warn(call, "The address was changed on this member, but the cluster's leader did not answer.");
+        return STATUS_OK;
+    }
+    *err = why;
+    return status;
+}
+
 static int store_local(const struct config_change *change, const json_t *local, struct error *err)
 {
     for (size_t i = 0; i < server_keys.count; i++) {
@@ -199,14 +217,18 @@ static int store_local(const struct config_change *change, const json_t *local, 
     return STATUS_OK;
 }
 
-static int apply(struct rpc_call *call, const struct config_change *change, const char *if_match, struct error *err)
+static int apply(struct rpc_call *call, const struct config_change *change, const char *if_match, bool only_listeners, struct error *err)
 {
+    const bool early = daemon_phase() == DAEMON_STARTING || daemon_phase() == DAEMON_BLOCKED; /* no service runs yet */
+    if (early && !only_listeners) {
+        return error_set(err, STATUS_UNAVAILABLE, "LXD daemon setup in progress");
+    }
     json_t *local = server__local_config();
     char old_core[300], old_cluster[300];
     const char *core = after(change, local, "core.https_address"), *cluster = after(change, local, "cluster.https_address");
     struct watched_update watched = {0};
     int status = check_addresses(change, local, err);
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && !early) {
         status = server__check_watched(change, &watched, err);
     }
     bool moved = status == STATUS_OK && (strcmp(core, before(local, "core.https_address")) != 0 || strcmp(cluster, before(local, "cluster.https_address")) != 0);
@@ -223,7 +245,9 @@ static int apply(struct rpc_call *call, const struct config_change *change, cons
     const bool places = !str_eq(volumes.images, wanted.images) || !str_eq(volumes.backups, wanted.backups);
     status = status == STATUS_OK && places ? server__place_own(&volumes, &wanted, err) : status;
     const bool placed = status == STATUS_OK && places;
-    status = status == STATUS_OK ? set_global(call, change, local, if_match, err) : status;
+    if (status == STATUS_OK && !early) {
+        status = only_listeners ? announce_listeners(call, change, local, if_match, err) : set_global(call, change, local, if_match, err);
+    }
     crash_point("config:global-stored");
     status = status == STATUS_OK ? store_local(change, local, err) : status;
     if (placed && (status == STATUS_OK || server__place_own(&wanted, &volumes, ERROR_IGNORED) == STATUS_OK)) {
@@ -239,8 +263,10 @@ static int apply(struct rpc_call *call, const struct config_change *change, cons
         }
     }
     json_decref(local);
-    server__notify_watchers(&watched);
-    server__review_local_inactive();
+    if (!early) {
+        server__notify_watchers(&watched);
+        server__review_local_inactive();
+    }
     return status;
 }
 
@@ -274,8 +300,9 @@ static int update_server(struct rpc_call *call, const Covey__V1__UpdateServerReq
     if (status == STATUS_OK) {
         json_t *now = visible_config();
         status = etag_check(request->if_match, server__config_etag(rpc_arena(call), now), err); /* the leader looks again at the global keys */
+        const bool only_listeners = server__changes_only_listeners(&change, now, !str_empty(request->if_match));
         json_decref(now);
-        status = status == STATUS_OK ? apply(call, &change, request->if_match, err) : accept_retry(call, &change, err);
+        status = status == STATUS_OK ? apply(call, &change, request->if_match, only_listeners, err) : accept_retry(call, &change, err);
         server__update_end();
     }
     config_change_clear(&change);
