@@ -1,6 +1,7 @@
 /* See proxy_ports.h. */
 #include "proxy_ports.h"
 
+#include "proto/core/hint.h"
 #include "server/model/port_lists.h"
 #include "server/model/proxy_rules.h"
 #include "server/services/networks/delivery/rules.h"
@@ -64,6 +65,25 @@ static int refuse(const struct proxy_address *listen, int64_t port, const char *
                      listen->v6 ? "]" : "", (int)port, user);
 }
 
+/* The translation of a member's cluster port would take the connections of the other members away from its daemon. */
+static int check_members(struct sql *sql, const char *address, const struct port_set *ports, struct error *err)
+{
+    struct sql_stmt *rows = sql_query(sql, "SELECT 'tcp:' || address FROM nodes", "");
+    while (sql_next(rows)) {
+        struct proxy_address own;
+        if (proxy_address_parse(sql_text(rows, 0), &own, ERROR_IGNORED) != STATUS_OK || !str_eq(own.host, address)) {
+            continue;
+        }
+        const int64_t port = find_port(ports, PROXY_TCP, own.ports);
+        if (port >= 0) {
+            refuse(&own, port, "cluster member", err);
+            sql_done(rows, ERROR_IGNORED);
+            return error_hint(err, "list only other ports of this address, or the member would be cut off");
+        }
+    }
+    return sql_done(rows, err);
+}
+
 /* ---- forwards and load balancers ---- */
 
 #define IS_HOST_PROXY(kind)                                                                                            \
@@ -98,6 +118,9 @@ static int check_proxies(struct sql *sql, const char *address, const struct port
     static const struct port_set none;
     if (memcmp(added, &none, sizeof none) == 0) {
         return STATUS_OK;
+    }
+    if (check_members(sql, address, added, err) != STATUS_OK) {
+        return (int)err->code;
     }
     struct sql_stmt *rows = sql_query(sql,
                                       "SELECT value FROM instances_devices_config WHERE key = 'listen'"
@@ -214,6 +237,20 @@ static int check_device(struct sql *sql, uint64_t member, const struct device_se
     return STATUS_OK;
 }
 
+/* Without NAT, a proxy cannot open a port on which the daemon listens. */
+static int check_nat(struct sql *sql, const struct device_settings *device, const struct proxy_address *listen,
+                     struct error *err)
+{
+    const char *value = settings_get(&device->options, "nat");
+    bool nat = false;
+    if (value == NULL || parse_bool(value, &nat) != 0 || !nat) {
+        return STATUS_OK;
+    }
+    struct port_set ports = {0};
+    mark_ports(&ports, listen->protocol, listen->ports, true);
+    return check_members(sql, listen->host, &ports, err);
+}
+
 int proxy_ports_check_devices(struct sql *sql, uint64_t member, const struct device_set *before,
                               const struct device_set *after, struct arena *arena, struct error *err)
 {
@@ -223,7 +260,8 @@ int proxy_ports_check_devices(struct sql *sql, uint64_t member, const struct dev
     for (size_t i = 0; i < changed.count; i++) {
         struct proxy_address listen;
         if (find_host_address(&changed.items[i], &listen) &&
-            check_device(sql, member, stored, &listen, arena, err) != STATUS_OK) {
+            (check_nat(sql, &changed.items[i], &listen, err) != STATUS_OK ||
+             check_device(sql, member, stored, &listen, arena, err) != STATUS_OK)) {
             error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", changed.items[i].name);
             return error_field(err, "devices.%s", changed.items[i].name);
         }
