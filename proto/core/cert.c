@@ -1,6 +1,7 @@
 /* X.509 identities and password hashes, by OpenSSL 3. Thread: any. OpenSSL's per-thread error queue is left empty: gRPC reads it too. */
 #include "cert.h"
 #include "core.h"
+#include "hint.h"
 #include <errno.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
@@ -475,13 +476,23 @@ static int create_files(const char *pending, const char *cert_path, const char *
     return STATUS_OK;
 }
 
+static int load_pair(const char *cert_path, const char *key_path, struct identity *out, struct error *err)
+{
+    const char *missing = access(cert_path, F_OK) < 0 ? cert_path : key_path, *present = missing == cert_path ? key_path : cert_path;
+    if (identity_load(cert_path, key_path, out, err) == STATUS_OK)
+        return STATUS_OK;
+    if (access(missing, F_OK) < 0 && errno == ENOENT)
+        return error_hint(err, "restore that file from a backup, or remove %s to get a new certificate, which must then be trusted again", present);
+    return (int)err->code;
+}
+
 int identity_load_or_create(const char *cert_path, const char *key_path, const char *name, struct identity *out, struct error *err)
 {
     char *pending = xasprintf("%s.pending", cert_path);
     *out = (struct identity){0};
     int status = finish_creation(pending, cert_path, key_path, err);
     if (status == STATUS_OK && (access(cert_path, F_OK) == 0 || access(key_path, F_OK) == 0))
-        status = identity_load(cert_path, key_path, out, err);
+        status = load_pair(cert_path, key_path, out, err);
     else if (status == STATUS_OK)
         status = create_files(pending, cert_path, key_path, name, out, err);
     free(pending);

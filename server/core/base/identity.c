@@ -4,6 +4,7 @@
  * certificate beside it finds the certificate to it still staged. */
 #include "identity.h"
 
+#include "proto/core/hint.h"
 #include "proto/rpc/named_certificate.h"
 #include "state.h"
 #include <errno.h>
@@ -63,14 +64,48 @@ static int load_cluster(const struct paths *cluster, const struct paths *staged,
         log_info("identity.exchange", "fingerprint=%s reason=\"it was interrupted\"", identities.cluster.fingerprint);
         status = move(staged->cert, cluster->cert, err);
     }
+    return status == STATUS_OK ? STATUS_OK : error_hint(err, "copy %s and %s from another member", cluster->cert, cluster->key);
+}
+
+/* Releases up to 0.3 wrote the key first, so a power loss during the first start could leave it without a certificate. Nobody can trust a server that has
+ * never had a database, and it gets a new pair. */
+static int discard_unused_key(const struct daemon *daemon, const struct paths *server, struct error *err)
+{
+    char *database = xasprintf("%s/database", daemon->dir), *pending = xasprintf("%s.pending", server->cert), *aside = xasprintf("%s.unused", server->key);
+    int status = STATUS_OK;
+    if (access(server->cert, F_OK) != 0 && errno == ENOENT && access(pending, F_OK) != 0 && access(server->key, F_OK) == 0 && !db_exists(database)) {
+        log_warn("identity.incomplete", "text=\"%s has no certificate, and is renamed to %s\"", server->key, aside);
+        status = move(server->key, aside, err);
+    }
+    free(database);
+    free(pending);
+    free(aside);
     return status;
+}
+
+static int load_server(struct daemon *daemon, const struct paths *server, bool clustered, struct error *err)
+{
+    if (!clustered && discard_unused_key(daemon, server, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool incomplete = (access(server->cert, F_OK) == 0) != (access(server->key, F_OK) == 0);
+    if (!clustered || !incomplete) {
+        return identity_load_or_create(server->cert, server->key, daemon->hostname, &daemon->server, err);
+    }
+    if (identity_load(server->cert, server->key, &daemon->server, err) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (access(server->key, F_OK) != 0) { /* the other members would refuse a new pair */
+        return error_hint(err, "restore %s from a backup, because the cluster knows this member by that key", server->key);
+    }
+    return error_hint(err, "restore %s from a backup, or from the output of \"covey config trust show FINGERPRINT\" on another member", server->cert);
 }
 
 int identity_init(struct daemon *daemon, struct error *err)
 {
     struct paths server = paths_of(daemon, "server", ""), cluster = paths_of(daemon, "cluster", ""), staged = paths_of(daemon, "cluster", ".staged");
-    int status = identity_load_or_create(server.cert, server.key, daemon->hostname, &daemon->server, err);
     char *clustered = local_state_get(daemon->local, "clustered");
+    int status = load_server(daemon, &server, clustered != NULL, err);
     if (status == STATUS_OK && clustered != NULL && access(cluster.cert, F_OK) == 0) {
         status = load_cluster(&cluster, &staged, err);
     }
