@@ -6,6 +6,7 @@
 
 #include "join_view.h"
 #include "noun.h"
+#include "reachability.h"
 #include "upgrade.h"
 #include "server/core/operations/tokens.h"
 #include "server/core/base/keys.h"
@@ -38,6 +39,7 @@ static struct {
     int64_t roles_position; /* at which its principals were read */
     _Atomic int64_t store_after_ms; /* when the view is to be stored, if it has pending joins that are not; else 0. Written with `refresh`. */
     pthread_mutex_t membership;
+    uint64_t unpromoted; /* the member whose promotion to voter has failed last, or 0. With `membership`. */
     pthread_mutex_t refresh;
 } controller = {.lock = PTHREAD_MUTEX_INITIALIZER, .membership = PTHREAD_MUTEX_INITIALIZER, .refresh = PTHREAD_MUTEX_INITIALIZER};
 
@@ -288,7 +290,29 @@ static int reconcile_servers(struct daemon *daemon, const struct domain_rows *ro
     return status;
 }
 
-static struct role_change next_change(struct daemon *daemon, const struct domain_rows *rows)
+/* Whether the member keeps its role. One that the leader cannot reach receives no entries. */
+static bool is_present(struct daemon *daemon, uint64_t id)
+{
+    return member_online(daemon, id) && !attach_member_stopping(id) && !member_unreachable(id);
+}
+
+static bool can_take_role(uint64_t id)
+{
+    return attach_member_ready(id) && !member_missed_probe(id);
+}
+
+static bool has_one_voter(void)
+{
+    struct raft_node_server servers[PLANNED_MEMBERS_MAX];
+    size_t count = state_raft_servers(servers, sizeof servers / sizeof *servers), voters = 0;
+    for (size_t i = 0; i < count; i++) {
+        voters += servers[i].role == RAFT_NODE_VOTER;
+    }
+    return voters == 1;
+}
+
+/* The member `passed_over` (0 = none) gets no higher role. */
+static struct role_change next_change(struct daemon *daemon, const struct domain_rows *rows, uint64_t passed_over)
 {
     struct role_member members[PLANNED_MEMBERS_MAX];
     size_t count = 0;
@@ -298,8 +322,8 @@ static struct role_change next_change(struct daemon *daemon, const struct domain
             members[count++] = (struct role_member){
                 .id = rows->rows[i].id,
                 .role = (enum member_role)role,
-                .online = rows->rows[i].state != 1 && member_online(daemon, rows->rows[i].id) && !attach_member_stopping(rows->rows[i].id),
-                .ready = attach_member_ready(rows->rows[i].id),
+                .online = rows->rows[i].state != 1 && is_present(daemon, rows->rows[i].id),
+                .ready = rows->rows[i].id != passed_over && can_take_role(rows->rows[i].id),
                 .leader = rows->rows[i].id == daemon_id(daemon),
                 .domain = rows->rows[i].domain,
             };
@@ -317,14 +341,31 @@ static struct role_change next_change(struct daemon *daemon, const struct domain
     return roles_plan(members, count, (unsigned)config_int("cluster.max_voters"), (unsigned)config_int("cluster.max_standby"));
 }
 
+/* The way from one voter to three leads through two, so the first step needs evidence that the second will succeed: both candidates can be reached, and one
+ * that has failed before goes first. */
+static struct role_change next_safe_change(struct daemon *daemon, const struct domain_rows *rows, uint64_t passed_over)
+{
+    struct role_change change = next_change(daemon, rows, passed_over);
+    if (change.id == 0 || change.role != ROLE_VOTER || !has_one_voter()) {
+        return change;
+    }
+    reachability_refresh();
+    change = next_change(daemon, rows, passed_over);
+    const uint64_t doubtful = controller.unpromoted;
+    if (change.id != 0 && change.role == ROLE_VOTER && doubtful != passed_over && has_row(rows, doubtful) && state_raft_role(doubtful) > (int)ROLE_VOTER &&
+        can_take_role(doubtful)) {
+        change.id = doubtful;
+    }
+    return change;
+}
+
 bool controller_awaits_candidate(struct daemon *daemon, enum member_role role)
 {
     const struct view *view = view_get();
     bool found = false;
     for (size_t i = 0; i < view->message->n_members && !found; i++) {
         const Covey__Internal__V1__ViewMember *member = view->message->members[i];
-        found = member->state != 1 && state_raft_role(member->id) > (int)role && member_online(daemon, member->id) && !attach_member_stopping(member->id) &&
-                !attach_member_ready(member->id);
+        found = member->state != 1 && state_raft_role(member->id) > (int)role && is_present(daemon, member->id) && !can_take_role(member->id);
     }
     view_unref(view);
     return found;
@@ -338,8 +379,10 @@ int controller_rebalance(struct daemon *daemon, struct error *err)
     if (status == STATUS_OK) {
         status = reconcile_servers(daemon, rows, err);
     }
+    uint64_t passed_over = 0;
+    struct error failed = ERROR_INIT;
     for (unsigned i = 0; i < ROLE_CHANGES_MAX && status == STATUS_OK && daemon_leads(daemon); i++) {
-        struct role_change change = next_change(daemon, rows);
+        struct role_change change = next_safe_change(daemon, rows, passed_over);
         if (change.id == 0) {
             break;
         }
@@ -347,11 +390,21 @@ int controller_rebalance(struct daemon *daemon, struct error *err)
             change.role == ROLE_VOTER ? "voter" : change.role == ROLE_STANDBY ? "stand-by" : "spare");
         struct assign assign = {change.id, raft_role[change.role]};
         status = state_with_raft(daemon, assign_role, &assign, err);
+        if (status != STATUS_OK && !err->not_leader && change.role == ROLE_VOTER && passed_over == 0) {
+            controller.unpromoted = passed_over = change.id; /* another member takes the vote, or a second voter gives up its own */
+            failed = *err;
+            status = STATUS_OK;
+            continue;
+        }
         for (unsigned seen = 0, n = 0; status == STATUS_OK && state_raft_role(change.id) != (int)change.role && n < 50; n++) {
             seen = state_wait_change(seen, 20); /* the status callback follows the change */
         }
     }
     free(rows);
+    if (status == STATUS_OK && passed_over != 0) {
+        *err = failed;
+        return (int)err->code;
+    }
     return status;
 }
 
@@ -522,6 +575,7 @@ static void *controller_main(void *ud)
         if (now >= tick_after) {
             tick_after = now + TICK_MS;
             liveness_check(daemon);
+            reachability_check();
             clocks_check(daemon);
             certificate_lead(daemon); /* again, should the disk have refused it */
         }

@@ -5,6 +5,7 @@
 #include "cluster.h"
 #include "covey/internal/v1/membership.rpc.h"
 
+#include "reachability.h"
 #include "server/core/base/state.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -29,12 +30,35 @@ static int make_voter(struct raft_node *raft, void *ud, struct error *err)
     return raft_node_assign(raft, *(uint64_t *)ud, RAFT_NODE_VOTER, err);
 }
 
-/* The only voter of two members cannot give leadership to anybody: the other one gets a vote first, and takes this one's away when it leads. */
+static bool can_lead(uint64_t id)
+{
+    return attach_member_ready(id) && !member_unreachable(id);
+}
+
+/* The member to which a sole voter gives a vote, preferably a stand-by. NULL if there is none, or another voter exists. */
+static struct raft_node_server *find_successor(struct daemon *daemon, struct raft_node_server *servers, size_t count)
+{
+    struct raft_node_server *best = NULL;
+    for (size_t i = 0; i < count; i++) {
+        if (servers[i].id == daemon_id(daemon)) {
+            continue;
+        }
+        if (servers[i].role == RAFT_NODE_VOTER) {
+            return NULL;
+        }
+        if (can_lead(servers[i].id) && (best == NULL || (best->role != RAFT_NODE_STANDBY && servers[i].role == RAFT_NODE_STANDBY))) {
+            best = &servers[i];
+        }
+    }
+    return best;
+}
+
+/* A sole voter cannot give leadership to anybody: another member gets a vote first, and takes this one's away when it leads. */
 static void share_vote(struct daemon *daemon, struct raft_node_server *servers, size_t count)
 {
-    struct raft_node_server *other = count == 2 ? &servers[servers[0].id == daemon_id(daemon)] : NULL;
+    struct raft_node_server *other = find_successor(daemon, servers, count);
     struct error err = ERROR_INIT;
-    if (other == NULL || other->role == RAFT_NODE_VOTER || !attach_member_ready(other->id)) {
+    if (other == NULL) {
         return;
     }
     membership_lock();
@@ -56,7 +80,7 @@ bool handover_leadership(struct daemon *daemon)
     for (size_t i = 0; i < count && !given; i++) {
         uint64_t id = servers[i].id;
         struct error err = ERROR_INIT;
-        if (id == daemon_id(daemon) || servers[i].role != RAFT_NODE_VOTER || !attach_member_ready(id)) {
+        if (id == daemon_id(daemon) || servers[i].role != RAFT_NODE_VOTER || !can_lead(id)) {
             continue;
         }
         given = state_with_raft(daemon, transfer, &id, &err) == STATUS_OK;

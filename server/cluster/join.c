@@ -8,8 +8,10 @@
  *   joined         only the former database is still to be removed */
 #include "join.h"
 
+#include "join_probe.h"
 #include "upgrade.h"
 
+#include "proto/core/hint.h"
 #include "server/agent/registry/statuses.h"
 #include "server/core/operations/tokens.h"
 #include "server/core/base/keys.h"
@@ -136,7 +138,8 @@ static int introduce_self(struct daemon *daemon, struct join *join, const char *
         return status;
     }
     if (worth_repeating(status)) {
-        return error_prefix(err, "Failed to setup cluster trust: Failed to connect to target cluster node \"%s\"", join->addresses[0]);
+        error_prefix(err, "Failed to setup cluster trust: Failed to connect to target cluster node \"%s\"", join->addresses[0]);
+        return rpc_never_sent(err) ? error_hint(err, "check that the member runs, and that its TCP port %s is open for this server", strrchr(join->addresses[0], ':') + 1) : status;
     }
     if (err->cause == CAUSE_OTHER_NAME) {
         return error_prefix(err, "Failed to update cluster trust");
@@ -380,6 +383,7 @@ static int join_steps(struct daemon *daemon, struct join *join, const Covey__V1_
     int status = introduce_self(daemon, join, password, err);
     crash_point("join:introduced");
     status = status == STATUS_OK ? join__save(daemon, join, "asked", err) : status;
+    status = status == STATUS_OK ? join__probe(daemon, join, err) : status;
     status = status == STATUS_OK ? own_step(daemon, join, OWN_CHECK, NULL, err) : status;
     status = status == STATUS_OK ? accept_self(daemon, join, &accepted, err) : status;
     crash_point("join:accepted");
@@ -457,6 +461,7 @@ static const struct op_kind join_kind = {.type = KIND_JOIN, .description = "Join
 void join_register(void)
 {
     op_register(&join_kind);
+    join_probe_bind();
 }
 
 int server_idle_check(struct daemon *daemon, const char *text, struct error *err)

@@ -97,6 +97,15 @@ static struct role_change plan_two(const struct plan *plan, unsigned max_standby
     return nothing;
 }
 
+static unsigned count_candidates(const struct plan *plan)
+{
+    unsigned found = 0;
+    for (size_t i = 0; i < plan->count; i++) {
+        found += plan->members[i].role != ROLE_VOTER && plan->members[i].online && plan->members[i].ready;
+    }
+    return found;
+}
+
 /* A domain without a voter gets one when another has two: the next round then takes one from there. */
 static struct role_change spread(const struct plan *plan)
 {
@@ -121,9 +130,15 @@ struct role_change roles_plan(const struct role_member *members, size_t count, u
     }
     unsigned voters = count_role(&plan, ROLE_VOTER, true), absent_voters = count_role(&plan, ROLE_VOTER, false);
     if (voters < max_voters) {
-        change = promote(&plan, ROLE_VOTER);
+        /* The loss of either of two voters stops the cluster, so a second voter needs a third one to follow. */
+        if (voters + absent_voters + count_candidates(&plan) >= 3) {
+            change = promote(&plan, ROLE_VOTER);
+        } else if (voters == 2) {
+            change = demote(&plan, ROLE_VOTER, true);
+            change.role = max_standby > 0 ? ROLE_STANDBY : ROLE_SPARE;
+        }
         /* Demote an absent voter that has no replacement: with an even number of voters, this lowers the quorum. */
-        if (change.id == 0 && voters + absent_voters > max_voters && (voters + absent_voters) % 2 == 0) {
+        if (change.id == 0 && absent_voters > 0 && (voters + absent_voters) % 2 == 0) {
             return demote(&plan, ROLE_VOTER, false);
         }
         if (change.id != 0 || absent_voters > 0) {

@@ -5,6 +5,7 @@
 
 #include "failover_mark.h"
 #include "proto/core/url.h"
+#include "reachability.h"
 #include "server/core/base/levels.h"
 #include "server/core/operations/tokens.h"
 #include "server/core/base/keys.h"
@@ -145,7 +146,11 @@ static void member_live(struct arena *arena, uint64_t id, int64_t state, bool he
     add_role(arena, member, role == ROLE_VOTER ? "database" : role == ROLE_STANDBY ? "database-standby" : NULL);
     member->database = leader || role == ROLE_VOTER || role == ROLE_STANDBY;
     const bool online = member_online(the_daemon, id);
-    if (state == MEMBER_EVACUATED && online) {
+    char *unreachable = online ? member_unreachable_text(id, arena) : NULL;
+    if (unreachable != NULL) {
+        member->status = arena_strdup(arena, state == MEMBER_EVACUATED ? "Evacuated" : "Offline");
+        member->message = unreachable;
+    } else if (state == MEMBER_EVACUATED && online) {
         member->status = arena_strdup(arena, "Evacuated");
         member->message = arena_strdup(arena, healed ? "Back after a failure, and waiting for a restore" : "Unavailable due to maintenance");
     } else if (!online) {
@@ -295,7 +300,7 @@ static json_t *online_addresses(void)
     const struct view *view = view_get();
     for (size_t i = 0; i < view->message->n_members; i++) {
         const Covey__Internal__V1__ViewMember *member = view->message->members[i];
-        if (member->state == MEMBER_CREATED && member_online(the_daemon, member->id)) {
+        if (member->state == MEMBER_CREATED && member_online(the_daemon, member->id) && !member_unreachable(member->id)) {
             json_array_append_new(addresses, json_string(member->address));
         }
     }

@@ -5,6 +5,7 @@
 #include "machines.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
+#include "server/cluster/reachability.h"
 #include "server/core/base/levels.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
@@ -31,14 +32,19 @@ void online_members(struct online_members *out, struct arena *arena)
     uint64_t self = daemon_id(the_daemon);
     out->ids = arena_alloc(arena, (n + 1) * sizeof *out->ids);
     out->lost = arena_alloc(arena, (n + 1) * sizeof *out->lost);
-    out->count = out->lost_count = 0;
+    out->unreachable = arena_alloc(arena, (n + 1) * sizeof *out->unreachable);
+    out->count = out->lost_count = out->unreachable_count = 0;
     out->ids[out->count++] = self;
     for (size_t i = 0; i < n; i++) {
         uint64_t id = view->message->members[i]->id;
         if (id != self && member_online(the_daemon, id) && !level_show(view->message, id).blocked) {
             out->ids[out->count++] = id;
-            if (is_lost(id)) {
+            const bool unreachable = member_unreachable(id);
+            if (unreachable || is_lost(id)) {
                 out->lost[out->lost_count++] = id;
+            }
+            if (unreachable) {
+                out->unreachable[out->unreachable_count++] = id;
             }
         }
     }
@@ -131,7 +137,8 @@ static int load_members(struct sql *sql, struct placement_query *query, struct a
             .architecture = architecture_name((int)sql_int(s, 3)),
             .domain = sql_int(s, 4),
             .instances = sql_int(s, 6),
-            .online = has_id(query->online.ids, query->online.count, (uint64_t)sql_int(s, 0)),
+            .online = has_id(query->online.ids, query->online.count, (uint64_t)sql_int(s, 0)) &&
+                      !has_id(query->online.unreachable, query->online.unreachable_count, (uint64_t)sql_int(s, 0)),
             .lost = has_id(query->online.lost, query->online.lost_count, (uint64_t)sql_int(s, 0)),
             .holds = query->leaves == (uint64_t)sql_int(s, 0),
             .project_may = !by_groups,

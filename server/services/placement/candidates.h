@@ -13,8 +13,10 @@
 struct online_members {
     uint64_t *ids;
     size_t count;
-    uint64_t *lost; /* those of them that are not connected to this leader; they may be dead or restarting */
+    uint64_t *lost; /* those of them that this leader cannot use at the moment; they may be dead or restarting */
     size_t lost_count;
+    uint64_t *unreachable; /* those of the lost that run, but to which this leader cannot connect */
+    size_t unreachable_count;
     struct machine_host {
         uint64_t id;
         struct machine_support support;

@@ -43,6 +43,13 @@ static bool has_quorum(const struct role_member *members, size_t n)
     return count(members, n, ROLE_VOTER, 1) > count(members, n, ROLE_VOTER, -1) / 2;
 }
 
+/* The number of hosts whose loss would stop a cluster that has its quorum. */
+static unsigned critical_hosts(const struct role_member *members, size_t n)
+{
+    const unsigned present_voters = count(members, n, ROLE_VOTER, 1);
+    return present_voters - 1 > count(members, n, ROLE_VOTER, -1) / 2 ? 0 : present_voters;
+}
+
 static unsigned voter_domains(const struct role_member *members, size_t n)
 {
     unsigned found = 0;
@@ -60,6 +67,8 @@ static unsigned voter_domains(const struct role_member *members, size_t n)
 static void settle(struct role_member *members, size_t n, unsigned voters, unsigned standbys)
 {
     unsigned steps = 0;
+    const bool had_quorum = has_quorum(members, n);
+    const unsigned critical = critical_hosts(members, n);
     for (;; steps++) {
         struct role_change change = roles_plan(members, n, voters, standbys);
         bool quorum = has_quorum(members, n);
@@ -78,6 +87,8 @@ static void settle(struct role_member *members, size_t n, unsigned voters, unsig
         assert_true(count(members, n, ROLE_VOTER, 1) >= 1);
         assert_true(!quorum || has_quorum(members, n)); /* no step takes the majority away */
     }
+    assert_int_not_equal(count(members, n, ROLE_VOTER, -1), 2);
+    assert_true(!had_quorum || critical_hosts(members, n) <= critical);
 }
 
 static struct role_member leader_of(int64_t domain)
@@ -116,6 +127,9 @@ static void check_end(const struct role_member *members, size_t n, unsigned max_
     }
     if (n < 3) {
         return;
+    }
+    if (voters == 2 && count(members, n, ROLE_VOTER, 0) == 0) {
+        voters = 1;
     }
     assert_int_equal(count(members, n, ROLE_VOTER, 1), voters);
     if (voters == max_voters || count(members, n, ROLE_VOTER, 0) == 0) {
@@ -178,7 +192,8 @@ static void every_state_with_the_unready(void **state)
             settle(members, n, 3, 2);
             for (size_t i = 1; i < n && n > 2 && count(before, n, ROLE_VOTER, 1) <= 3; i++) {
                 bool even = voter_domains(before, n) < voter_domains(members, n);
-                assert_true(before[i].role != ROLE_VOTER || !before[i].online || members[i].role == ROLE_VOTER || even);
+                bool second = count(members, n, ROLE_VOTER, -1) == 1;
+                assert_true(before[i].role != ROLE_VOTER || !before[i].online || members[i].role == ROLE_VOTER || even || second);
             }
         }
     }
@@ -193,6 +208,19 @@ static void shrunk_to_two(void **state)
     settle(members, 2, 3, 2);
     assert_int_equal(members[1].role, ROLE_STANDBY);
     assert_int_equal(roles_plan(members, 1, 3, 2).id, 0);
+}
+
+/* The third member cannot take a vote, so the second one gets none. */
+static void no_second_voter_without_a_third(void **state)
+{
+    struct role_member members[3] = {leader_of(0), {.id = 2, .role = ROLE_STANDBY, .online = true, .ready = true}, {.id = 3, .role = ROLE_SPARE, .online = true}};
+    assert_int_equal(roles_plan(members, 3, 3, 2).id, 0);
+    members[1].role = ROLE_VOTER; /* as after a failed promotion of the third */
+    settle(members, 3, 3, 2);
+    assert_int_equal(members[1].role, ROLE_STANDBY);
+    members[2].ready = true;
+    settle(members, 3, 3, 2);
+    assert_int_equal(count(members, 3, ROLE_VOTER, 1), 3);
 }
 
 static void limits_lowered(void **state)
@@ -281,7 +309,7 @@ static void durations(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(growing), cmocka_unit_test(every_state), cmocka_unit_test(every_state_with_the_unready), cmocka_unit_test(shrunk_to_two),
-        cmocka_unit_test(limits_lowered), cmocka_unit_test(two_voters_with_one_successor),
+        cmocka_unit_test(no_second_voter_without_a_third), cmocka_unit_test(limits_lowered), cmocka_unit_test(two_voters_with_one_successor),
         cmocka_unit_test(domains_come_first), cmocka_unit_test(successor_of_the_same_domain), cmocka_unit_test(names), cmocka_unit_test(durations)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
