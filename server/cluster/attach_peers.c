@@ -9,6 +9,7 @@
 #include "server/core/base/phase.h"
 #include "server/core/base/state.h"
 #include "server/model/machine_support.h"
+#include "status_changes.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,6 +20,16 @@ enum {
 };
 
 struct attach_state attach = {.own_statuses = PTHREAD_MUTEX_INITIALIZER, .lock = PTHREAD_MUTEX_INITIALIZER};
+
+static uint64_t status_changes; /* protected by attach.lock */
+
+uint64_t attach_status_changes(void)
+{
+    pthread_mutex_lock(&attach.lock);
+    const uint64_t changes = status_changes;
+    pthread_mutex_unlock(&attach.lock);
+    return changes;
+}
 
 struct peer *attach__find(uint64_t id)
 {
@@ -43,6 +54,7 @@ struct peer *attach__get(uint64_t id)
 void attach__clear_instances(struct peer *peer)
 {
     struct instance_entry *entry = peer->instances;
+    status_changes++;
     HASH_CLEAR(hh, peer->instances); /* frees the table only; the entries stay linked */
     while (entry != NULL) {
         struct instance_entry *next = entry->hh.next;
@@ -125,6 +137,7 @@ void attach__put_instance(struct peer *peer, const Covey__Internal__V1__Instance
     struct instance_entry *entry = NULL;
     HASH_FIND_STR(peer->instances, key, entry);
     note_halt(peer, entry, key, status);
+    status_changes++;
     /* An unlisted instance counts as stopped, and no report follows when a stopped one is deleted. */
     if (status->status_code == 0 || (status->status_code == CODE_STOPPED && peer->told)) {
         if (entry != NULL) {

@@ -247,13 +247,12 @@ static struct task *take_task(struct worker *worker)
 }
 
 /* What a task has learned in an earlier term is outdated. Only the task's pass uses these fields while it runs. */
-static void run_pass(struct task *task, struct pass *pass, struct error *err)
+static int run_pass(struct task *task, struct pass *pass, struct error *err)
 {
     const struct reconcile_step *step = task->key.step;
     const uint64_t term = daemon_leading_term(the_daemon);
     if (term == 0) {
-        error_not_leader(err, daemon_leader_id(the_daemon));
-        return;
+        return error_not_leader(err, daemon_leader_id(the_daemon));
     }
     if (term != task->term) {
         task->term = term;
@@ -263,33 +262,34 @@ static void run_pass(struct task *task, struct pass *pass, struct error *err)
         pass->job = job_try(step->job, pass->item.id);
         if (pass->job == NULL) {
             pass->outcome = PASS_BUSY;
-            return;
+            return STATUS_OK;
         }
     }
     const int status = step->run(pass, err);
     job_end(&pass->job);
     if (status == STATUS_OK || status == STATUS_NOT_FOUND) {
         *err = (struct error)ERROR_INIT;
-        return;
+        return STATUS_OK;
     }
     if (pass->name != NULL && !step->has_conditions) {
         error_prefix(err, "Instance \"%s\" in project \"%s\"", pass->name, pass->project);
     }
     log_info("reconcile.failed", "step=%s id=%" PRId64 " error=\"%s\"", step->name, pass->item.id, err->text);
+    return status;
 }
 
 /* The caller holds the lock, as for the next two functions. An unreachable member has a condition of its own, and must
  * not wait long when it returns. */
-static void note_result(struct task *task, struct pass *pass, const struct error *err)
+static void note_result(struct task *task, struct pass *pass, int status, const struct error *err)
 {
     const int64_t now_ms = time_mono_ms();
-    task->was_busy = err->code == STATUS_OK && pass->outcome == PASS_BUSY;
+    task->was_busy = status == STATUS_OK && pass->outcome == PASS_BUSY;
     if (task->was_busy) {
         return;
     }
     free(task->failure);
     task->failure = NULL;
-    if (err->code == STATUS_OK || err->code == STATUS_UNAVAILABLE) {
+    if (status == STATUS_OK || status == STATUS_UNAVAILABLE) {
         task->failing_ms = 0;
     } else {
         task->failing_ms = task->failing_ms != 0 ? task->failing_ms : now_ms;
@@ -297,7 +297,7 @@ static void note_result(struct task *task, struct pass *pass, const struct error
         const int64_t pause_ms = (now_ms - task->failing_ms) / FAILURE_AGE_PER_PAUSE;
         pass->pause_ms = speedup_shorten(pause_ms < SCHEDULER_RETRY_MS ? pause_ms : SCHEDULER_RETRY_MS);
     }
-    if (err->code != STATUS_OK && pass->outcome != PASS_AWAITS_MEMBER) {
+    if (status != STATUS_OK && pass->outcome != PASS_AWAITS_MEMBER) {
         pass->outcome = PASS_LATER;
     }
 }
@@ -320,13 +320,13 @@ static void park_lane(struct lane *lane)
 }
 
 /* A deposed leader forgets the task, because the next leader finds it. */
-static void end_pass(struct task *task, struct pass *pass, struct error *err)
+static void end_pass(struct task *task, struct pass *pass, int status, struct error *err)
 {
     const bool is_deposed = err->not_leader && daemon_leading_term(the_daemon) == 0;
-    note_result(task, pass, err);
+    note_result(task, pass, status, err);
     if (pass->outcome == PASS_AWAITS_MEMBER) {
         park_lane(get_lane(task->key.step, pass->item.member));
-        if (err->code == STATUS_OK) {
+        if (status == STATUS_OK) {
             refuse_absent_member(err);
         }
     }
@@ -366,9 +366,9 @@ static int64_t run_worker(void *ud)
         arena_init(&arena);
         task->item.flags = 0;
         pthread_mutex_unlock(&queue.lock);
-        run_pass(task, &pass, &err);
+        const int status = run_pass(task, &pass, &err);
         pthread_mutex_lock(&queue.lock);
-        end_pass(task, &pass, &err);
+        end_pass(task, &pass, status, &err);
         worker->is_working = false;
     }
     int64_t pause_ms = BACKGROUND_DONE;
@@ -461,7 +461,10 @@ int reconcile_run(const struct reconcile_step *step, struct reconcile_item item,
         task->is_marked = task->phase == TASK_RUNNING;
         pthread_mutex_unlock(&queue.lock);
     }
-    return status == STATUS_OK && pass.outcome == PASS_AWAITS_MEMBER ? refuse_absent_member(err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return pass.outcome == PASS_AWAITS_MEMBER ? refuse_absent_member(err) : STATUS_OK;
 }
 
 /* ---- the sweep ---- */

@@ -123,8 +123,7 @@ static bool has_changed(const struct task *task, const char *key)
 static bool is_updating(struct task *task)
 {
     const struct instance *instance = task->now.instance;
-    return replicas_queue_has(instance->id) ||
-           name_locked(REPLICAS_LOCK, instance_url(&task->arena, "instances", instance->project, instance->name));
+    return replicas_queue_has(instance->id) || name_locked(REPLICAS_LOCK, instance_uuid(instance));
 }
 
 /* A replica from before the schedule was set may be of any age. */

@@ -468,5 +468,5 @@ void describe_bind(void)
     events_on_lifecycle(queue_object);
     references_set_observer(queue_instance);
     volumes_described_by(describe_now);
-    copies_settled_by(leftovers_settle);
+    leftovers_register();
 }

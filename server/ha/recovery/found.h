@@ -13,7 +13,7 @@ void describe_bind(void);
 void describe_tick(struct daemon *daemon, bool serves); /* on the controller's tick */
 
 /* ---- leftovers.c ---- */
-void leftovers_settle(void);
+void leftovers_register(void);
 
 /* ---- find.c ---- */
 struct found {

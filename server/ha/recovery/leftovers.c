@@ -1,10 +1,12 @@
 /* Settles volumes that were being created when the restored backup was taken, or when the last quorum was lost: rows of
  * volume_copies from an earlier epoch. An object may have switched to such a volume afterwards. In that case the volume
  * has a description, which is written before anything relies on the volume and before the former copy is deleted
- * (describe.c); it is kept, and `admin recover` finds it. The other volumes are deleted. Thread: the leader's sweep. */
+ * (describe.c); it is kept, and `admin recover` finds it. The other volumes are deleted. This is a step of the
+ * reconciler, with one pass for the whole cluster. */
 #include "found.h"
 
 #include "server/cluster/members.h"
+#include "server/core/scheduler/reconcile.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/pools/pools.h"
 #include "server/services/transfer/copies.h"
@@ -15,7 +17,7 @@
 enum {
     SCHEMA_STEP = 13, /* storage/schema/013_replicas.sql adds the last table that the query always needs */
     LEFTOVERS_MAX = 1000,
-    RETRY_MS = 60000,
+    RETRY_MS = 60000, /* for volumes whose member is offline */
 };
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
@@ -188,37 +190,53 @@ static int write_verdicts(struct sql *sql, void *ud, struct buf *result, struct 
     return status;
 }
 
-void leftovers_settle(void)
+static int settle_leftovers(struct pass *pass, struct error *err)
 {
-    static int64_t next_ms; /* only the sweep thread calls this */
-    struct arena arena;
-    struct leftover_list in = {.arena = &arena};
-    struct error err = ERROR_INIT;
-    if (time_mono_ms() < next_ms) {
-        return;
+    struct leftover_list in = {.arena = pass->arena};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_leftovers, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    next_ms = time_mono_ms() + RETRY_MS; /* retry for volumes whose member is offline */
-    arena_init(&arena);
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_leftovers, &in, NULL, &err);
-    struct verdicts verdicts = {&in, arena_alloc(&arena, in.count + 1), arena_alloc(&arena, in.count + 1)};
-    for (size_t i = 0; i < in.count && status == STATUS_OK; i++) {
+    struct verdicts verdicts = {&in, arena_alloc(pass->arena, in.count + 1), arena_alloc(pass->arena, in.count + 1)};
+    bool has_verdict = false;
+    for (size_t i = 0; i < in.count; i++) {
         read_description(&in, &in.items[i]);
     }
-    for (size_t i = 0; i < in.count && status == STATUS_OK; i++) {
+    for (size_t i = 0; i < in.count; i++) {
         verdicts.known[i] = find_user(&in, &in.items[i], &verdicts.has[i]);
+        has_verdict |= verdicts.known[i];
+        if (!verdicts.known[i]) {
+            pass->outcome = PASS_LATER;
+            pass->pause_ms = RETRY_MS;
+        }
         log_info("volume.left", "volume=%s text=\"%s\"", in.items[i].volume->id,
                  !verdicts.known[i] ? "its owner is not known yet"
                  : verdicts.has[i]  ? "kept because an object uses it"
                                     : "removed");
     }
-    if (status == STATUS_OK && in.count > 0) {
-        status = daemon_write(the_daemon, NULL, write_verdicts, &verdicts, NULL, NULL, NULL, &err);
-    }
-    if (status != STATUS_OK) {
-        log_info("volume.left", "error=\"%s\"", err.text);
-    }
     for (size_t i = 0; i < in.count; i++) {
         json_decref(in.items[i].about);
     }
-    arena_clear(&arena);
+    return has_verdict ? daemon_write(the_daemon, NULL, write_verdicts, &verdicts, NULL, NULL, NULL, err) : STATUS_OK;
+}
+
+static int find_leftovers(struct sql *sql, struct reconcile_list *owed, struct error *err)
+{
+    bool known = false;
+    const int status = db_schema_has(sql, SCHEMA_STEP, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
+    }
+    struct sql_stmt *s =
+        sql_query(sql, "SELECT 0, 0 FROM volume_copies WHERE operation = '' AND epoch < " COPIES_EPOCH " LIMIT 1", "");
+    return reconcile_list_add_rows(owed, s, err);
+}
+
+void leftovers_register(void)
+{
+    static const struct reconcile_step step = {.name = "leftovers",
+                                               .job = RECONCILE_NO_JOB,
+                                               .member_limit = 1,
+                                               .find = find_leftovers,
+                                               .run = settle_leftovers};
+    reconcile_add(&step);
 }

@@ -77,10 +77,9 @@ static int write_batch(struct sql *sql, void *ud, struct buf *result, struct err
     for (size_t i = 0; i < batch->check_count; i++) {
         struct due_instance *due = batch->checked[i];
         struct error why = ERROR_INIT;
-        due->confirmed =
-            batch->checks[i].unchanged &&
-            !name_locked(REPLICAS_LOCK, instance_url(&batch->arena, "instances", due->project, due->name)) &&
-            idle_check_confirm(sql, &batch->checks[i], &why) == STATUS_OK;
+        due->confirmed = batch->checks[i].unchanged &&
+                         !name_locked(REPLICAS_LOCK, instance_uuid(batch->checks[i].instance)) &&
+                         idle_check_confirm(sql, &batch->checks[i], &why) == STATUS_OK;
         if (why.code != STATUS_OK && why.code != STATUS_ABORTED) {
             *err = why;
             return (int)why.code;

@@ -14,14 +14,13 @@
 
 #define REPLICA_MEMBERS "replica.members"
 #define REPLICA_SCHEDULE "replica.schedule"
-#define REPLICAS_LOCK "Replication of" /* for name_lock(), with the instance's URL */
 
 enum { REPLICAS_MAX = 16 }; /* of one instance; the validator of replica.members has the same limit */
 
 /* How many replicas the instance should have. */
 size_t replicas_wanted(const struct instance *instance);
 /* Takes REPLICAS_LOCK. Blocks while another update or a verification of the instance runs, which can take hours. */
-int replicas_lock(const char *url, struct error *err);
+int replicas_lock(const char *uuid, struct error *err);
 
 /* ---- lease.c: the leader's side of leases ---- */
 
@@ -37,9 +36,10 @@ int lease_read_longest(struct sql *sql, uint64_t member, int64_t *ms, struct err
  * the member is `gone` for good. */
 int lease_await_end(uint64_t member, bool gone, struct error *err);
 
-/* ---- send.c: updates the replicas; the caller holds REPLICAS_LOCK ---- */
+/* ---- send.c: updates the replicas; the caller holds REPLICAS_LOCK for the instance's `uuid` ---- */
 
-int replicas_send(struct op *op, const Covey__V1__InstanceReplicasRequest *request, struct error *err);
+int replicas_send(struct op *op, const Covey__V1__InstanceReplicasRequest *request, const char *uuid,
+                  struct error *err);
 
 /* ---- send_request.c ---- */
 

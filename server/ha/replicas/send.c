@@ -33,6 +33,7 @@ enum {
 struct sending {
     struct op *op;
     const Covey__V1__InstanceReplicasRequest *request;
+    const char *uuid; /* of the instance whose lock the update has */
     struct online_members online;
     struct instance *instance;
     InstanceSpec *spec;
@@ -87,6 +88,9 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     const struct instance *instance = in->instance;
+    if (!str_eq(instance_uuid(instance), in->uuid)) {
+        return error_set(err, STATUS_ABORTED, "Another instance has taken the name meanwhile");
+    }
     const struct replica_filter replicas = {.instance = instance->id};
     if (replicas_load(sql, &replicas, arena, &in->replicas, &in->replica_count, err) != STATUS_OK ||
         replica_parts_known(sql, &in->has_parts, err) != STATUS_OK ||
@@ -579,10 +583,10 @@ static int send_all(struct sending *in, struct error *err)
 }
 
 /* A move may have brought the instance to the member of a replica, so the update must not be left to the schedule. */
-int replicas_send(struct op *op, const Covey__V1__InstanceReplicasRequest *request, struct error *err)
+int replicas_send(struct op *op, const Covey__V1__InstanceReplicasRequest *request, const char *uuid, struct error *err)
 {
     for (int attempt = 1;; attempt++) {
-        struct sending in = {.op = op, .request = request, .may_repeat = attempt < ATTEMPTS_MAX};
+        struct sending in = {.op = op, .request = request, .uuid = uuid, .may_repeat = attempt < ATTEMPTS_MAX};
         uuid_new(in.source);
         online_members(&in.online, op_arena(op));
         if (daemon_read(the_daemon, DB_LINEARIZABLE, read_state, &in, NULL, err) != STATUS_OK ||

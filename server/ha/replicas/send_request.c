@@ -5,10 +5,10 @@
 
 enum { TURN_MS = 24 * 3600 * 1000 };
 
-int replicas_lock(const char *url, struct error *err)
+int replicas_lock(const char *uuid, struct error *err)
 {
     const int64_t until_ms = time_mono_ms() + TURN_MS;
-    while (name_lock(REPLICAS_LOCK, url, ERROR_IGNORED) != STATUS_OK) { /* each try waits */
+    while (name_lock(REPLICAS_LOCK, uuid, ERROR_IGNORED) != STATUS_OK) { /* each try waits */
         if (!daemon_leads(the_daemon)) {
             return error_set(err, STATUS_UNAVAILABLE, "This member is no longer the leader");
         }
@@ -27,12 +27,14 @@ static int replicate_run(struct op *op, struct error *err)
     if (request == NULL) {
         return (int)err->code;
     }
-    const char *url = instance_url(op_arena(op), "instances", project_or_default(request->project), request->instance);
-    if (replicas_lock(url, err) != STATUS_OK) { /* scheduled and requested runs take turns */
+    struct instance *instance = NULL;
+    if (instance_find(project_or_default(request->project), request->instance, op_arena(op), &instance, NULL, err) !=
+            STATUS_OK ||
+        replicas_lock(instance_uuid(instance), err) != STATUS_OK) { /* scheduled and requested runs take turns */
         return (int)err->code;
     }
-    const int status = replicas_send(op, request, err);
-    name_unlock(REPLICAS_LOCK, url);
+    const int status = replicas_send(op, request, instance_uuid(instance), err);
+    name_unlock(REPLICAS_LOCK, instance_uuid(instance));
     return status;
 }
 

@@ -127,7 +127,8 @@ static int check_instance(struct sql *sql, struct sweep *in, const struct instan
     const char *url = instance_url(scratch, "instances", one->project, one->name);
     struct warned *warned =
         in->warned_count > 0 ? bsearch(url, in->warned, in->warned_count, sizeof *warned, by_url) : NULL;
-    struct due due = {.instance = one, .updating = replicas_queue_has(one->id) || name_locked(REPLICAS_LOCK, url)};
+    struct due due = {.instance = one,
+                      .updating = replicas_queue_has(one->id) || name_locked(REPLICAS_LOCK, instance_uuid(one))};
     struct replica_assessment assessment;
     struct planned_shutdown shutdown;
     if (warned != NULL) {

@@ -434,12 +434,12 @@ static int verify_run(struct op *op, struct error *err)
     }
     update_if_unknown(&in);
     /* An update replaces the copies of the volumes, but not those of their snapshots. */
-    const char *url = instance_url(in.arena, "instances", in.instance->project, in.instance->name);
-    if (replicas_lock(url, err) != STATUS_OK) {
+    const char *uuid = instance_uuid(in.instance);
+    if (replicas_lock(uuid, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool compared = plan(&in, err) == STATUS_OK && compare_all(&in, false, err) == STATUS_OK;
-    name_unlock(REPLICAS_LOCK, url);
+    name_unlock(REPLICAS_LOCK, uuid);
     if (!compared || compare_all(&in, true, err) != STATUS_OK) {
         return (int)err->code;
     }

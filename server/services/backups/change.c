@@ -259,7 +259,7 @@ static void run_sweep(void)
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, count_sweepable_backups, &count, NULL, &err);
     if (status == STATUS_OK && count > 0) { /* an idle cluster writes nothing */
         status = daemon_write(the_daemon, NULL, write_swept, &arena, NULL, NULL, NULL, &err);
-        copies_sweep();
+        copies_remove_later("");
     }
     if (status != STATUS_OK) {
         log_info("backups.sweep", "error=\"%s\"", err.text); /* the next round tries again */

@@ -1,6 +1,6 @@
 /* See copies.h. A volume is recorded before it is created, and the transaction that lets an object name it deletes the
  * record and records the former volume instead. After a crash at any moment, every volume is therefore either named or
- * recorded. Recorded volumes are removed as soon as their member can be reached: at once, or by the leader's sweep.
+ * recorded. Recorded volumes are removed as soon as their member can be reached: at once, or by the reconciler.
  *
  * IDs are used once, so a late removal finds nothing, even if a former leader sent it. Volumes that were being created
  * in an earlier epoch are left to server/ha/recovery, because a recovered database may be older than the volumes.
@@ -10,20 +10,17 @@
 #include "covey/internal/v1/agent.pb-c.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/operations/operations.h"
-#include "server/core/scheduler/scheduler.h"
+#include "server/core/base/names.h"
+#include "server/core/scheduler/reconcile.h"
 #include "server/services/pools/pools.h"
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 enum {
     STEP_COPIES = 4,       /* storage/schema/004_volume_copies.sql */
     STEP_KINDS = 7,        /* storage/schema/007_snapshots.sql: before it, all rows are roots */
     COPIES_ROUND_MAX = 64, /* rows in one read */
     REMOVE_MS = 600000,
-    UPDATE_WAIT_MS = 60000, /* for a replica update that uses a pool that is being deleted */
-    UPDATE_POLL_MS = 250,
 };
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
@@ -40,7 +37,7 @@ struct removal_round {
         VolumeSpec *spec;
     } found[COPIES_ROUND_MAX];
     size_t count;
-    bool orphans, earlier; /* such rows exist */
+    bool orphans; /* such rows exist */
 };
 
 static VolumeSpec *spec_of_row(struct sql_stmt *s, int column, struct arena *arena)
@@ -60,7 +57,7 @@ static int read_removable(struct sql *sql, void *ud, struct error *err)
     static const char orphans[] =
         "SELECT count(*) FROM volume_copies WHERE operation <> '' AND operation NOT IN (SELECT uuid FROM operations)";
     struct removal_round *in = ud;
-    int64_t orphan_count = 0, earlier_count = 0;
+    int64_t orphan_count = 0;
     bool known = false, kinds = false;
     in->count = 0;
     if (db_schema_has(sql, STEP_COPIES, &known, err) != STATUS_OK) {
@@ -96,14 +93,10 @@ static int read_removable(struct sql *sql, void *ud, struct error *err)
             return (int)err->code;
         }
     }
-    if (sql_get_int(sql, &orphan_count, err, orphans, "") != STATUS_OK ||
-        sql_get_int(sql, &earlier_count, err,
-                    "SELECT count(*) FROM volume_copies WHERE operation = '' AND epoch < " COPIES_EPOCH,
-                    "") != STATUS_OK) {
+    if (sql_get_int(sql, &orphan_count, err, orphans, "") != STATUS_OK) {
         return (int)err->code;
     }
     in->orphans = orphan_count > 0;
-    in->earlier = earlier_count > 0;
     return STATUS_OK;
 }
 
@@ -134,55 +127,52 @@ static int remove_from_host(const struct copy *copy, struct arena *arena, struct
     return agent_delete_instance(to_agent(copy->member, arena, REMOVE_MS), &instance, NULL, err);
 }
 
-static void remove_one(struct copy *copy, struct arena *arena)
+/* Sets `first` if this is the first failure. */
+static void remove_one(struct copy *copy, struct arena *arena, struct error *first)
 {
     struct error err = ERROR_INIT;
-    if (remove_from_host(copy, arena, &err) != STATUS_OK ||
-        daemon_write(the_daemon, NULL, write_removed, &copy->id, NULL, NULL, NULL, &err) != STATUS_OK) {
-        /* The next round tries again. */
-        log_info("volume.copy", "volume=%s error=\"%s\"", copy->spec->id, err.text);
-        error_prefix(&err, "Failed to free the deleted volume or snapshot %s", copy->spec->id);
-        scheduler_fail(&err);
+    if (remove_from_host(copy, arena, &err) == STATUS_OK &&
+        daemon_write(the_daemon, NULL, write_removed, &copy->id, NULL, NULL, NULL, &err) == STATUS_OK) {
+        return;
+    }
+    log_info("volume.copy", "volume=%s error=\"%s\"", copy->spec->id, err.text);
+    if (first->code == STATUS_OK) {
+        *first = err;
+        error_prefix(first, "Failed to free the deleted volume or snapshot %s", copy->spec->id);
     }
 }
 
-static void (*settle)(void);
-
-void copies_settled_by(void (*fn)(void))
+/* Tries all volumes, and returns the first failure. */
+static int try_removals(const char *uuid, uint64_t member, int64_t pool, struct error *err)
 {
-    settle = fn;
-}
-
-/* Returns whether volumes of an earlier epoch remain. */
-static bool remove_copies(const char *uuid, uint64_t member, int64_t pool)
-{
-    struct error err = ERROR_INIT;
-    int status = STATUS_OK;
-    struct removal_round *in = xcalloc(1, sizeof *in);
+    struct error first = ERROR_INIT;
+    AUTO(free_memory) struct removal_round *in = xcalloc(1, sizeof *in);
     in->uuid = uuid;
     in->member = member;
     in->pool = pool;
     do {
-        struct arena arena;
+        AUTO(arena_clear) struct arena arena;
         arena_init(&arena);
         in->arena = &arena;
-        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_removable, in, NULL, &err);
-        for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
-            remove_one(&in->found[i], &arena);
+        if (daemon_read(the_daemon, DB_LINEARIZABLE, read_removable, in, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        for (size_t i = 0; i < in->count; i++) {
+            remove_one(&in->found[i], &arena, &first);
             in->after = in->found[i].id;
         }
-        arena_clear(&arena);
-    } while (status == STATUS_OK && in->count == COPIES_ROUND_MAX);
-    if (status == STATUS_OK && in->orphans) {
-        status = daemon_write(the_daemon, NULL, write_orphans, NULL, NULL, NULL, NULL, &err);
+    } while (in->count == COPIES_ROUND_MAX);
+    if (in->orphans && daemon_write(the_daemon, NULL, write_orphans, NULL, NULL, NULL, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (status != STATUS_OK) {
-        log_debug("volume.copies", "error=\"%s\"", err.text); /* the next round tries again */
-        scheduler_fail(&err);
-    }
-    const bool earlier = status == STATUS_OK && in->earlier;
-    free(in);
-    return earlier;
+    *err = first;
+    return (int)first.code;
+}
+
+/* The reconciler repeats whatever fails. */
+static void remove_copies(const char *uuid, uint64_t member, int64_t pool)
+{
+    try_removals(uuid, member, pool, ERROR_IGNORED);
 }
 
 static void *remove_main(void *ud)
@@ -206,7 +196,7 @@ void copies_remove_later(const char *uuid)
 {
     char *own = xstrdup(uuid);
     if (!background_pause(0) || background_start("copy", remove_main, own) != 0) {
-        free(own); /* the sweep of this or the next leader removes them */
+        free(own); /* the reconciler of this or the next leader removes them */
     }
 }
 
@@ -215,41 +205,73 @@ void copies_remove_from(uint64_t member)
     remove_copies("", member, 0);
 }
 
-struct pool_emptying {
+struct pool_owners {
     int64_t pool;
-    int64_t is_updated; /* the pool has copies, which a running replica update may be using */
+    struct arena arena;
+    const char **uuids;
+    size_t count;
 };
 
-static int read_is_updated(struct sql *sql, void *ud, struct error *err)
+static int read_owners(struct sql *sql, void *ud, struct error *err)
 {
-    struct pool_emptying *in = ud;
-    return sql_get_int(sql, &in->is_updated, err,
-                       "SELECT EXISTS (SELECT 1 FROM volume_copies WHERE storage_pool_id = ?1)"
-                       " AND EXISTS (SELECT 1 FROM operations WHERE type = ?2 AND status < ?3)",
-                       "iii", in->pool, (int64_t)KIND_REPLICATE, (int64_t)OP_SUCCESS);
+    struct pool_owners *in = ud;
+    struct sql_stmt *s =
+        sql_query(sql, "SELECT DISTINCT uuid FROM volume_copies WHERE storage_pool_id = ?1", "i", in->pool);
+    while (sql_next(s)) {
+        in->uuids = arena_grow(&in->arena, in->uuids, in->count, sizeof(void *));
+        in->uuids[in->count++] = arena_strdup(&in->arena, sql_text(s, 0));
+    }
+    return sql_done(s, err);
 }
 
 /* A replica update outlasts its deleted instance, and the volumes that it reads cannot be removed meanwhile. The
  * deletion of the pool reports whatever remains. */
 void copies_remove_in(int64_t pool)
 {
-    const int64_t until_ms = time_mono_ms() + UPDATE_WAIT_MS;
-    struct pool_emptying in = {.pool = pool};
-    for (;;) {
-        const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_is_updated, &in, NULL, ERROR_IGNORED);
-        remove_copies("", 0, pool);
-        if (status != STATUS_OK || in.is_updated == 0 || time_mono_ms() >= until_ms) {
-            return;
+    struct pool_owners in = {.pool = pool};
+    arena_init(&in.arena);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_owners, &in, NULL, ERROR_IGNORED) == STATUS_OK) {
+        for (size_t i = 0; i < in.count && name_lock(REPLICAS_LOCK, in.uuids[i], ERROR_IGNORED) == STATUS_OK; i++) {
+            name_unlock(REPLICAS_LOCK, in.uuids[i]);
         }
-        usleep(UPDATE_POLL_MS * 1000);
     }
+    arena_clear(&in.arena);
+    remove_copies("", 0, pool);
 }
 
-void copies_sweep(void)
+/* ---- the reconciler's step; its objects are members, because a member's volumes are removed in order ---- */
+
+static int find_members(struct sql *sql, struct reconcile_list *owed, struct error *err)
 {
-    if (remove_copies("", 0, 0) && settle != NULL) {
-        settle();
+    bool known = false;
+    const int status = db_schema_has(sql, STEP_COPIES, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
     }
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT DISTINCT node_id, node_id FROM volume_copies"
+                                   " WHERE (operation = '' AND epoch = " COPIES_EPOCH ")"
+                                   " OR (operation <> '' AND operation NOT IN (SELECT uuid FROM operations))",
+                                   "");
+    return reconcile_list_add_rows(owed, s, err);
+}
+
+/* To the reconciler, NOT_FOUND would mean that nothing is owed. */
+static int free_volumes(struct pass *pass, struct error *err)
+{
+    const int status = try_removals("", pass->item.member, 0, err);
+    if (status != STATUS_NOT_FOUND) {
+        return status;
+    }
+    err->code = STATUS_FAILED_PRECONDITION;
+    return STATUS_FAILED_PRECONDITION;
+}
+
+void copies_register(void)
+{
+    static const struct reconcile_step step = {
+        .name = "free-volumes", .job = RECONCILE_NO_JOB, .member_limit = 1, .find = find_members, .run = free_volumes};
+    reconcile_add(&step);
 }
 
 int copy_add(struct sql *sql, struct copy_owner owner, Covey__Internal__V1__VolumeKind kind, uint64_t member,

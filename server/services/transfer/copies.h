@@ -17,6 +17,9 @@ struct copy_owner {
 #define VOLUME_SNAPSHOT COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT
 #define VOLUME_BACKUP COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_BACKUP
 
+/* For name_lock(), with the instance's UUID: an update of its replicas has this lock while it uses their volumes. */
+#define REPLICAS_LOCK "Replication of"
+
 /* The epoch of new rows. A standalone server is in the epoch with which its cluster will begin. */
 #define COPIES_EPOCH "coalesce((SELECT epoch FROM cluster WHERE id = 1), 1)"
 
@@ -43,14 +46,13 @@ int copies_write_give_up(struct sql *sql, void *ud, struct buf *result, struct e
 
 /* ---- outside transactions ---- */
 
-/* Removes the owner's marked volumes. The sweep retries those that fail or whose member is offline. */
+/* Removes the owner's marked volumes. The reconciler retries those that fail or whose member is offline. */
 void copies_remove(const char *uuid);
 void copies_remove_on(const char *uuid, uint64_t member);
 void copies_remove_later(const char *uuid); /* returns at once */
 void copies_remove_from(uint64_t member);   /* all marked volumes of the member */
 void copies_remove_in(int64_t pool);        /* all marked volumes in the pool */
-void copies_sweep(void);                    /* one round of the leader's sweep */
-/* Sets the function that decides about volumes of an earlier epoch. The sweep calls it while there are any. */
-void copies_settled_by(void (*fn)(void));
+/* At startup: adds the reconciler's step. Volumes of an earlier epoch are left to server/ha/recovery. */
+void copies_register(void);
 
 #endif

@@ -7,7 +7,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
-#include "server/core/scheduler/scheduler.h"
+#include "server/services/instances/read/pass_instance.h"
 
 enum {
     STEP_SAVED_STATES = 33, /* storage/schema/033_machine_state.sql */
@@ -57,67 +57,57 @@ void state_files_check(struct instance *instance, const Covey__Internal__V1__Ins
     struct error err = ERROR_INIT;
     if (runtimes_can_save(instance->type) && check_root(instance, spec, arena, &err) != STATUS_OK) {
         log_info("machine.state", "instance=%s project=%s error=\"%s\"", instance->name, instance->project, err.text);
-        scheduler_fail_instance(instance->project, instance->name, &err);
     }
 }
 
-struct unconfirmed {
-    struct arena arena;
-    struct instance **instances;
-    size_t count;
-};
+#define UNCONFIRMED                                                                                                    \
+    " FROM saved_states s CROSS JOIN instances i ON i.id = s.instance_id"                                              \
+    " WHERE s.snapshot_id IS NULL AND NOT i.stateful AND i.phase = ?1"
 
-static int read_unconfirmed(struct sql *sql, void *ud, struct error *err)
+static int find_unconfirmed(struct sql *sql, struct reconcile_list *owed, struct error *err)
 {
-    struct unconfirmed *in = ud;
     bool known = false;
-    int status = db_schema_has(sql, STEP_SAVED_STATES, &known, err);
+    const int status = db_schema_has(sql, STEP_SAVED_STATES, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT i.id FROM saved_states s JOIN instances i ON i.id = s.instance_id"
-                                   " WHERE s.snapshot_id IS NULL AND NOT i.stateful AND i.phase = ?1",
-                                   "i", (int64_t)PHASE_CREATED);
-    while (status == STATUS_OK && sql_next(s)) {
-        in->instances = arena_grow(&in->arena, in->instances, in->count, sizeof(void *));
-        status = instance_load_id(sql, sql_int(s, 0), &in->arena, &in->instances[in->count++], err);
-    }
-    if (status != STATUS_OK) {
-        sql_done(s, ERROR_IGNORED);
-        return status;
-    }
-    return sql_done(s, err);
+    return reconcile_list_add_rows(
+        owed, sql_query(sql, "SELECT i.id, i.node_id" UNCONFIRMED, "i", (int64_t)PHASE_CREATED), err);
 }
 
-/* A member that is shutting down may still be writing the state. */
-static void confirm(const struct instance *listed, struct arena *arena)
+struct confirmation {
+    struct pass *pass;
+    struct pass_instance found;
+};
+
+/* NOT_FOUND if the job before has stored the result. */
+static int read_unconfirmed(struct sql *sql, void *ud, struct error *err)
 {
-    struct instance *instance = NULL;
-    Covey__Internal__V1__InstanceSpec *spec = NULL;
-    if (!member_online(the_daemon, listed->member) || attach_member_stopping(listed->member)) {
-        return;
+    struct confirmation *in = ud;
+    int64_t id = 0;
+    if (sql_get_int(sql, &id, err, "SELECT i.id" UNCONFIRMED " AND s.instance_id = ?2", "ii", (int64_t)PHASE_CREATED,
+                    in->pass->item.id) != STATUS_OK) {
+        return (int)err->code;
     }
-    AUTO(job_end) struct job *job = job_try(JOB_UPDATE, listed->id);
-    if (job != NULL &&
-        instance_find(listed->project, listed->name, arena, &instance, &spec, ERROR_IGNORED) == STATUS_OK &&
-        instance->id == listed->id) {
-        state_files_check(instance, spec, arena);
-    }
+    return pass_instance_load(sql, in->pass, &in->found, err);
 }
 
-/* The next sweep repeats whatever fails. */
-void state_files_sweep(void)
+static int confirm(struct pass *pass, struct error *err)
 {
-    struct unconfirmed in = {0};
-    arena_init(&in.arena);
-    if (scheduler_read(DB_LOCAL, read_unconfirmed, &in) == STATUS_OK) {
-        for (size_t i = 0; i < in.count; i++) {
-            confirm(in.instances[i], &in.arena);
-        }
+    struct confirmation in = {.pass = pass};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_unconfirmed, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    arena_clear(&in.arena);
+    /* A member that is shutting down may still be writing the state. The next sweep finds the machine again. */
+    const uint64_t member = in.found.instance->member;
+    if (!member_online(the_daemon, member) || attach_member_stopping(member)) {
+        return STATUS_OK;
+    }
+    return check_root(in.found.instance, in.found.spec, pass->arena, err);
 }
+
+const struct reconcile_step saved_state_step = {
+    .name = "saved-state", .job = JOB_APPLY, .member_limit = 1, .find = find_unconfirmed, .run = confirm};
 
 /* ---- files without a record ---- */
 

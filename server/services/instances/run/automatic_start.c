@@ -61,6 +61,48 @@ bool automatic_start_is_queued(const Covey__V1__Operation *operation)
     return false;
 }
 
+int automatic_start_await(Covey__V1__Operation **operation, struct arena *arena, struct error *err)
+{
+    const int64_t until_ms = time_mono_ms() + INSTANCE_START_MS;
+    const struct rpc_options options = {.timeout_ms = INSTANCE_START_MS};
+    Covey__V1__WaitOperationRequest wait = COVEY__V1__WAIT_OPERATION_REQUEST__INIT;
+    wait.id = (*operation)->id;
+    wait.timeout = arena_printf(arena, "%d", QUEUED_PAUSE_S);
+    while ((*operation)->status_code < OP_SUCCESS && !automatic_start_is_queued(*operation)) {
+        ProtobufCMessage *answer = NULL;
+        if (time_mono_ms() >= until_ms) {
+            return error_set(err, STATUS_DEADLINE_EXCEEDED, "The start has not ended within %d seconds",
+                             INSTANCE_START_MS / 1000);
+        }
+        const int status =
+            call_own_dispatcher(&options, "covey.v1.Operations", "WaitOperation", &wait.base, &answer, arena, err);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        *operation = (Covey__V1__Operation *)answer;
+    }
+    return STATUS_OK;
+}
+
+int automatic_start_resume(const struct instance *instance, struct arena *arena, Covey__V1__Operation **operation,
+                           struct error *err)
+{
+    const struct start_condition condition = {.member = instance->member,
+                                              .created_ns = instance->created_ns,
+                                              .used_ns = instance->used_ns,
+                                              .generation = instance->power.generation,
+                                              .event = POWER_RESUME};
+    log_info("instance.autorestart", "instance=%s project=%s", instance->name, instance->project);
+    const int status =
+        automatic_start_request(instance->project, instance->name, &condition, ASK_MS, arena, operation, err);
+    if (status != STATUS_ABORTED) {
+        return status;
+    }
+    *operation = NULL;
+    *err = (struct error)ERROR_INIT;
+    return STATUS_OK;
+}
+
 static bool read_number(const struct rpc_call *call, const char *key, int64_t min, int64_t *out)
 {
     const char *text = rpc_metadata(call, key);

@@ -24,9 +24,14 @@ int automatic_start_request(const char *project, const char *name, const struct 
                             struct error *err);
 /* Whether the start is waiting for another operation on its instance, such as a long copy. */
 bool automatic_start_is_queued(const Covey__V1__Operation *operation);
+/* Waits until the start has ended or is queued, and updates the operation. A queued start must not hold up others. */
+int automatic_start_await(Covey__V1__Operation **operation, struct arena *arena, struct error *err);
 
 /* ---- on the leader ---- */
 
+/* Requests the start of an instance that should run. *operation is NULL if a newer request takes precedence. */
+int automatic_start_resume(const struct instance *instance, struct arena *arena, Covey__V1__Operation **operation,
+                           struct error *err);
 /* Reads the condition of an UpdateInstanceState call. Only members and the Unix socket's clients can set it. */
 int start_condition_read(const struct rpc_call *call, struct start_condition *out, struct error *err);
 int start_condition_check(const struct start_condition *condition, const struct instance *instance, struct error *err);

@@ -19,8 +19,6 @@ enum {
     AUTOSTART_LOG_MS = 60000, /* between log lines while there is no leader, or this member does not count as online */
     AUTOSTART_RETRY_MIN_MS = 50,
     AUTOSTART_RETRY_MAX_MS = 1000,
-    AUTOSTART_ONE_MS = 180000, /* for one start */
-    AUTOSTART_POLL_S = 3,
     AUTOSTART_DELAY_MAX_S = 3600,
     AWAITED_UNKNOWN_MS = 10000, /* how long `waitready` waits while it is unknown what to start */
     AWAITED_STARTS_MS = 300000, /* and for the starts; less than the systemd unit's time limit */
@@ -236,30 +234,6 @@ static int request_start(const struct candidate *candidate, struct arena *arena,
     }
 }
 
-/* A start that is queued must not hold up the other instances. Its failure is recorded in its power state. */
-static int await_start(Covey__V1__Operation **operation, struct arena *arena, struct error *err)
-{
-    const int64_t until_ms = time_mono_ms() + AUTOSTART_ONE_MS;
-    const struct rpc_options options = {.timeout_ms = AUTOSTART_ONE_MS};
-    Covey__V1__WaitOperationRequest wait = COVEY__V1__WAIT_OPERATION_REQUEST__INIT;
-    wait.id = (*operation)->id;
-    wait.timeout = arena_printf(arena, "%d", AUTOSTART_POLL_S);
-    while ((*operation)->status_code < OP_SUCCESS && !automatic_start_is_queued(*operation)) {
-        ProtobufCMessage *answer = NULL;
-        if (time_mono_ms() >= until_ms) {
-            return error_set(err, STATUS_DEADLINE_EXCEEDED, "The start has not ended within %d seconds",
-                             AUTOSTART_ONE_MS / 1000);
-        }
-        const int status =
-            call_own_dispatcher(&options, "covey.v1.Operations", "WaitOperation", &wait.base, &answer, arena, err);
-        if (status != STATUS_OK) {
-            return status;
-        }
-        *operation = (Covey__V1__Operation *)answer;
-    }
-    return STATUS_OK;
-}
-
 static void autostart_one(struct daemon *daemon, const struct candidate *candidate)
 {
     const Covey__V1__Instance *instance = candidate->instance;
@@ -270,7 +244,7 @@ static void autostart_one(struct daemon *daemon, const struct candidate *candida
     int status = request_start(candidate, &arena, &operation, &err);
     const bool gone = status == STATUS_NOT_FOUND; /* deleted or renamed since it was selected */
     if (status == STATUS_OK) {
-        status = await_start(&operation, &arena, &err);
+        status = automatic_start_await(&operation, &arena, &err);
     }
     const char *failure = status != STATUS_OK ? err.text : operation->err;
     if (gone || str_eq(failure, AUTOMATIC_START_CANCELLED)) { /* an operation has only the text of its error */

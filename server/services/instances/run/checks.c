@@ -3,13 +3,13 @@
 
 #include "automatic_start.h"
 #include "due_start.h"
-#include "lifecycle.h"
+#include "power.h"
 #include "restart_delay.h"
 #include "server/agent/devices/device_check.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
-#include "server/core/scheduler/scheduler.h"
+#include "server/cluster/status_changes.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/project_name.h"
 #include "server/services/instances/instance.h"
@@ -18,11 +18,10 @@
 
 enum {
     DEVICE_CHECK_MS = 5000,
-    UNEXPLAINED_MS = 4000,         /* an exit may be handled, or a start requested, in this time */
-    IGNORED_STOP_MS = 3600 * 1000, /* the longest boot.host_shutdown_timeout */
+    UNEXPLAINED_MS = 4000, /* an exit may be handled, or a start requested, in this time */
 };
 
-/* An instance whose status differs from its desired state, or that may be in a restart loop. */
+/* An instance that is not at rest and does not run, or that may be in a restart loop. */
 struct mismatch {
     int64_t id;
     uint64_t member;
@@ -36,6 +35,7 @@ struct round {
     struct arena arena;
     struct mismatch *list; /* sorted by ID */
     size_t count;
+    bool is_incomplete; /* a member was not in service */
 };
 
 static struct {
@@ -86,12 +86,12 @@ static void keep_mismatches(struct round *round)
     for (size_t i = 0; i < round->count; i++) {
         struct mismatch one = round->list[i];
         if (!attach_member_ready(one.member) || attach_member_stopping(one.member)) {
+            round->is_incomplete = true;
             continue;
         }
         one.code = instance_status(the_daemon, one.member, one.project, one.name, NULL);
-        if (code_alive(one.code) == power_awaits_exit(one.power.state) ||
-            (power_should_run(one.power.state) &&
-             (!code_alive(one.code) || restart_delay_loops(one.id, NULL, time_mono_ms())))) {
+        if (!code_alive(one.code) ||
+            (power_should_run(one.power.state) && restart_delay_loops(one.id, NULL, time_mono_ms()))) {
             round->list[kept++] = one;
         }
     }
@@ -224,20 +224,6 @@ static int read_findings(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
-static int withdraw_ignored_stops(const struct round *round, struct error *err)
-{
-    for (size_t i = 0; i < round->count; i++) {
-        const struct mismatch *one = &round->list[i];
-        struct power_change change = {
-            .instance = one->id, .event = POWER_STOP_REFUSED, .generation = one->power.generation};
-        if (code_alive(one->code) && one->since_ms != 0 && time_mono_ms() - one->since_ms >= IGNORED_STOP_MS &&
-            power_write(&change, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    return STATUS_OK;
-}
-
 static int run_round(struct round *round, struct error *err)
 {
     struct findings_of_round findings = {.round = round};
@@ -249,7 +235,7 @@ static int run_round(struct round *round, struct error *err)
         return (int)err->code;
     }
     conditions_replace(WARNING_INSTANCE_NOT_RUNNING, true, findings.list, findings.count);
-    return withdraw_ignored_stops(round, err);
+    return STATUS_OK;
 }
 
 int instances_check_power(struct error *err)
@@ -271,39 +257,31 @@ int instances_check_power(struct error *err)
     return status;
 }
 
-/* Copies the instances that the last check found running with a recorded stop whose operation has ended. */
-static void list_unfinished_stops(struct round *out)
+static int read_nothing(struct sql *sql, void *ud, struct error *err)
 {
-    pthread_mutex_lock(&checks.lock);
-    for (size_t i = 0; checks.last != NULL && i < checks.last->count; i++) {
-        const struct mismatch *one = &checks.last->list[i];
-        if (one->power.state == POWER_STOPPING && !one->power.pending && one->since_ms != 0) {
-            out->list = arena_grow(&out->arena, out->list, out->count, sizeof *out->list);
-            out->list[out->count++] = (struct mismatch){.project = arena_strdup(&out->arena, one->project),
-                                                        .name = arena_strdup(&out->arena, one->name),
-                                                        .power.generation = one->power.generation,
-                                                        .since_ms = one->since_ms};
-        }
-    }
-    pthread_mutex_unlock(&checks.lock);
+    return STATUS_OK;
 }
 
-void instances_repeat_stops(void)
+int instances_check_power_if_changed(struct error *err)
 {
-    struct error err = ERROR_INIT;
-    struct round stops = {0};
-    int status = STATUS_OK;
-    arena_init(&stops.arena);
-    list_unfinished_stops(&stops);
-    for (size_t i = 0; i < stops.count && status == STATUS_OK; i++) {
-        const struct mismatch *one = &stops.list[i];
-        status = instance_repeat_stop(one->project, one->name, one->power.generation, time_mono_ms() - one->since_ms,
-                                      &stops.arena, &err);
-        if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
-            scheduler_fail_instance(one->project, one->name, &err);
-        }
+    static uint64_t checked_revision, checked_changes; /* only the sweep's thread uses these */
+    const uint64_t changes = attach_status_changes();
+    uint64_t revision = 0;
+    if (daemon_read(the_daemon, DB_LOCAL, read_nothing, NULL, &revision, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    arena_clear(&stops.arena);
+    pthread_mutex_lock(&checks.lock);
+    const bool was_clean = checks.last != NULL && checks.last->count == 0 && !checks.last->is_incomplete;
+    pthread_mutex_unlock(&checks.lock);
+    if (was_clean && revision == checked_revision && changes == checked_changes) {
+        return STATUS_OK;
+    }
+    if (instances_check_power(err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    checked_revision = revision;
+    checked_changes = changes;
+    return STATUS_OK;
 }
 
 static void *devices_main(void *ud)

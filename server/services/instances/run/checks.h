@@ -4,12 +4,10 @@
 
 #include "proto/core/error.h"
 
-/* On the leader: reports the instances that should run and do not, although their member is in service, and withdraws
- * the stops that guests have ignored. Blocks. */
+/* On the leader: reports the instances that should run and do not, although their member is in service. Blocks. */
 int instances_check_power(struct error *err);
-/* After that check: carries out the stops that are still recorded although their operations have failed. Ends at the
- * first member that does not answer. Blocks. */
-void instances_repeat_stops(void);
+/* For the sweep: the same, unless the last check found nothing, and neither the database nor a status has changed. */
+int instances_check_power_if_changed(struct error *err);
 /* At the daemon's start: checks the devices of this member's instances from now on. */
 void instances_watch_devices(void);
 

@@ -1,5 +1,5 @@
 /* The record that an operation means to start an instance, in case the operation loses the member first
- * (docs/design/power.md). due_start_sweep.h acts on the records. On the leader. The functions change nothing while a
+ * (docs/design/power.md). due_start_step.c acts on the records. On the leader. The functions change nothing while a
  * member is too old for the table. */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_RUN_DUE_START_H
 #define COVEY_SERVER_SERVICES_INSTANCES_RUN_DUE_START_H

@@ -1,110 +1,31 @@
-/* See halted.h. Members report each exit once, and all instances again to a new leader. Thread: the sweep's, or one
- * that is started for a report. */
+/* See halted.h. Members report each exit once, and all instances again to a new leader. The reports that may need an
+ * action become passes of the reconciler. */
 #include "halted.h"
 
 #include "automatic_start.h"
 #include "lifecycle.h"
+#include "power_steps.h"
 #include "ready.h"
 #include "restart_delay.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
-#include "server/core/base/cluster_calls.h"
-#include "server/core/scheduler/scheduler.h"
 #include "server/model/oci_rules.h"
 #include "server/services/instances/machines/state_files.h"
+#include "server/services/instances/read/pass_instance.h"
 #include <inttypes.h>
-#include <pthread.h>
-#include <stdatomic.h>
-#include <stdlib.h>
-#include <string.h>
-#include <uthash.h>
 
 enum {
-    RESTARTS_MAX = 10, /* of one instance by boot.autorestart within the window; then it stays stopped */
-    RESTART_WINDOW_MS = 60 * 1000,
-    RETRY_MS = 250, /* for a busy instance; after INSTANCE_SWEEP_MS only the sweep retries */
+    RETRY_MS = 250,
+    QUICK_RETRIES_MAX = 8, /* of a pass that has failed; the later ones wait for a sweep */
 };
 
-struct report { /* at most one per instance */
-    char *key;  /* "project/name" */
-    char *project, *name;
-    int64_t id;     /* 0: there is no such instance */
-    bool alive;     /* by the latest report */
-    bool changed;   /* it has exited or rebooted, and was not just reported for the first time */
-    bool matters;   /* the row may disagree with the host, or the instance may have rebooted */
-    bool seen_idle; /* no operation held it in the round before */
-    int64_t due_ms; /* of an application's restart */
-    UT_hash_handle hh;
+enum report_flag {
+    REPORTED_ALIVE = 1 << 0,
+    REPORTED_STOPPED = 1 << 1,
+    REPORTED_CHANGE = 1 << 2, /* it has exited or rebooted, and was not just reported for the first time */
 };
-
-struct restarts {
-    int64_t id;
-    int64_t times_ms[RESTARTS_MAX]; /* a ring */
-    size_t count;
-    UT_hash_handle hh;
-};
-
-static struct {
-    pthread_mutex_t lock; /* held for a whole round; protects the tables */
-    struct report *reports;
-    struct restarts *restarts;
-    atomic_bool has_news;
-} halted = {.lock = PTHREAD_MUTEX_INITIALIZER};
-
-/* ---- boot.autorestart ---- */
-
-/* Counts a restart; false when the instance has had too many. */
-static bool count_restart(int64_t id)
-{
-    const int64_t now_ms = time_mono_ms();
-    struct restarts *one = NULL;
-    HASH_FIND(hh, halted.restarts, &id, sizeof id, one);
-    if (one == NULL) {
-        one = xcalloc(1, sizeof *one);
-        one->id = id;
-        HASH_ADD(hh, halted.restarts, id, sizeof one->id, one);
-    }
-    int64_t *oldest_ms = &one->times_ms[one->count % RESTARTS_MAX];
-    if (one->count >= RESTARTS_MAX && now_ms - *oldest_ms < RESTART_WINDOW_MS) {
-        return false;
-    }
-    *oldest_ms = now_ms;
-    one->count++;
-    return true;
-}
-
-static void forget_old_restarts(void)
-{
-    struct restarts *one = NULL, *next = NULL;
-    HASH_ITER(hh, halted.restarts, one, next)
-    {
-        if (time_mono_ms() - one->times_ms[(one->count - 1) % RESTARTS_MAX] >= RESTART_WINDOW_MS) {
-            HASH_DEL(halted.restarts, one); // NOLINT(clang-analyzer-unix.Malloc): it misreads uthash
-            free(one);
-        }
-    }
-}
-
-static struct start_condition restart_condition(const struct instance *instance)
-{
-    return (struct start_condition){.member = instance->member,
-                                    .created_ns = instance->created_ns,
-                                    .used_ns = instance->used_ns,
-                                    .generation = instance->power.generation,
-                                    .event = POWER_RESUME};
-}
-
-/* Does not wait for the operation. */
-static int request_start(const char *project, const char *name, const struct start_condition *condition,
-                         struct arena *arena, struct error *err)
-{
-    Covey__V1__Operation *operation = NULL;
-    log_info("instance.autorestart", "instance=%s project=%s", name, project);
-    const int status = automatic_start_request(project, name, condition, ASK_MS, arena, &operation, err);
-    return status == STATUS_ABORTED ? STATUS_OK : status;
-}
 
 /* ---- one instance ---- */
 
@@ -178,16 +99,13 @@ bool instance_claim_restart(const struct instance *instance, const Covey__Intern
     if (is_application(instance)) {
         return restart_delay_left_ms(instance->id, instance->used_ns, time_mono_ms()) == 0;
     }
-    pthread_mutex_lock(&halted.lock);
-    const bool allowed = count_restart(instance->id);
-    pthread_mutex_unlock(&halted.lock);
-    return allowed;
+    return restart_delay_count(instance->id, time_mono_ms());
 }
 
 int instance_request_restart(const struct instance *instance, struct arena *arena, struct error *err)
 {
-    const struct start_condition condition = restart_condition(instance);
-    return request_start(instance->project, instance->name, &condition, arena, err);
+    Covey__V1__Operation *operation = NULL;
+    return automatic_start_resume(instance, arena, &operation, err);
 }
 
 void instance_restart_now(const struct instance *instance, struct arena *arena)
@@ -313,10 +231,12 @@ int instance_delete_ended(const struct instance *instance, const Covey__Internal
     return end_run(instance, spec, &(struct power_change){.event = POWER_EXITED, .by_holder = true}, arena, err);
 }
 
-/* Sets `restart` if the instance is to be started again, or `waits` if that is not due yet. */
-static int handle_exit(struct report *report, struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
-                       struct arena *arena, struct start_condition *restart, bool *waits, struct error *err)
+/* ---- the exit step ---- */
+
+static int handle_exit(struct pass *pass, struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                       struct error *err)
 {
+    struct arena *arena = pass->arena;
     struct power_report host = {0};
     if (power_ask_host(instance->member, spec, arena, &host, err) != STATUS_OK) {
         return (int)err->code;
@@ -337,16 +257,15 @@ static int handle_exit(struct report *report, struct instance *instance, const C
     }
     if (restarts && is_application(instance)) {
         const int64_t run = retries ? -instance->power.generation : instance->used_ns; /* differs for each attempt */
-        const int64_t now_ms = time_mono_ms(), left_ms = restart_delay_left_ms(instance->id, run, now_ms);
-        report->due_ms = now_ms + left_ms;
-        *waits = left_ms > 0;
+        pass->pause_ms = restart_delay_left_ms(instance->id, run, time_mono_ms());
     }
-    if (*waits) {
+    if (pass->pause_ms > 0) {
+        pass->outcome = PASS_TIMED;
         return STATUS_OK;
     }
-    if (restarts && (is_application(instance) || count_restart(instance->id))) {
-        *restart = restart_condition(instance);
-        return STATUS_OK;
+    if (restarts && (is_application(instance) || restart_delay_count(instance->id, time_mono_ms()))) {
+        job_end(&pass->job); /* the start is a job of its own */
+        return instance_request_restart(instance, arena, err);
     }
     change = result_of(POWER_EXITED, &host);
     if (restarts) {
@@ -359,23 +278,23 @@ static int handle_exit(struct report *report, struct instance *instance, const C
     return end_run(instance, spec, &change, arena, err);
 }
 
-/* With the instance locked. Sets `waits` if a request's operation has to end first. */
-static int examine_instance(struct report *report, struct arena *arena, struct start_condition *restart, bool *waits,
-                            struct error *err)
+static int examine_instance(struct pass *pass, struct error *err)
 {
-    struct instance *instance = NULL;
-    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    struct arena *arena = pass->arena;
+    struct pass_instance found = {0};
     Covey__V1__InstanceState *state = NULL;
-    if (instance_find(report->project, report->name, arena, &instance, &spec, err) != STATUS_OK) {
+    if (pass_instance_find(pass, &found, err) != STATUS_OK) {
         return (int)err->code;
     }
+    struct instance *instance = found.instance;
+    const Covey__Internal__V1__InstanceSpec *spec = found.spec;
     /* A member that returns reports its instances again. */
-    if (instance->id != report->id || instance->phase != PHASE_CREATED ||
-        !member_online(the_daemon, instance->member) || attach_member_stopping(instance->member)) {
+    if (instance->phase != PHASE_CREATED || !member_online(the_daemon, instance->member) ||
+        attach_member_stopping(instance->member)) {
         return STATUS_OK;
     }
     if (instance->power.pending) {
-        *waits = true;
+        pass->outcome = PASS_BUSY;
         return STATUS_OK;
     }
     if (agent_get_instance_state(to_agent(instance->member, arena, INSTANCE_STATE_WAIT_MS), spec, &state, err) !=
@@ -386,7 +305,7 @@ static int examine_instance(struct report *report, struct arena *arena, struct s
         /* The report of an early exit may have arrived before the start noted the instance as running. */
         instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);
         state_files_check(instance, spec, arena); /* its host may have saved it without a leader */
-        return handle_exit(report, instance, spec, arena, restart, waits, err);
+        return handle_exit(pass, instance, spec, err);
     }
     if (state->pid <= 0) {
         return STATUS_OK;
@@ -395,187 +314,178 @@ static int examine_instance(struct report *report, struct arena *arena, struct s
         record_result(instance, (struct power_change){.event = POWER_STARTED}, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return report->changed ? instance_check_ready(instance, state->pid, err) : STATUS_OK;
+    return (pass->item.flags & REPORTED_CHANGE) != 0 ? instance_check_ready(instance, state->pid, err) : STATUS_OK;
 }
 
-/* Returns false if the report has to wait. */
-static bool handle_report(struct report *report)
-{
-    const bool was_idle = report->seen_idle;
-    if (report->id == 0) {
-        return true;
-    }
-    if (report->matters && time_mono_ms() < report->due_ms) {
-        return false;
-    }
-    AUTO(job_end) struct job *job = job_try(report->matters ? JOB_CHECK : JOB_INSPECT, report->id);
-    report->seen_idle = job != NULL;
-    if (!report->seen_idle || !report->matters) {
-        return was_idle && report->seen_idle; /* a start may have ended after the row was read */
-    }
-    struct arena arena;
-    struct error err = ERROR_INIT;
-    struct start_condition restart = {0};
-    arena_init(&arena);
-    bool waits = false;
-    int status = examine_instance(report, &arena, &restart, &waits, &err);
-    job_end(&job);
-    if (status == STATUS_OK && restart.member != 0) {
-        status = request_start(report->project, report->name, &restart, &arena, &err);
-    }
-    arena_clear(&arena);
-    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
-        log_info("instance.halted", "instance=%s project=%s error=\"%s\"", report->name, report->project, err.text);
-        scheduler_fail_instance(report->project, report->name, &err);
-    }
-    return !waits && (status == STATUS_OK || status == STATUS_NOT_FOUND);
-}
+struct report {
+    const char *project, *name;
+    struct reconcile_item item; /* the ID is 0 if there is no such instance */
+    bool matters;               /* the row may disagree with the host, or the instance may have rebooted */
+};
 
-/* ---- rounds; halted.lock is held ---- */
-
-static struct report *renew_report(const char *project, const char *name)
+static int read_matters(struct sql *sql, void *ud, struct error *err)
 {
-    char *key = xasprintf("%s/%s", project, name);
-    struct report *report = NULL;
-    HASH_FIND_STR(halted.reports, key, report);
-    if (report == NULL) {
-        report = xcalloc(1, sizeof *report);
-        *report = (struct report){.key = xstrdup(key), .project = xstrdup(project), .name = xstrdup(name)};
-        HASH_ADD_KEYPTR(hh, halted.reports, report->key, strlen(report->key), report);
-    }
-    free(key);
-    report->seen_idle = false;
-    report->due_ms = 0;
-    return report;
-}
-
-static void take_reports(void)
-{
-    struct arena arena;
-    struct attach_halted *list = NULL;
-    arena_init(&arena);
-    const size_t count = attach_take_halted(&list, &arena);
-    for (size_t i = 0; i < count; i++) {
-        struct report *report = renew_report(list[i].project, list[i].name);
-        report->alive = list[i].alive;
-        report->changed = report->changed || list[i].changed;
-    }
-    arena_clear(&arena);
-}
-
-static int read_row(struct sql *sql, struct report *report, struct arena *arena, struct error *err)
-{
+    struct report *report = ud;
+    const unsigned flags = report->item.flags;
     struct power power = {0};
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT i.id, EXISTS (SELECT 1 FROM instances_config c WHERE c.instance_id = i.id"
-                                   " AND c.key = '" POWER_KEY "' AND c.value = 'RUNNING')"
-                                   " FROM projects p JOIN instances i ON i.project_id = p.id"
-                                   " WHERE p.name = ?1 AND i.name = ?2",
-                                   "ss", report->project, report->name);
-    const bool found = sql_next(s);
-    const bool recorded_as_running = found && sql_int(s, 1) != 0;
-    report->id = found ? sql_int(s, 0) : 0;
-    if (sql_done(s, err) != STATUS_OK || (found && power_read(sql, report->id, arena, &power, err) != STATUS_OK)) {
+    int64_t recorded_as_running = 0;
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    if (power_read(sql, report->item.id, &arena, &power, err) != STATUS_OK ||
+        sql_get_int(sql, &recorded_as_running, err,
+                    "SELECT count(*) FROM instances_config WHERE instance_id = ?1 AND key = '" POWER_KEY
+                    "' AND value = 'RUNNING'",
+                    "i", report->item.id) != STATUS_OK) {
         return (int)err->code;
     }
-    if (report->alive) {
-        report->matters = report->changed || power.state != POWER_RUNNING || !str_empty(power.error);
-    } else {
-        report->matters = recorded_as_running || power_should_run(power.state) || power.state == POWER_STOPPING;
-    }
+    const bool if_alive = (flags & REPORTED_CHANGE) != 0 || power.state != POWER_RUNNING || !str_empty(power.error);
+    const bool if_stopped = recorded_as_running != 0 || power_should_run(power.state) || power.state == POWER_STOPPING;
+    report->matters = ((flags & REPORTED_ALIVE) != 0 && if_alive) || ((flags & REPORTED_STOPPED) != 0 && if_stopped);
     return STATUS_OK;
 }
 
-static int read_rows(struct sql *sql, void *ud, struct error *err)
+/* Most reports come from a start or stop that has recorded its result by now. They need no claim that delays others. */
+static int handle_report(struct pass *pass, struct error *err)
 {
-    struct arena arena;
-    int status = STATUS_OK;
-    arena_init(&arena);
-    for (struct report *report = halted.reports; report != NULL && status == STATUS_OK; report = report->hh.next) {
-        status = read_row(sql, report, &arena, err);
+    struct report report = {.item = pass->item};
+    job_end(&pass->job);
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_matters, &report, NULL, err);
+    if (status != STATUS_OK || !report.matters) {
+        return status;
     }
-    arena_clear(&arena);
-    return status;
+    pass->job = job_try(JOB_CHECK, pass->item.id);
+    if (pass->job == NULL) {
+        pass->outcome = PASS_BUSY;
+        return STATUS_OK;
+    }
+    return examine_instance(pass, err);
 }
 
-/* Returns whether reports are left. */
-static bool run_round(void)
+static int run_exit(struct pass *pass, struct error *err)
 {
-    struct error err = ERROR_INIT;
-    struct report *report = NULL, *next = NULL;
-    const bool leads = daemon_leads(the_daemon);
-    take_reports();
-    forget_old_restarts();
-    restart_delay_prune(time_mono_ms());
-    if (leads && halted.reports != NULL &&
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, NULL, NULL, &err) != STATUS_OK) {
-        log_info("instance.halted", "error=\"%s\"", err.text);
-        scheduler_fail(&err);
-        return true;
+    unsigned *retries = pass->state;
+    const int status = handle_report(pass, err);
+    if (status == STATUS_OK || status == STATUS_NOT_FOUND || *retries >= QUICK_RETRIES_MAX) {
+        return status;
     }
-    HASH_ITER(hh, halted.reports, report, next)
-    {
-        if (!leads || (background_pause(0) && handle_report(report))) {
-            HASH_DEL(halted.reports, report); // NOLINT(clang-analyzer-unix.Malloc): it misreads uthash
-            free(report->key);
-            free(report->project);
-            free(report->name);
-            free(report);
-        }
-    }
-    return halted.reports != NULL;
+    ++*retries;
+    pass->outcome = PASS_TIMED;
+    pass->pause_ms = RETRY_MS;
+    return STATUS_OK;
 }
 
-void instances_settle_halted(void)
-{
-    if (pthread_mutex_trylock(&halted.lock) == 0) { /* otherwise a round is under way */
-        run_round();
-        pthread_mutex_unlock(&halted.lock);
-    }
-}
+const struct reconcile_step exit_step = {.name = "exit",
+                                         .job = JOB_INSPECT,
+                                         .member_limit = INSTANCE_STATE_PARALLEL,
+                                         .state_size = sizeof(unsigned),
+                                         .run = run_exit};
 
-/* Returns the time until the next restart of an application that is waiting, or BACKGROUND_DONE. */
-static int64_t next_restart_ms(void)
+void instance_examine_stopped(const struct instance *instance)
 {
-    int64_t next_ms = BACKGROUND_DONE;
-    for (const struct report *report = halted.reports; report != NULL; report = report->hh.next) {
-        const int64_t left_ms = report->due_ms - time_mono_ms() + RETRY_MS;
-        next_ms = left_ms > 0 && (next_ms == BACKGROUND_DONE || left_ms < next_ms) ? left_ms : next_ms;
-    }
-    return next_ms;
-}
-
-static int64_t handle_reports(void *ud)
-{
-    static int64_t until_ms;
-    if (atomic_exchange(&halted.has_news, false)) {
-        until_ms = time_mono_ms() + INSTANCE_SWEEP_MS;
-    }
-    pthread_mutex_lock(&halted.lock);
-    const bool waiting = run_round() && time_mono_ms() < until_ms;
-    const int64_t next_ms = waiting ? RETRY_MS : next_restart_ms();
-    pthread_mutex_unlock(&halted.lock);
-    return next_ms;
-}
-
-static void on_report(void)
-{
-    static struct background_task task = {.name = "halted", .run = handle_reports, .gap_ms = RETRY_MS};
-    atomic_store(&halted.has_news, true);
-    background_task_request(&task); /* without a thread, the sweep takes the report */
+    reconcile_mark(&exit_step,
+                   (struct reconcile_item){.id = instance->id, .member = instance->member, .flags = REPORTED_STOPPED});
 }
 
 void instance_retry_start(const struct instance *instance)
 {
     if (instance_restarts_itself(instance)) {
-        pthread_mutex_lock(&halted.lock);
-        renew_report(instance->project, instance->name)->alive = false;
-        pthread_mutex_unlock(&halted.lock);
-        on_report();
+        instance_examine_stopped(instance);
     }
+}
+
+/* ---- from reports to passes ---- */
+
+struct reports {
+    struct arena arena;
+    struct report *list;
+    size_t count;
+};
+
+static int read_reports(struct sql *sql, void *ud, struct error *err)
+{
+    const struct reports *reports = ud;
+    for (size_t i = 0; i < reports->count; i++) {
+        struct report *report = &reports->list[i];
+        struct sql_stmt *s = sql_query(sql,
+                                       "SELECT i.id, i.node_id FROM projects p JOIN instances i ON i.project_id = p.id"
+                                       " WHERE p.name = ?1 AND i.name = ?2",
+                                       "ss", report->project, report->name);
+        const bool found = sql_next(s);
+        report->item.id = found ? sql_int(s, 0) : 0;
+        report->item.member = found ? (uint64_t)sql_int(s, 1) : 0;
+        if (sql_done(s, err) != STATUS_OK || (found && read_matters(sql, report, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* Passes on the reports that matter or whose instance is busy, and keeps those that seem to need nothing. */
+static int mark_reports(struct reports *reports, struct error *err)
+{
+    size_t kept = 0;
+    if (reports->count > 0 && daemon_read(the_daemon, DB_LINEARIZABLE, read_reports, reports, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < reports->count; i++) {
+        const struct report *report = &reports->list[i];
+        if (report->item.id == 0) {
+            continue;
+        }
+        AUTO(job_end) struct job *idle = report->matters ? NULL : job_try(JOB_INSPECT, report->item.id);
+        if (idle == NULL) {
+            reconcile_mark(&exit_step, report->item);
+        } else {
+            reports->list[kept++] = *report;
+        }
+    }
+    reports->count = kept;
+    return STATUS_OK;
+}
+
+static void take_reports(struct reports *reports)
+{
+    struct attach_halted *list = NULL;
+    const size_t count = attach_take_halted(&list, &reports->arena);
+    for (size_t i = 0; i < count; i++) {
+        const unsigned flags =
+            (list[i].alive ? REPORTED_ALIVE : REPORTED_STOPPED) | (list[i].changed ? REPORTED_CHANGE : 0);
+        reports->list = arena_grow(&reports->arena, reports->list, reports->count, sizeof *reports->list);
+        reports->list[reports->count++] =
+            (struct report){.project = list[i].project, .name = list[i].name, .item.flags = flags};
+    }
+}
+
+/* A new leader gets a report for every instance, so they are sorted out in batches. The second round is for a start
+ * that has ended between the first read and the attempt to claim its instance. */
+static int64_t sort_reports(void *ud)
+{
+    struct reports *reports = ud;
+    struct error err = ERROR_INIT;
+    take_reports(reports);
+    for (int round = 0; round < 2 && daemon_leads(the_daemon); round++) {
+        if (mark_reports(reports, &err) != STATUS_OK) {
+            log_info("instance.halted", "error=\"%s\"", err.text);
+            return RETRY_MS;
+        }
+    }
+    arena_clear(&reports->arena);
+    reports->list = NULL;
+    reports->count = 0;
+    return BACKGROUND_DONE;
+}
+
+static struct reports unsorted; /* belongs to the task's thread */
+static struct background_task sorting = {.name = "halted", .run = sort_reports, .ud = &unsorted, .gap_ms = RETRY_MS};
+
+static void on_report(void)
+{
+    background_task_request(&sorting); /* without a thread, the next report brings this one along */
 }
 
 void instances_watch_halted(void)
 {
+    arena_init(&unsorted.arena);
     attach_on_halt(on_report);
+    on_report(); /* for those that have arrived already */
 }

@@ -9,10 +9,10 @@
 
 /* At the daemon's start: handles exits as soon as members report them. */
 void instances_watch_halted(void);
+/* Handles the instance as if its member had reported it as stopped. */
+void instance_examine_stopped(const struct instance *instance);
 /* After a failed start has been recorded: repeats it later if the instance restarts itself. */
 void instance_retry_start(const struct instance *instance);
-/* For the sweep: tries again those that had to wait. */
-void instances_settle_halted(void);
 /* Records what the host has not reported yet, and updates `instance`. An operation that holds the instance calls this
  * before it replaces the host's state. */
 int instance_settle_stop(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,

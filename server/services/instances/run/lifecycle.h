@@ -10,7 +10,7 @@
 struct steps { /* the argument of their writes */
     const struct instance *instance;
 };
-/* A write for the instance `id`, as a step of the operation. `op` is NULL for the sweep. */
+/* A write for the instance `id`, as a step of the operation. `op` is NULL for the reconciler. */
 int instance_step(struct op *op, const char *what, db_write_fn fn, void *ud, int64_t id, struct error *err);
 /* A member counts as online for a while after its death, and a failed start or stop would not show whether it has
  * arrived. These three call the member first. The first, for a handler, tolerates a member that is only slow. */
@@ -31,12 +31,12 @@ void instance_record_failed_start(const struct instance *instance, const Covey__
 /* Records that the operation's request has failed with `why`, unless a later request has replaced it. Adds a hint to
  * `why` if a stop stays recorded. */
 void instance_record_failure(struct op *op, int64_t id, enum power_event request, struct error *why);
-/* Asks the guest again to shut down, for a stop that has stayed recorded in `generation` for `age_ms`. If that exceeds
- * boot.host_shutdown_timeout, the stop has timed out. The caller need not hold the instance. */
-int instance_repeat_stop(const char *project, const char *name, int64_t generation, int64_t age_ms, struct arena *arena,
-                         struct error *err);
+/* Asks the guest again to shut down, for a stop that has stayed recorded for `age_ms`. If that exceeds
+ * boot.host_shutdown_timeout, the stop has timed out. */
+int instance_repeat_stop(const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec, int64_t age_ms,
+                         struct arena *arena, struct error *err);
 /* Records that the instance has stopped, with the result in `change`. `to_delete` also marks it for deletion, which the
- * sweep completes if necessary. An exit without a request is not recorded if a request has been accepted since. */
+ * reconciler completes if necessary. An exit without a request is not recorded if a request has been accepted since. */
 int instance_record_stop(struct op *op, const struct instance *instance, struct power_change *change, bool to_delete,
                          struct error *err);
 /* Records that the instance was found running. */
@@ -47,7 +47,7 @@ int instance_remove_ephemeral(struct op *op, const struct instance *instance,
 
 /* ---- delete.c ---- */
 
-/* Removes the volume and the row of an instance in PHASE_DELETING. `op` is NULL for the sweep. */
+/* Removes the volume and the row of an instance in PHASE_DELETING. `op` is NULL for the reconciler. */
 int instance_remove(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct op *op,
                     struct error *err);
 /* The same for a row that names no operation, and so cannot return. If its member is offline or fails, only the volumes

@@ -14,7 +14,15 @@ struct delay {
     UT_hash_handle hh;
 };
 
+struct restarts {
+    int64_t instance;
+    int64_t times_ms[RESTARTS_MAX]; /* a ring */
+    size_t count;
+    UT_hash_handle hh;
+};
+
 static struct delay *delays;
+static struct restarts *restarts;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 
 int64_t restart_delay_left_ms(int64_t instance, int64_t run, int64_t now_ms)
@@ -55,10 +63,44 @@ bool restart_delay_loops(int64_t instance, const int64_t *run, int64_t now_ms)
     return loops;
 }
 
+bool restart_delay_count(int64_t instance, int64_t now_ms)
+{
+    struct restarts *one = NULL;
+    pthread_mutex_lock(&lock);
+    HASH_FIND(hh, restarts, &instance, sizeof instance, one);
+    if (one == NULL) {
+        one = xcalloc(1, sizeof *one);
+        one->instance = instance;
+        HASH_ADD(hh, restarts, instance, sizeof one->instance, one);
+    }
+    int64_t *oldest_ms = &one->times_ms[one->count % RESTARTS_MAX];
+    const bool is_allowed = one->count < RESTARTS_MAX || now_ms - *oldest_ms >= RESTART_WINDOW_MS;
+    if (is_allowed) {
+        *oldest_ms = now_ms;
+        one->count++;
+    }
+    pthread_mutex_unlock(&lock);
+    return is_allowed;
+}
+
+/* The caller holds the lock. */
+static void prune_restarts(int64_t now_ms)
+{
+    struct restarts *one = NULL, *next = NULL;
+    HASH_ITER(hh, restarts, one, next)
+    {
+        if (now_ms - one->times_ms[(one->count - 1) % RESTARTS_MAX] >= RESTART_WINDOW_MS) {
+            HASH_DEL(restarts, one); // NOLINT(clang-analyzer-unix.Malloc): it misreads uthash
+            free(one);
+        }
+    }
+}
+
 void restart_delay_prune(int64_t now_ms)
 {
     struct delay *delay = NULL, *next = NULL;
     pthread_mutex_lock(&lock);
+    prune_restarts(now_ms);
     HASH_ITER(hh, delays, delay, next)
     {
         if (now_ms - delay->due_ms > RESTART_DELAY_MS_MAX) {

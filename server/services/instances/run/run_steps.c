@@ -372,31 +372,26 @@ void instance_record_failure(struct op *op, int64_t id, enum power_event request
     arena_clear(&in.arena);
 }
 
-int instance_repeat_stop(const char *project, const char *name, int64_t generation, int64_t age_ms, struct arena *arena,
-                         struct error *err)
+int instance_repeat_stop(const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec, int64_t age_ms,
+                         struct arena *arena, struct error *err)
 {
     Covey__Internal__V1__StopInstanceRequest request = COVEY__INTERNAL__V1__STOP_INSTANCE_REQUEST__INIT;
-    struct instance *instance = NULL;
     struct power_report host = {0};
     struct error why = ERROR_INIT;
-    if (instance_find(project, name, arena, &instance, &request.spec, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    AUTO(job_end) struct job *job = job_try(JOB_INSPECT, instance->id); /* it lets the check of the exit pass */
-    if (job == NULL || instance->power.state != POWER_STOPPING || instance->power.generation != generation) {
-        return STATUS_OK;
-    }
+    request.spec = spec;
     request.final_stop = true;
     request.timeout_ms = 1; /* The host's report of the exit completes the stop. 0 would kill the instance. */
     const int status = agent_stop_instance(to_agent(instance->member, arena, MEMBER_ANSWER_MS), &request, NULL, &why);
-    log_info("instance.stop_repeated", "instance=%s project=%s text=\"%s\"", name, project, why.text);
+    log_info("instance.stop_repeated", "instance=%s project=%s text=\"%s\"", instance->name, instance->project,
+             why.text);
     if (status == STATUS_OK) {
         return STATUS_OK;
     }
     if (power_ask_host(instance->member, request.spec, arena, &host, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct power_change change = {.instance = instance->id, .event = POWER_STOP_TIMED_OUT, .generation = generation};
+    struct power_change change = {
+        .instance = instance->id, .event = POWER_STOP_TIMED_OUT, .generation = instance->power.generation};
     const bool timed_out = host.alive && age_ms / 1000 > instance_shutdown_s(&instance->expanded.config);
     return timed_out ? power_write(&change, err) : STATUS_OK;
 }
