@@ -44,6 +44,7 @@ struct join {
     Covey__Internal__V1__View *view;
     struct join_objects objects[NOUNS_MAX]; /* of each noun, in their order */
     uint64_t event_number; /* from Complete: of the event of its coming */
+    bool ceph_is_impaired; /* the pools on the Ceph that covey has set up may not answer */
 };
 
 /* Calls "service.method" through any member until one answers, at most total_ms; JOIN_CONTACT_MS while the cluster has never been heard. */

@@ -344,6 +344,7 @@ static void stop(struct daemon *daemon, int signal)
         replicas_shutdown_begin();
     }
     if (how.instances && how.wait) { /* while this member still serves */
+        ceph_announce_shutdown();
         how.wait = host_shutdown_evacuate(daemon, stop_signalled_again);
     }
     if (how.instances && how.wait) {
@@ -367,6 +368,7 @@ static void stop(struct daemon *daemon, int signal)
         replicas_shutdown_end(how.wait);
         host_networks_down(daemon->host);
         host_pools_down(daemon->host);
+        ceph_finish_shutdown(stop_signalled_again);
     }
     limit_stop(signal);
     gateway_unlink();

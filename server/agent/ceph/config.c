@@ -5,13 +5,19 @@
 #include "state.h"
 #include <glob.h>
 #include <ifaddrs.h>
+#include <linux/if_addr.h>
 #include <netdb.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #define OWNER_PREFIX "# Managed by the covey cluster "
 
-enum { FILE_BYTES_MAX = 1 << 20 };
+enum {
+    FILE_BYTES_MAX = 1 << 20,
+    FLAGS_COLUMN = 4, /* in /proc/net/if_inet6, after the address */
+};
 
 /* Debian 13's managers cannot load the autoscaler or the optional modules, so none is relied on. */
 static const char template[] = OWNER_PREFIX "%s\n"
@@ -120,20 +126,55 @@ static char *numeric_host(const struct sockaddr *address, struct arena *arena)
                                                                                        : NULL;
 }
 
+/* Whether the kernel replaces this IPv6 address after some hours, for privacy. */
+static bool is_temporary(const struct in6_addr *address, struct arena *arena)
+{
+    char hex[2 * sizeof address->s6_addr + 1];
+    for (size_t i = 0; i < sizeof address->s6_addr; i++) {
+        (void)snprintf(hex + 2 * i, sizeof hex - 2 * i, "%02x", address->s6_addr[i]); /* it fits */
+    }
+    const char *table = read_text("/proc/net/if_inet6", arena, ERROR_IGNORED);
+    char *field = table != NULL ? strstr(table, hex) : NULL;
+    unsigned long flags = 0;
+    if (field == NULL) {
+        return false;
+    }
+    field += strlen(hex);
+    for (int i = 0; i < FLAGS_COLUMN; i++) {
+        flags = strtoul(field, &field, 16);
+    }
+    return (flags & IFA_F_TEMPORARY) != 0;
+}
+
+/* The kernel lists the newest IPv6 address first, which may be a temporary one, or one that fails over to other hosts.
+ * The latter has no subnet. */
+static bool may_vanish(const struct ifaddrs *one, struct arena *arena)
+{
+    if (one->ifa_addr->sa_family != AF_INET6 || one->ifa_netmask == NULL) {
+        return false;
+    }
+    const struct sockaddr_in6 *address = (const void *)one->ifa_addr, *mask = (const void *)one->ifa_netmask;
+    return mask->sin6_addr.s6_addr[sizeof mask->sin6_addr.s6_addr - 1] == UINT8_MAX ||
+           is_temporary(&address->sin6_addr, arena);
+}
+
 size_t ceph_config_list_addresses(struct arena *arena, char ***out)
 {
     struct ifaddrs *all = NULL;
-    size_t count = 0;
+    size_t count = 0, lasting = 0;
     *out = NULL;
     if (getifaddrs(&all) != 0) {
         return 0;
     }
     for (const struct ifaddrs *one = all; one != NULL; one = one->ifa_next) {
         char *text = one->ifa_addr != NULL ? numeric_host(one->ifa_addr, arena) : NULL;
-        if (text != NULL) {
-            *out = (char **)arena_grow(arena, (void *)*out, count, sizeof **out);
-            (*out)[count++] = text;
+        if (text == NULL) {
+            continue;
         }
+        *out = (char **)arena_grow(arena, (void *)*out, count, sizeof **out);
+        const size_t at = may_vanish(one, arena) ? count : lasting++;
+        memmove((void *)(*out + at + 1), (void *)(*out + at), (count++ - at) * sizeof **out);
+        (*out)[at] = text;
     }
     freeifaddrs(all);
     return count;

@@ -26,7 +26,7 @@ const char *ceph_config_get(const char *key, struct arena *arena);
 bool ceph_config_has_daemons(void);
 bool ceph_config_has_ceph(void);
 
-/* Lists this host's IP addresses. */
+/* Lists this host's IP addresses. Those that it may soon lose come last. */
 size_t ceph_config_list_addresses(struct arena *arena, char ***out);
 /* Returns the first of the addresses that is in the subnet and no loopback address, or NULL. Pure. */
 const char *ceph_address_in(const char *network, char *const *addresses, size_t count);

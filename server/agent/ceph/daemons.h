@@ -16,11 +16,14 @@
 const char *ceph_daemons_problem(struct arena *arena);
 /* The memory that this host's daemons need. Cheap. */
 int64_t ceph_daemons_memory(void);
+/* Replaces the drop-ins that an earlier version has written for this host's daemons. Does not need Ceph. */
+int ceph_daemons_update_units(struct arena *arena, struct error *err);
 /* Stops the OSD with this UUID, or with NULL all daemons, and deletes their directories. */
 int ceph_daemons_retire(const char *osd_uuid, struct arena *arena, struct error *err);
 
 /* For this directory. `type` is "mon", "mgr", "mds" or "osd". */
 const char *ceph__daemon_directory(const char *type, const char *id, struct arena *arena);
+bool ceph__daemon_runs(const char *type, const char *id, struct arena *arena);
 int ceph__daemon_start(const char *type, const char *id, struct arena *arena, struct error *err);
 int ceph__daemon_remove(const char *type, const char *id, struct arena *arena, struct error *err);
 /* Creates a directory, or a file in one, that belongs to the user "ceph". */
@@ -35,10 +38,8 @@ int ceph_bootstrap(const struct ceph_self *self, const char *network, struct are
 bool ceph_bootstrap_is_unfinished(void);
 /* ceph_config_write() for a cluster that another host has created. */
 int ceph_configure(const struct ceph_self *self, const CephAccess *access, struct arena *arena, struct error *err);
-/* Starts a manager and a monitor, and waits until the monitor is in the quorum. */
+/* Starts a manager and a monitor unless they work, and waits until the other monitors know both. */
 int ceph_monitor_start(struct arena *arena, struct error *err);
-/* Starts this host's manager if it has one that is stopped. */
-int ceph__resume_manager(struct arena *arena, struct error *err);
 
 /* ---- metadata_server.c ---- */
 
@@ -49,8 +50,7 @@ int ceph_metadata_server_start(struct arena *arena, struct error *err);
 
 /* ---- osd.c ---- */
 
-/* Creates an OSD on the disk unless it has one of this host, and starts the OSD. Does not wait until it is up.
- * With an existing OSD, it also starts a stopped manager, because Ceph's report does not list the managers. */
+/* Creates an OSD on the disk unless it has one of this host, and starts the OSD. Does not wait until it is up. */
 int ceph_osd_start(const Covey__V1__CephNewDisk *disk, struct arena *arena, int32_t *started, struct error *err);
 /* Retires this host's OSDs that Ceph no longer has. They would restart without end, and reserve memory. */
 int ceph_osd_retire_removed(struct arena *arena, struct error *err);

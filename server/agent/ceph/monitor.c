@@ -17,7 +17,11 @@ static const char first_map[] = BOOTSTRAP "/monmap";
 static const char joining_map[] = JOINING "/monmap";
 static const char joining_keyring[] = JOINING "/keyring";
 
-enum { QUORUM_MS = 600 * 1000, POLL_MS = 1000 }; /* a new monitor first copies the store of the others */
+enum {
+    QUORUM_MS = 600 * 1000, /* a new monitor first copies the store of the others */
+    POLL_MS = 1000,
+    KEYRING_BYTES_MAX = 4096,
+};
 
 /* `workplace` has the files `keyring` and `monmap`, and gets the directory `store`. */
 static int create_store(const char *workplace, const char *name, const char *fsid, struct arena *arena,
@@ -44,24 +48,25 @@ static int install_store(const char *workplace, const char *name, struct arena *
     return STATUS_OK;
 }
 
-static bool has_name(const json_t *object, const char *key, const char *name)
+/* Sets *run to 0 if the monitors know no manager of this name. */
+static int find_manager(const char *name, int64_t timeout_ms, int64_t *run, struct error *err)
 {
-    return str_eq(json_string_value(json_object_get(object, key)), name);
+    struct arena arena;
+    struct ceph_state state = {0};
+    arena_init(&arena);
+    const int status = ceph_state_read_managers(timeout_ms, &arena, &state, err);
+    const struct ceph_manager *manager = ceph_state_find_manager(&state, ceph_host_member(name));
+    *run = manager != NULL ? manager->run : 0;
+    arena_clear(&arena);
+    return status;
 }
 
-/* systemd reports a start as soon as the process exists. */
-static int wait_for_manager(const char *name, struct error *err)
+/* systemd reports a start as soon as the process exists, and the monitors list a dead run for half a minute. */
+static int wait_for_manager(const char *name, int64_t dead_run, struct error *err)
 {
     for (const int64_t end_ms = time_mono_ms() + CEPH_COMMAND_MS; time_mono_ms() < end_ms; usleep(POLL_MS * 1000)) {
-        json_t *managers = CEPH_QUERY(CEPH_QUERY_MS, ERROR_IGNORED, "mgr", "dump"), *one = NULL;
-        size_t i = 0;
-        bool found = has_name(managers, "active_name", name);
-        json_array_foreach(json_object_get(managers, "standbys"), i, one)
-        {
-            found = found || has_name(one, "name", name);
-        }
-        json_decref(managers);
-        if (found) {
+        int64_t run = 0;
+        if (find_manager(name, CEPH_QUERY_MS, &run, ERROR_IGNORED) == STATUS_OK && run != 0 && run != dead_run) {
             return STATUS_OK;
         }
     }
@@ -69,29 +74,49 @@ static int wait_for_manager(const char *name, struct error *err)
                      name);
 }
 
-static int start_manager(const char *name, struct arena *arena, struct error *err)
+/* Returns the manager's keyring, or NULL with an error. Monitors that were rebuilt have lost its former key. */
+static const char *provide_manager_key(const char *name, struct arena *arena, struct error *err)
 {
-    const char *directory = ceph__daemon_directory("mgr", name, arena);
     const char *keyring =
         ceph_tool_text(CEPH_WORDS("ceph", "auth", "get-or-create", arena_printf(arena, "mgr.%s", name), "mon",
                                   "allow profile mgr", "osd", "allow *", "mds", "allow *"),
                        NULL, arena, err);
-    /* A manager from before a removal of this host would keep its former key. */
-    if (keyring == NULL || ceph__daemon_remove("mgr", name, arena, err) != STATUS_OK ||
+    return keyring != NULL ? arena_printf(arena, "%s\n", keyring) : NULL;
+}
+
+static int replace_manager(const char *name, const char *keyring, struct arena *arena, struct error *err)
+{
+    const char *directory = ceph__daemon_directory("mgr", name, arena);
+    if (ceph__daemon_remove("mgr", name, arena, err) != STATUS_OK ||
         ceph__create_directory(directory, err) != STATUS_OK ||
-        ceph__create_file(directory, "keyring", arena_printf(arena, "%s\n", keyring), arena, err) != STATUS_OK) {
+        ceph__create_file(directory, "keyring", keyring, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     return ceph__daemon_start("mgr", name, arena, err);
 }
 
-int ceph__resume_manager(struct arena *arena, struct error *err)
+static bool manager_has_key(const char *name, const char *keyring, struct arena *arena)
 {
-    const char *name = ceph_config_get("host", arena);
-    if (access(ceph__daemon_directory("mgr", name, arena), F_OK) != 0) {
+    struct buf text = {0};
+    const char *path = arena_printf(arena, "%s/keyring", ceph__daemon_directory("mgr", name, arena));
+    const bool has =
+        file_read(path, KEYRING_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK && str_eq(text.data, keyring);
+    buf_free(&text);
+    return has;
+}
+
+/* Leaves a working manager alone. Otherwise sets *dead_run to the run that the monitors may still list. */
+static int start_manager(const char *name, struct arena *arena, int64_t *dead_run, struct error *err)
+{
+    const char *keyring = provide_manager_key(name, arena, err);
+    if (keyring == NULL || find_manager(name, CEPH_COMMAND_MS, dead_run, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (*dead_run != 0 && manager_has_key(name, keyring, arena) && ceph__daemon_runs("mgr", name, arena)) {
+        *dead_run = 0;
         return STATUS_OK;
     }
-    return ceph__daemon_start("mgr", name, arena, err);
+    return replace_manager(name, keyring, arena, err);
 }
 
 /* ---- the first monitor ---- */
@@ -166,7 +191,9 @@ int ceph_bootstrap(const struct ceph_self *self, const char *network, struct are
     }
     crash_point("ceph:bootstrapping");
     /* The manager loads its modules while the other hosts begin. Those wait for theirs, which can replace it. */
-    if (start_manager(name, arena, err) != STATUS_OK || dir_remove_all(BOOTSTRAP, err) != STATUS_OK) {
+    const char *keyring = provide_manager_key(name, arena, err);
+    if (keyring == NULL || replace_manager(name, keyring, arena, err) != STATUS_OK ||
+        dir_remove_all(BOOTSTRAP, err) != STATUS_OK) {
         return (int)err->code;
     }
     return file_sync_parent(BOOTSTRAP, err);
@@ -212,10 +239,11 @@ static int wait_for_quorum(const char *name, struct error *err)
 int ceph_monitor_start(struct arena *arena, struct error *err)
 {
     struct ceph_state state = {0};
+    int64_t dead_run = 0;
     const char *name = ceph_config_get("host", arena);
     const bool has_store = access(ceph__daemon_directory("mon", name, arena), F_OK) == 0;
     /* The manager comes first, so that a host with a monitor needs nothing more. */
-    if (start_manager(name, arena, err) != STATUS_OK ||
+    if (start_manager(name, arena, &dead_run, err) != STATUS_OK ||
         (has_store && ceph_state_read_daemons(CEPH_COMMAND_MS, arena, &state, err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -224,5 +252,5 @@ int ceph_monitor_start(struct arena *arena, struct error *err)
         ceph__daemon_start("mon", name, arena, err) != STATUS_OK || wait_for_quorum(name, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return wait_for_manager(name, err);
+    return wait_for_manager(name, dead_run, err);
 }

@@ -103,8 +103,7 @@ int ceph_osd_start(const Covey__V1__CephNewDisk *disk, struct arena *arena, int3
         id = create_on_open_disk(fd, facts->stable_path, arena, err);
         close(fd);
     }
-    if (id == NULL || ceph__daemon_start("osd", id, arena, err) != STATUS_OK ||
-        (osd != NULL && ceph__resume_manager(arena, err) != STATUS_OK)) {
+    if (id == NULL || ceph__daemon_start("osd", id, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     int64_t number = 0;

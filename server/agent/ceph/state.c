@@ -232,25 +232,59 @@ static void parse_groups(const json_t *report, const json_t *dump, struct arena 
     }
 }
 
+/* Needs `has_cephfs`. */
+static void parse_pools(const json_t *report, struct arena *arena, struct ceph_state *state)
+{
+    const json_t *one = NULL;
+    size_t i = 0;
+    json_array_foreach(list_of(report, "osdmap", "pools"), i, one)
+    {
+        const char *name = text_of(one, "pool_name");
+        if (str_eq(name, CEPH_POOL)) {
+            state->pool_groups = number_of(one, "pg_num_target");
+        }
+        if (str_eq(name, CEPH_FS "-metadata") && list_of(one, "application_metadata", "cephfs") != NULL) {
+            state->has_lost_cephfs = !state->has_cephfs;
+        }
+        if ((str_eq(name, CEPH_POOL) || str_prefix(name, CEPH_FS "-")) && number_of(one, "min_size") == 1) {
+            state->unsafe_pool = arena_strdup(arena, name);
+        }
+    }
+}
+
+void ceph_state_parse_managers(const json_t *map, struct arena *arena, struct ceph_state *state)
+{
+    const json_t *standbys = json_object_get(map, "standbys"), *one = NULL;
+    size_t i = 0;
+    state->managers_known = map != NULL;
+    state->managers = arena_alloc(arena, (json_array_size(standbys) + 1) * sizeof *state->managers);
+    state->manager_count = 0;
+    if (!str_empty(text_of(map, "active_name"))) {
+        state->managers[state->manager_count++] =
+            (struct ceph_manager){ceph_host_member(text_of(map, "active_name")), number_of(map, "active_gid")};
+    }
+    json_array_foreach(standbys, i, one)
+    {
+        state->managers[state->manager_count++] =
+            (struct ceph_manager){ceph_host_member(text_of(one, "name")), number_of(one, "gid")};
+    }
+}
+
 void ceph_state_parse(const json_t *report, const json_t *dump, struct arena *arena, struct ceph_state *out)
 {
     const json_t *one = NULL;
     const char *code = NULL;
-    size_t i = 0;
     *out = (struct ceph_state){0};
     parse_osds(report, arena, out);
     parse_hosts(report, arena, out);
     parse_monitors(report, arena, out);
     parse_metadata_servers(report, arena, out);
     parse_groups(report, dump, arena, out);
-    json_array_foreach(list_of(report, "osdmap", "pools"), i, one)
-    {
-        out->pool_groups =
-            str_eq(text_of(one, "pool_name"), CEPH_POOL) ? number_of(one, "pg_num_target") : out->pool_groups;
-    }
+    parse_pools(report, arena, out);
     json_t *checks = list_of(report, "health", "checks");
-    out->blocked = json_object_get(checks, "OSD_FULL") != NULL || json_object_get(checks, "POOL_FULL") != NULL ||
-                   strstr(text_of(json_object_get(report, "osdmap"), "flags"), "pause") != NULL;
+    out->full = json_object_get(checks, "OSD_FULL") != NULL;
+    out->over_quota = !out->full && json_object_get(checks, "POOL_FULL") != NULL;
+    out->paused = strstr(text_of(json_object_get(report, "osdmap"), "flags"), "pause") != NULL;
     out->checks = (const char **)arena_alloc(arena, (json_object_size(checks) + 1) * sizeof(void *));
     json_object_foreach(checks, code, one)
     {
@@ -269,8 +303,16 @@ int ceph_state_read_daemons(int64_t timeout_ms, struct arena *arena, struct ceph
     return report != NULL ? STATUS_OK : (int)err->code;
 }
 
+int ceph_state_read_managers(int64_t timeout_ms, struct arena *arena, struct ceph_state *state, struct error *err)
+{
+    json_t *map = CEPH_QUERY(timeout_ms, err, "mgr", "dump");
+    ceph_state_parse_managers(map, arena, state);
+    json_decref(map);
+    return map != NULL ? STATUS_OK : (int)err->code;
+}
+
 struct reading {
-    json_t *report, *dump;
+    json_t *report, *managers, *dump;
     struct error err; /* if there is no report */
 };
 
@@ -279,14 +321,25 @@ static struct reading ask_ceph(void)
     struct reading reading = {.err = ERROR_INIT};
     reading.report = CEPH_QUERY(CEPH_QUERY_MS, &reading.err, "report");
     if (reading.report != NULL) {
+        reading.managers = CEPH_QUERY(CEPH_QUERY_MS, ERROR_IGNORED, "mgr", "dump");
+    }
+    if (!str_empty(text_of(reading.managers, "active_name"))) { /* otherwise the command would wait for one */
         reading.dump = CEPH_QUERY(CEPH_QUERY_MS, ERROR_IGNORED, "pg", "dump", "osds", "pgs_brief");
     }
     return reading;
 }
 
+static void free_reading(const struct reading *reading)
+{
+    json_decref(reading->report);
+    json_decref(reading->managers);
+    json_decref(reading->dump);
+}
+
 static int parse_reading(const struct reading *reading, struct arena *arena, struct ceph_state *out, struct error *err)
 {
     ceph_state_parse(reading->report, reading->dump, arena, out);
+    ceph_state_parse_managers(reading->managers, arena, out);
     if (reading->report == NULL) {
         *err = reading->err;
         return (int)err->code;
@@ -298,8 +351,7 @@ int ceph_state_read(struct arena *arena, struct ceph_state *out, struct error *e
 {
     const struct reading reading = ask_ceph();
     const int status = parse_reading(&reading, arena, out, err);
-    json_decref(reading.report);
-    json_decref(reading.dump);
+    free_reading(&reading);
     return status;
 }
 
@@ -310,8 +362,7 @@ int ceph_state_read_cached(struct arena *arena, struct ceph_state *out, struct e
     static int64_t valid_until_ms;
     pthread_mutex_lock(&lock);
     if (time_mono_ms() >= valid_until_ms) {
-        json_decref(last.report);
-        json_decref(last.dump);
+        free_reading(&last);
         last = ask_ceph();
         valid_until_ms = time_mono_ms() + CACHE_MS;
     }
@@ -337,6 +388,16 @@ const struct ceph_monitor *ceph_state_find_monitor(const struct ceph_state *stat
     for (size_t i = 0; i < state->monitor_count; i++) {
         if (member != 0 && state->monitors[i].member == member) {
             return &state->monitors[i];
+        }
+    }
+    return NULL;
+}
+
+const struct ceph_manager *ceph_state_find_manager(const struct ceph_state *state, uint64_t member)
+{
+    for (size_t i = 0; i < state->manager_count && member != 0; i++) {
+        if (state->managers[i].member == member) {
+            return &state->managers[i];
         }
     }
     return NULL;

@@ -35,6 +35,11 @@ struct ceph_metadata_server { /* one that is up */
     bool standby, active;
 };
 
+struct ceph_manager { /* an active one or a standby */
+    uint64_t member;
+    int64_t run; /* differs after each start */
+};
+
 struct ceph_group { /* a placement group */
     bool serving;
     bool complete;   /* it has all its copies */
@@ -51,18 +56,27 @@ struct ceph_state {
     const char **buckets; /* the hosts in the CRUSH map, also those without OSDs */
     const char **checks;  /* the messages of the health checks */
     size_t osd_count, monitor_count, group_count, bucket_count, check_count;
-    bool blocked;                                  /* writes are paused, or an OSD is full */
+    bool full;                                     /* an OSD is full */
+    bool over_quota;                               /* an OSD pool has reached its quota */
+    bool paused;                                   /* an administrator has paused reads or writes */
     bool groups_known;                             /* a manager has reported them */
     bool has_cephfs;                               /* CEPH_FS exists */
     struct ceph_metadata_server *metadata_servers; /* those of CEPH_FS, and the standbys */
     size_t metadata_server_count;
-    int64_t pool_groups; /* pg_num of CEPH_POOL, or 0 */
+    bool has_lost_cephfs;    /* the OSD pools of CEPH_FS have had a file system, which the monitors no longer know */
+    int64_t pool_groups;     /* pg_num of CEPH_POOL, or 0 */
+    const char *unsafe_pool; /* an OSD pool of covey that takes writes with a single copy, or NULL */
+    bool managers_known;
+    struct ceph_manager *managers;
+    size_t manager_count;
 };
 
 /* ---- these block, and fail with UNAVAILABLE if the monitors do not answer ---- */
 
 int ceph_state_read_daemons(int64_t timeout_ms, struct arena *arena, struct ceph_state *out, struct error *err);
-/* Also reads the placement groups, if a manager answers. */
+/* Adds the managers to a state. */
+int ceph_state_read_managers(int64_t timeout_ms, struct arena *arena, struct ceph_state *state, struct error *err);
+/* Reads the daemons, the managers, and the placement groups if a manager answers. */
 int ceph_state_read(struct arena *arena, struct ceph_state *out, struct error *err);
 /* The same, but the result may be a few seconds old. For questions that are polled. */
 int ceph_state_read_cached(struct arena *arena, struct ceph_state *out, struct error *err);
@@ -71,6 +85,9 @@ int ceph_state_read_cached(struct arena *arena, struct ceph_state *out, struct e
 
 /* From the output of `ceph report` and of `ceph pg dump osds pgs_brief`; the latter may be NULL. */
 void ceph_state_parse(const json_t *report, const json_t *dump, struct arena *arena, struct ceph_state *out);
+/* Adds the output of `ceph mgr dump`, which may be NULL. */
+void ceph_state_parse_managers(const json_t *map, struct arena *arena, struct ceph_state *state);
+const struct ceph_manager *ceph_state_find_manager(const struct ceph_state *state, uint64_t member);
 const struct ceph_osd *ceph_state_find_osd(const struct ceph_state *state, const char *uuid);
 const struct ceph_monitor *ceph_state_find_monitor(const struct ceph_state *state, uint64_t member);
 const struct ceph_metadata_server *ceph_state_find_metadata_server(const struct ceph_state *state, uint64_t member);

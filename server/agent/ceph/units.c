@@ -8,7 +8,11 @@
 
 #define FIND_DISK "/etc/ceph/covey-find-disk"
 
-enum { STOP_MS = 300 * 1000, FSID_BYTES_MAX = 64 }; /* systemd needs minutes for an OSD that hangs on a broken disk */
+enum {
+    STOP_MS = 300 * 1000, /* systemd needs minutes for an OSD that hangs on a broken disk */
+    FSID_BYTES_MAX = 64,
+    UNIT_BYTES_MAX = 4096,
+};
 
 /* ceph-osd checks the label again, so it never uses another disk. The scan omits devices that guests write. */
 static const char find_disk[] =
@@ -32,11 +36,22 @@ static const char find_disk[] =
     "echo \"No disk has the label of osd.$1\" >&2\n"
     "exit 1\n";
 
-/* A daemon exits after five minutes without monitors. The units' own limit of three starts in 30 minutes would leave it
- * stopped when the other hosts return late from a power loss. And Ceph tells the runs of a daemon apart by process ID:
- * an OSD that got the same one after the power loss would be taken for its former run, and its data would hang. */
-#define DROP_IN                                                                                                        \
-    "# Written by covey.\n[Unit]\nStartLimitIntervalSec=5min\n[Service]\nEnvironment=CEPH_USE_RANDOM_NONCE=1\n"
+/* A daemon exits if its address, its disk or the monitors are missing, and any of them can be late after a power loss.
+ * The units' own limit of a few starts in 30 minutes would then leave it stopped. */
+#define KEEP_TRYING(pause) "# Written by covey.\n[Unit]\nStartLimitIntervalSec=0\n[Service]\nRestartSec=" pause "\n"
+/* Ceph tells the runs of a daemon apart by process ID: an OSD that got the same one after a power loss would be taken
+ * for its former run, and its data would hang. */
+#define RANDOM_NONCE "Environment=CEPH_USE_RANDOM_NONCE=1\n"
+
+static const struct {
+    const char *type, *text;
+} drop_ins[] = {
+    {"mon", KEEP_TRYING("10")},
+    {"mgr", KEEP_TRYING("10") RANDOM_NONCE},
+    {"mds", KEEP_TRYING("10") RANDOM_NONCE},
+    /* Each start of an OSD that keeps crashing pauses its placement groups. */
+    {"osd", KEEP_TRYING("30") RANDOM_NONCE "ExecStartPre=/bin/sh " FIND_DISK " %i\n"},
+};
 
 const char *ceph_daemons_problem(struct arena *arena)
 {
@@ -91,22 +106,48 @@ int ceph__create_file(const char *directory, const char *name, const char *text,
     return TOOL(err, "chown", "--no-dereference", "ceph:ceph", path);
 }
 
-static int write_drop_in(const char *type, const char *text, struct arena *arena, struct error *err)
+static int update_file(const char *path, const char *text, bool *changed, struct error *err)
 {
-    const char *directory = arena_printf(arena, "/etc/systemd/system/ceph-%s@.service.d", type);
-    if (dir_make(directory, 0755, err) != STATUS_OK) {
+    struct buf present = {0};
+    const bool same =
+        file_read(path, UNIT_BYTES_MAX, &present, ERROR_IGNORED) == STATUS_OK && str_eq(present.data, text);
+    buf_free(&present);
+    *changed = *changed || !same;
+    return same ? STATUS_OK : file_write_atomic(path, text, strlen(text), 0644, err);
+}
+
+static int write_unit_files(struct arena *arena, struct error *err)
+{
+    bool changed = false;
+    if (update_file(FIND_DISK, find_disk, &changed, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return file_write_atomic(arena_printf(arena, "%s/covey.conf", directory), text, strlen(text), 0644, err);
+    for (size_t i = 0; i < sizeof drop_ins / sizeof *drop_ins; i++) {
+        const char *directory = arena_printf(arena, "/etc/systemd/system/ceph-%s@.service.d", drop_ins[i].type);
+        if (dir_make(directory, 0755, err) != STATUS_OK || update_file(arena_printf(arena, "%s/covey.conf", directory),
+                                                                       drop_ins[i].text, &changed, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return changed ? tool__run_for(CEPH_WORDS("systemctl", "daemon-reload"), NULL, NULL, CEPH_COMMAND_MS, err)
+                   : STATUS_OK;
+}
+
+int ceph_daemons_update_units(struct arena *arena, struct error *err)
+{
+    return ceph_config_has_daemons() ? write_unit_files(arena, err) : STATUS_OK;
+}
+
+bool ceph__daemon_runs(const char *type, const char *id, struct arena *arena)
+{
+    const char *unit = arena_printf(arena, "ceph-%s@%s.service", type, id);
+    return TOOL(ERROR_IGNORED, "systemctl", "is-active", "--quiet", unit) == STATUS_OK;
 }
 
 int ceph__daemon_start(const char *type, const char *id, struct arena *arena, struct error *err)
 {
     const char *unit = arena_printf(arena, "ceph-%s@%s.service", type, id);
-    if (file_write_atomic(FIND_DISK, find_disk, strlen(find_disk), 0644, err) != STATUS_OK ||
-        write_drop_in("mgr", DROP_IN, arena, err) != STATUS_OK ||
-        write_drop_in("mds", DROP_IN, arena, err) != STATUS_OK ||
-        write_drop_in("osd", DROP_IN "ExecStartPre=/bin/sh " FIND_DISK " %i\n", arena, err) != STATUS_OK ||
+    if (write_unit_files(arena, err) != STATUS_OK ||
         TOOL(err, "systemctl", "enable", "ceph.target", arena_printf(arena, "ceph-%s.target", type), unit) !=
             STATUS_OK ||
         /* The daemon must return after a power loss once the cluster counts on it. */

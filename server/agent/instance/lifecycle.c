@@ -11,6 +11,7 @@
 #include "server/agent/registry/statuses.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
+#include "server/agent/storage/drivers/ceph_health.h"
 #include "server/agent/storage/empty_root.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/image_volumes.h"
@@ -185,7 +186,9 @@ int instances__delete(struct host *host, const InstanceSpec *spec, struct rpc_ca
     }
     const struct instance *one = job != NULL ? job->instance : NULL;
     crash_point("delete:begun");
-    rc = spec->pool ? volumes__root_delete(host, spec, err) : STATUS_OK; /* its own, also when the name is another instance's by now */
+    rc = ceph_health_check_not_full(spec->pool, err);
+    if (!rc && spec->pool)
+        rc = volumes__root_delete(host, spec, err); /* its own, also when the name is another instance's by now */
     if (!rc && one)
         rc = forget_deleted_run(host, one->key, err);
     if (!rc && one)

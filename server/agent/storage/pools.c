@@ -4,7 +4,6 @@
 #include "pools.h"
 
 #include "server/agent/storage/drivers/ceph_shutdown.h"
-#include "server/agent/storage/drivers/cephfs.h"
 #include "server/agent/storage/drivers/disks.h"
 #include "server/agent/storage/drivers/path_lock.h"
 #include "server/agent/system/host_context.h"
@@ -346,13 +345,12 @@ static int unmount_pool(const char *folder, struct error *err)
 
 void pools__down(struct host *host)
 {
+    ceph_shutdown_pools(host->state_dir);
     char *pools = xasprintf("%s/storage-pools", host->state_dir);
     DIR *dir = opendir(pools);
     for (struct dirent *entry; dir && (entry = readdir(dir));) {
         struct error err = ERROR_INIT;
         char *folder = pool_dir__default(host, entry->d_name);
-        if (host__name_ok(entry->d_name))
-            (driver__is_concurrent_pool(folder) ? cephfs__shut_down : ceph_shutdown_pool)(folder);
         if (host__name_ok(entry->d_name) && disks__mounted(folder) && unmount_pool(folder, &err) &&
             err.code != STATUS_NOT_FOUND)
             log_warn("pool.down", "pool=%s text=\"%s\"", entry->d_name, err.text);

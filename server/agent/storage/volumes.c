@@ -24,8 +24,7 @@
 enum {
     MARK_BYTES_MAX = 4096,
     REMOVED_MAX = 16384,         /* more than a cluster removes while a former leader is stalled */
-    READ_WAIT_MS = 3000,         /* enough for a cancelled backup to end */
-    REPLACE_WAIT_MS = 10 * 1000, /* for a read that has begun meanwhile, such as the snapshot of a scheduled backup */
+    REPLACE_WAIT_MS = 10 * 1000, /* for a cancelled backup to end, or the snapshot of a scheduled one */
     READ_POLL_MS = 50,
 };
 
@@ -68,7 +67,7 @@ int volumes__set_limit(const struct pool *pool, const char *path, int64_t size, 
     return status;
 }
 
-int volumes__limit(const struct pool *pool, const char *path, int64_t size, struct error *err)
+int volumes__check_usage(const struct pool *pool, const char *path, int64_t size, struct error *err)
 {
     int64_t used =
         size && pool->driver->volume_resize && !raw_image__exists(path) ? pool->driver->volume_used(path) : 0;
@@ -76,7 +75,13 @@ int volumes__limit(const struct pool *pool, const char *path, int64_t size, stru
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The volume holds %lld bytes, more than a size of %lld allows", (long long)used,
                          (long long)size);
-    return volumes__set_limit(pool, path, size, err);
+    return STATUS_OK;
+}
+
+int volumes__limit(const struct pool *pool, const char *path, int64_t size, struct error *err)
+{
+    return volumes__check_usage(pool, path, size, err) != STATUS_OK ? (int)err->code
+                                                                    : volumes__set_limit(pool, path, size, err);
 }
 
 static int limit_new(const struct volume_plan *plan, const char *folder, struct error *err)
@@ -345,7 +350,7 @@ static bool wait_for_readers(const char *path, int64_t limit_ms)
 void volumes__read_wait(const char *path)
 {
     pthread_mutex_lock(&removed.lock);
-    wait_for_readers(path, READ_WAIT_MS); /* put_new() refuses a volume that is still read */
+    wait_for_readers(path, REPLACE_WAIT_MS); /* put_new() refuses a volume that is still read */
     pthread_mutex_unlock(&removed.lock);
 }
 

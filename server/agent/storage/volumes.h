@@ -73,6 +73,8 @@ enum volume_need {
 int volumes__find(const struct pool *pool, const char *path, enum volume_need need, struct error *err);
 /* In a pool that all members share, gives up all volumes so that other members can use them. */
 int volumes__release_all(struct host *host, const PoolSpec *spec, struct error *err);
+/* Fails if the volume holds more than `size` allows. Changes nothing. */
+int volumes__check_usage(const struct pool *pool, const char *path, int64_t size, struct error *err);
 /* Applies a size limit. Does nothing if the driver or the file system has no quotas. */
 int volumes__limit(const struct pool *pool, const char *path, int64_t size, struct error *err);
 

@@ -7,6 +7,7 @@
 #include "server/agent/instance/instance.h"
 #include "server/agent/storage/deltas.h"
 #include "server/agent/storage/disk.h"
+#include "server/agent/storage/drivers/ceph_health.h"
 #include "server/agent/storage/links.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_visits.h"
@@ -31,7 +32,8 @@ int volumes__delete(struct host *host, const VolumeSpec *spec, struct error *err
         host_backup_remove(host, spec->id);
         return STATUS_OK;
     }
-    if (volume_visits__end_all(host, spec->id, err) != STATUS_OK) {
+    if (ceph_health_check_not_full(spec->pool, err) != STATUS_OK ||
+        volume_visits__end_all(host, spec->id, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct opened_volume volume;

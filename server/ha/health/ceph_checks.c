@@ -46,7 +46,7 @@ struct question {
     struct arena arena; /* has the answer */
     const PoolSpec *pool;
     size_t first; /* the first question with the same answer */
-    const char *cause;
+    struct ceph_complaint complaint;
     struct condition *daemons; /* the answer to the question without a pool */
     size_t daemon_count;
 };
@@ -57,7 +57,7 @@ static void ask_ceph(void *ud, size_t index, struct arena *unused)
     if (question->pool == NULL) {
         question->daemon_count = ceph_list_conditions(ANSWER_MS, &question->arena, &question->daemons);
     } else if (question->first == index) {
-        question->cause = ceph_health_describe(question->pool, ANSWER_MS, &question->arena);
+        question->complaint = ceph_health_describe(question->pool, ANSWER_MS, &question->arena);
     }
 }
 
@@ -65,12 +65,14 @@ static void publish_answers(const struct question *questions, size_t pool_count,
 {
     struct findings findings = {.arena = arena};
     for (size_t i = 0; i < pool_count; i++) {
-        const char *cause = questions[questions[i].first].cause;
-        if (cause != NULL) {
+        const struct ceph_complaint *complaint = &questions[questions[i].first].complaint;
+        if (complaint->cause != NULL) {
             findings_add(&findings, (struct condition){.kind = WARNING_CEPH,
                                                        .object = CONDITION_POOL,
                                                        .name = questions[i].pool->name,
-                                                       .cause = cause});
+                                                       .cause = complaint->cause,
+                                                       .fix = complaint->fix,
+                                                       .escalation = (int)complaint->stage});
         }
     }
     for (size_t i = 0; i < questions[pool_count].daemon_count; i++) {

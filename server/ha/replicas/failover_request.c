@@ -245,7 +245,9 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
     }
     if (left.shared > 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The member's instances and volumes in remote storage pools cannot be taken over yet: %s",
+                         "The member's instances and volumes in remote storage pools cannot be taken over yet: %s. "
+                         "If Ceph does not serve, repair it first; a host can join for that. For the Ceph that covey "
+                         "has set up, \"covey ceph status\" names the steps",
                          why.text);
     }
     const char *way = daemon_phase() == DAEMON_BLOCKED /* no instance can be changed */

@@ -21,7 +21,7 @@ int ceph_check_evacuation(uint64_t member, struct arena *arena, struct error *er
 const char *ceph_maintenance_obstacle(struct arena *arena);
 /* Returns why Ceph would stop serving without these members, or NULL. */
 const char *ceph_forecast_outage(const uint64_t *members, size_t count, struct arena *arena);
-/* Lists the daemons that are down or missing, as conditions of the kind WARNING_CEPH. */
+/* Lists the faults of the daemons and their settings, as conditions of the kind WARNING_CEPH. */
 size_t ceph_list_conditions(int64_t timeout_ms, struct arena *arena, struct condition **out);
 
 /* ---- on any member ---- */
@@ -32,5 +32,11 @@ enum ceph_service ceph_current_service(void);
 /* Before a shutdown of the host: waits some minutes for a recovery in progress, unless `is_interrupted`, and keeps Ceph
  * from copying the host's data elsewhere until the next start. */
 void ceph_prepare_shutdown(bool (*is_interrupted)(void));
+/* At the start of a shutdown of the host: tells the other members that this one still needs Ceph. Does not block. */
+void ceph_announce_shutdown(void);
+/* After the instances have stopped, if the shutdown was announced: unmaps the volumes. If Ceph cannot do without all
+ * hosts that are shutting down, waits for a limited time until the other members have done so, unless `is_interrupted`.
+ */
+void ceph_finish_shutdown(bool (*is_interrupted)(void));
 
 #endif

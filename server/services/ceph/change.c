@@ -186,19 +186,41 @@ static int bootstrap(struct change *change, struct error *err)
     return ceph__configure_self(access, &change->arena, err);
 }
 
-/* One at a time, because each changes the majority. A host that gets a disk also has its monitor started again. */
+/* Starts the monitor and the manager of a host that gets a disk, unless they work. Another host's manager is started
+ * too, but only the status shows if that fails. */
+static int repair_monitor(struct change *change, const struct ceph_host *host, struct error *err)
+{
+    const Covey__V1__Empty empty = COVEY__V1__EMPTY__INIT;
+    const struct ceph_monitor *monitor = ceph_state_find_monitor(&change->state, host->id);
+    struct error why = ERROR_INIT;
+    if (monitor == NULL || (monitor->in_quorum && host->id == change->task->first_member)) { /* it has just started */
+        return STATUS_OK;
+    }
+    if (gets_disk(change, host->id)) {
+        return ceph_agent_start_monitor(to_member(change, host->id, &change->arena), &empty, NULL, err);
+    }
+    if (change->task->n_add > 0 && host->online && ceph_lacks_manager(&change->state, monitor) &&
+        ceph_agent_start_monitor(to_agent_as_leader(host->id, &change->arena, CALL_MS), &empty, NULL, &why) !=
+            STATUS_OK) {
+        log_warn("ceph.manager", "member=%s error=\"%s\"", host->name, why.text);
+    }
+    return STATUS_OK;
+}
+
+/* One at a time, because each changes the majority. */
 static int add_monitors(struct change *change, struct error *err)
 {
     const Covey__V1__Empty empty = COVEY__V1__EMPTY__INIT;
     const struct ceph_host *chosen[CEPH_MONITORS];
     bool *gains = arena_alloc(&change->arena, (change->hosts.count + 1) * sizeof *gains);
+    if (change->task->n_add > 0 && change->task->first_member == 0 &&
+        ceph_state_read_managers(CEPH_COMMAND_MS, &change->arena, &change->state, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < change->hosts.count; i++) {
-        const uint64_t member = change->hosts.list[i].id;
-        const struct ceph_monitor *monitor = ceph_state_find_monitor(&change->state, member);
-        gains[i] = gets_disk(change, member);
+        gains[i] = gets_disk(change, change->hosts.list[i].id);
         change->hosts.list[i].online |= gains[i];
-        if (gains[i] && monitor != NULL && !monitor->in_quorum &&
-            ceph_agent_start_monitor(to_member(change, member, &change->arena), &empty, NULL, err) != STATUS_OK) {
+        if (repair_monitor(change, &change->hosts.list[i], err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -5,6 +5,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
 #include "server/model/conditions.h"
+#include "server/model/storage_keys.h"
 #include <unistd.h>
 
 #define NOOUT_MARK CEPH_DATA "/covey-noout" /* covey has set the flag for this host */
@@ -21,7 +22,7 @@ enum {
 static const char *find_stop_objection(const struct ceph_state *state, uint64_t member, struct arena *arena)
 {
     const char **argv = (const char **)arena_alloc(arena, (state->osd_count + 4) * sizeof *argv);
-    const char *outage = ceph_has_daemons(state, member) ? ceph_outage_without(state, &member, 1, arena) : NULL;
+    const char *outage = ceph_outage_without(state, &member, 1, arena);
     size_t words = 0;
     argv[words++] = "ceph";
     argv[words++] = "osd";
@@ -55,15 +56,43 @@ int ceph_holds_pool(struct sql *sql, int64_t pool, bool *out, struct error *err)
 
 /* ---- on the leader ---- */
 
+struct shared_instances {
+    uint64_t member;
+    int64_t count;
+};
+
+static int count_shared_instances(struct sql *sql, void *ud, struct error *err)
+{
+    struct shared_instances *in = ud;
+    return sql_get_int(sql, &in->count, err,
+                       "SELECT count(*) FROM instances i JOIN storage_pools o ON o.id = i.storage_pool_id"
+                       " WHERE i.node_id = ?1 AND o." POOL_REMOTE,
+                       "i", (int64_t)in->member);
+}
+
+/* An instance on Ceph cannot move without a write. */
 int ceph_check_evacuation(uint64_t member, struct arena *arena, struct error *err)
 {
     struct ceph_state state;
+    struct shared_instances instances = {.member = member};
     struct error why = ERROR_INIT;
     if (!ceph_is_managed()) {
         return STATUS_OK;
     }
-    const char *objection =
-        ceph_state_read(arena, &state, &why) == STATUS_OK ? find_stop_objection(&state, member, arena) : why.text;
+    if (daemon_read(the_daemon, DB_LOCAL, count_shared_instances, &instances, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool answered = ceph_state_read(arena, &state, &why) == STATUS_OK;
+    if (answered && !ceph_has_daemons(&state, member) && instances.count == 0) {
+        return STATUS_OK;
+    }
+    const struct ceph_hosts hosts = ceph__list_members(arena);
+    const char *outage = answered ? ceph_judge(&state, &hosts, arena).outage : NULL;
+    if (outage != NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Ceph does not serve: %s; see \"covey ceph status\", or evacuate with --ignore-ceph", outage);
+    }
+    const char *objection = answered ? find_stop_objection(&state, member, arena) : why.text;
     return objection == NULL
                ? STATUS_OK
                : error_set(err, STATUS_FAILED_PRECONDITION,
@@ -83,7 +112,7 @@ const char *ceph_maintenance_obstacle(struct arena *arena)
     if (ceph_state_read_cached(arena, &state, ERROR_IGNORED) != STATUS_OK) {
         return "Ceph does not answer";
     }
-    const char *obstacle = ceph_unrecovered(&state, &hosts, arena);
+    const char *obstacle = ceph_judge(&state, &hosts, arena).obstacle;
     /* After a quick reboot, Ceph still lists the host's former daemons as running. */
     for (size_t i = 0; i < hosts.count && obstacle == NULL; i++) {
         const struct ceph_host *host = &hosts.list[i];
@@ -114,6 +143,7 @@ size_t ceph_list_conditions(int64_t timeout_ms, struct arena *arena, struct cond
     if (!ceph_is_managed() || ceph_state_read_daemons(timeout_ms, arena, &state, ERROR_IGNORED) != STATUS_OK) {
         return 0;
     }
+    (void)ceph_state_read_managers(timeout_ms, arena, &state, ERROR_IGNORED); /* they stay unknown */
     const struct ceph_hosts hosts = ceph__list_members(arena);
     const size_t count = ceph_list_faults(&state, &hosts, arena, &faults);
     *out = arena_alloc(arena, (count + 1) * sizeof **out);
@@ -155,21 +185,29 @@ enum ceph_service ceph_current_service(void)
     struct arena arena;
     struct ceph_state state = {0};
     arena_init(&arena);
-    const bool serving = !ceph_is_managed() || (ceph_state_read(&arena, &state, ERROR_IGNORED) == STATUS_OK &&
-                                                ceph_state_stalled_groups(&state, NULL) == 0);
-    const bool lacks_cephfs = ceph_state_cephfs_is_stalled(&state);
+    const bool answered = !ceph_is_managed() || ceph_state_read(&arena, &state, ERROR_IGNORED) == STATUS_OK;
+    const struct ceph_hosts hosts = ceph__list_members(&arena);
+    const struct ceph_verdict verdict = ceph_judge(&state, &hosts, &arena);
     arena_clear(&arena);
-    return !serving ? CEPH_SERVES_NOTHING : lacks_cephfs ? CEPH_SERVES_RBD : CEPH_SERVES_CEPHFS;
+    if (!answered || !verdict.serves_rbd) {
+        return CEPH_SERVES_NOTHING;
+    }
+    return verdict.outage != NULL ? CEPH_SERVES_RBD : CEPH_SERVES_CEPHFS;
 }
 
-/* Waiting is useless while another host is down, as in a shutdown of the whole cluster. */
+/* Waiting is useless while another host is down, as in a shutdown of the whole cluster, and for an outage that only
+ * an administrator can end. */
 static bool is_recovering(const struct ceph_state *state, struct arena *arena)
 {
+    const struct ceph_hosts hosts = ceph__list_members(arena);
     bool all_up = true;
     for (size_t i = 0; i < state->osd_count; i++) {
         all_up = all_up && (state->osds[i].up || !state->osds[i].in);
     }
-    return all_up && find_stop_objection(state, daemon_id(the_daemon), arena) != NULL;
+    const struct ceph_verdict verdict = ceph_judge(state, &hosts, arena);
+    const bool has_no_server = state->has_lost_cephfs || (state->has_cephfs && state->metadata_server_count == 0);
+    return all_up && verdict.outage_fix == NULL && !has_no_server &&
+           find_stop_objection(state, daemon_id(the_daemon), arena) != NULL;
 }
 
 void ceph_prepare_shutdown(bool (*is_interrupted)(void))
@@ -226,7 +264,12 @@ static int64_t catch_up(void *ud)
     CephAccess access;
     bool done = false;
     arena_init(&arena);
+    struct error why = ERROR_INIT;
+    if (ceph__update_units(&arena, &why) != STATUS_OK) { /* the next start tries again */
+        log_warn("ceph.start", "error=\"%s\"", why.text);
+    }
     if (ceph_state_read_daemons(CEPH_QUERY_MS, &arena, &state, &err) != STATUS_OK ||
+        ceph__withdraw_shutdown(&arena, &err) != STATUS_OK ||
         ceph__current_access(&state, &arena, &access, &err) != STATUS_OK ||
         ceph__configure_self(&access, &arena, &err) != STATUS_OK ||
         end_noout(&state, &arena, &done, &err) != STATUS_OK ||

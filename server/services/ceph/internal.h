@@ -15,12 +15,17 @@ int ceph__current_access(const struct ceph_state *state, struct arena *arena, Ce
 /* Updates this member's files. */
 int ceph__configure_self(const CephAccess *access, struct arena *arena, struct error *err);
 int ceph__retire_removed_osds(struct arena *arena, struct error *err);
+int ceph__update_units(struct arena *arena, struct error *err);
 void ceph__bind_agent(void);
 extern const struct joining ceph__joining;
 
 /* ---- hooks.c ---- */
 void ceph__member_started(struct daemon *daemon);
 int ceph__check_member_removal(struct daemon *daemon, uint64_t member, bool force, struct error *err);
+
+/* ---- joint_shutdown.c ---- */
+/* At a start: deletes the announcement of the last shutdown. */
+int ceph__withdraw_shutdown(struct arena *arena, struct error *err);
 
 /* ---- change.c ---- */
 extern const struct op_kind ceph__change_kind;

@@ -93,6 +93,14 @@ int ceph__retire_removed_osds(struct arena *arena, struct error *err)
     return status;
 }
 
+int ceph__update_units(struct arena *arena, struct error *err)
+{
+    pthread_mutex_lock(&change_lock);
+    const int status = ceph_daemons_update_units(arena, err);
+    pthread_mutex_unlock(&change_lock);
+    return status;
+}
+
 /* ---- handlers ---- */
 
 static int inspect(struct rpc_call *call, const Covey__Internal__V1__CephInspection *request, CephHostFacts **response,
@@ -218,6 +226,15 @@ void ceph__bind_agent(void)
 
 /* ---- joining: the pool cannot be created on this host without the files ---- */
 
+/* A host that is to repair Ceph must not wait for it. The members' side is unknown here, so all count as offline, and
+ * only the monitors confirm that a host runs. */
+static bool is_impaired(struct arena *arena)
+{
+    struct ceph_state state;
+    return ceph_state_read(arena, &state, ERROR_IGNORED) == STATUS_OK &&
+           ceph_judge(&state, &(struct ceph_hosts){0}, arena).health != CEPH_HEALTHY;
+}
+
 static int create_files(struct daemon *daemon, struct join *join, struct join_objects *objects,
                         const Covey__Internal__V1__AcceptResponse *accepted,
                         const Covey__V1__UpdateClusterRequest *request, struct error *err)
@@ -244,6 +261,7 @@ static int create_files(struct daemon *daemon, struct join *join, struct join_ob
         ceph_configure(&self, access, &join->arena, err) != STATUS_OK) {
         return error_prefix(err, "Failed to configure Ceph");
     }
+    join->ceph_is_impaired = is_impaired(&join->arena);
     return STATUS_OK;
 }
 

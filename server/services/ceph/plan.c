@@ -403,7 +403,7 @@ static void plan_osd_removals(struct draft *draft)
     } else if (stalled > 0) {
         add_problem(draft,
                     "%zu placement groups have too few working copies, and an OSD that is down may hold their newest "
-                    "data; bring it back, or add a disk and let Ceph recover",
+                    "data; bring it back, or first follow the steps that \"covey ceph status\" names",
                     stalled);
     } else if (drains && in->task->n_add == in->change->n_add) { /* a refused disk has its own problem */
         check_capacity(draft);
@@ -421,6 +421,15 @@ static void plan_monitors(struct draft *draft)
     const struct ceph_monitor *monitor = ceph_state_find_monitor(in->state, leaving);
     for (size_t i = 0; i < added; i++) {
         add_step(draft, "Start a monitor and a manager on %s.", chosen[i]->name);
+    }
+    for (size_t i = 0; i < in->hosts.count && in->change->n_add > 0; i++) {
+        const struct ceph_host *host = &in->hosts.list[i];
+        const struct ceph_monitor *own = ceph_state_find_monitor(in->state, host->id);
+        if (own != NULL && draft->gains[i] && !own->in_quorum) {
+            add_step(draft, "Start the monitor on %s again.", host->name);
+        } else if (own != NULL && host->online && ceph_lacks_manager(in->state, own)) {
+            add_step(draft, "Start the manager on %s again.", host->name);
+        }
     }
     if (!in->exists && added > 0) {
         in->task->first_member = chosen[0]->id;

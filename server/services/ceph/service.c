@@ -84,7 +84,7 @@ static int get_status(struct rpc_call *call, const Covey__V1__GetCephStatusReque
         status->state = managed ? "Unavailable" : "Absent";
         status->n_faults = managed; /* an empty state has exactly one */
         status->faults[0]->cause = arena_printf(arena, "%s.", why.text);
-        status->faults[0]->fix = "Start the hosts and the units ceph-mon@ until most of the monitors run.";
+        status->faults[0]->fix = CEPH_SILENT_FIX;
     } else if (records.usable_pools == 0 && str_empty(records.operation)) {
         add_last_fault(status, "Ceph has no storage pool.", "Repeat \"covey ceph add\" to complete the set-up.", arena);
     } else if (!state.groups_known && str_empty(records.operation)) {
@@ -199,7 +199,7 @@ static int make_plan(struct ceph_planning *in, struct error *err)
     }
     if (in->exists && read_settled_state(in->change, in->arena, state, err) != STATUS_OK) {
         const struct error why = *err; /* UNAVAILABLE would be retried */
-        return error_set(err, STATUS_FAILED_PRECONDITION, "%s", why.text);
+        return error_set(err, STATUS_FAILED_PRECONDITION, "%.700s. " CEPH_SILENT_FIX, why.text);
     }
     in->state = state;
     in->cluster_id = ceph__cluster_id(in->arena);

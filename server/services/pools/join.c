@@ -189,6 +189,9 @@ static int make(struct daemon *daemon, struct join *join, struct join_objects *o
         ProtobufCMessage *response = NULL;
         PoolSpec *pool = pool_message(&join->arena, object);
         pool_spec_tell_member(pool, join->id, &join->arena);
+        if (join->ceph_is_impaired && pool_driver_remote(pool->driver)) {
+            pool_spec_tell(pool, "volatile.ceph.register_later", "true", &join->arena);
+        }
         status = join__call_agent(daemon, join, "CreatePool", &pool->base, &response, err);
         if (status != STATUS_OK) {
             return error_prefix(err, POOLS_PREFIX);

@@ -22,7 +22,9 @@ static struct fixture {
     Covey__V1__CephNewDisk wishes[HOSTS], *wish_list[HOSTS];
     CephChange change;
     int osds;
-    bool down[OSDS_MAX], monitor_down[HOSTS];
+    bool down[OSDS_MAX], monitor_down[HOSTS], manager_down[HOSTS];
+    int min_size;
+    const char *check, *flags; /* a health check, and the flags of the OSD map */
     int64_t gib[OSDS_MAX];
     const char *group;
     struct ceph_state state;
@@ -31,7 +33,7 @@ static struct fixture {
 
 static int set_up(void **state)
 {
-    f = (struct fixture){.change = COVEY__V1__CEPH_CHANGE__INIT, .osds = 3, .group = "active+clean"};
+    f = (struct fixture){.change = COVEY__V1__CEPH_CHANGE__INIT, .osds = 3, .min_size = 2, .group = "active+clean"};
     arena_init(&f.arena);
     for (int i = 0; i < HOSTS; i++) {
         covey__internal__v1__ceph_host_facts__init(&f.facts[i]);
@@ -66,6 +68,19 @@ static int tear_down(void **state)
     return 0;
 }
 
+static void parse_managers(void)
+{
+    json_t *map = json_pack("{s:s,s:[]}", "active_name", "", "standbys");
+    for (int i = 0; i < 3 && i < f.osds; i++) {
+        if (!f.manager_down[i]) {
+            const char *host = ceph_host_name(f.hosts[i].name, f.hosts[i].id, &f.arena);
+            json_array_append_new(json_object_get(map, "standbys"), json_pack("{s:s,s:i}", "name", host, "gid", i + 1));
+        }
+    }
+    ceph_state_parse_managers(map, &f.arena, &f.state);
+    json_decref(map);
+}
+
 static void parse_state(void)
 {
     json_t *osds = json_array(), *metadata = json_array(), *buckets = json_array(), *usage = json_array();
@@ -87,12 +102,14 @@ static void parse_state(void)
             json_array_append_new(quorum, json_integer(i));
         }
     }
-    json_t *report = json_pack("{s:{s:o,s:[{s:i,s:i}]},s:o,s:{s:o},s:{s:o},s:o}", "osdmap", "osds", osds, "pools",
-                               "pool", 1, "min_size", 2, "osd_metadata", metadata, "crushmap", "buckets", buckets,
-                               "monmap", "mons", monitors, "quorum", quorum);
+    json_t *report = json_pack("{s:{s:{s:{}}},s:{s:s*,s:o,s:[{s:i,s:s,s:i}]},s:o,s:{s:o},s:{s:o},s:o}", "health",
+                               "checks", f.check != NULL ? f.check : "TOO_FEW_PGS", "osdmap", "flags", f.flags, "osds",
+                               osds, "pools", "pool", 1, "pool_name", "ceph", "min_size", f.min_size, "osd_metadata",
+                               metadata, "crushmap", "buckets", buckets, "monmap", "mons", monitors, "quorum", quorum);
     json_t *dump = json_pack("{s:b,s:o,s:[{s:s,s:s*,s:[iii]}]}", "pg_ready", 1, "osd_stats", usage, "pg_stats", "pgid",
                              "1.0", "state", f.group, "acting", 0, 1, 2);
     ceph_state_parse(report, f.group != NULL && f.osds > 0 ? dump : NULL, &f.arena, &f.state);
+    parse_managers();
     json_decref(report);
     json_decref(dump);
 }
@@ -254,18 +271,85 @@ static void losses_are_counted(void **state)
     parse_state();
     assert_null(ceph_outage_without(&f.state, lost, 1, &f.arena));
     assert_string_equal(ceph_outage_without(&f.state, lost, 2, &f.arena), "only 1 of its 3 monitors would be left");
-    assert_null(ceph_unrecovered(&f.state, &hosts, &f.arena));
+    assert_null(ceph_judge(&f.state, &hosts, &f.arena).obstacle);
     assert_string_equal(ceph_describe(&f.state, &hosts, &f.arena)->state, "Healthy");
     assert_string_equal(ceph_monitor_addresses(f.state.monitors[0].address, &f.arena),
                         "[v2:[fd00::1]:3300,v1:[fd00::1]:6789]");
     f.group = "active+recovering+degraded";
     parse_state();
     assert_non_null(ceph_outage_without(&f.state, lost, 1, &f.arena));
-    assert_non_null(ceph_unrecovered(&f.state, &hosts, &f.arena));
+    assert_non_null(ceph_judge(&f.state, &hosts, &f.arena).obstacle);
     assert_string_equal(ceph_describe(&f.state, &hosts, &f.arena)->state, "Degraded");
     f.down[1] = f.down[2] = true;
     parse_state();
     assert_string_equal(ceph_describe(&f.state, &hosts, &f.arena)->state, "Unavailable");
+}
+
+/* The status must have this state, and its first fault's fix must contain the text. */
+static struct ceph_verdict expect_status(const char *wanted, const char *fix)
+{
+    const struct ceph_hosts hosts = {f.hosts, HOSTS};
+    parse_state();
+    const Covey__V1__CephStatus *status = ceph_describe(&f.state, &hosts, &f.arena);
+    assert_string_equal(status->state, wanted);
+    if (status->n_faults == 0 || strstr(status->faults[0]->fix, fix) == NULL) {
+        fail_msg("expected %s, got %s", fix, status->n_faults > 0 ? status->faults[0]->fix : "no fault");
+    }
+    return ceph_judge(&f.state, &hosts, &f.arena);
+}
+
+static void an_outage_counts_everywhere(void **state)
+{
+    static const char *const cases[][3] = {{"OSD_FULL", NULL, "set-full-ratio 0.97"},
+                                           {"POOL_FULL", NULL, "set-quota"},
+                                           {NULL, "pauserd,pausewr", "unpause"}};
+    const uint64_t without_daemons = 4;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        f.check = cases[i][0];
+        f.flags = cases[i][1];
+        const struct ceph_verdict verdict = expect_status("Unavailable", cases[i][2]);
+        assert_non_null(verdict.obstacle);
+        assert_false(verdict.serves_rbd);
+        assert_string_equal(ceph_outage_without(&f.state, &without_daemons, 1, &f.arena), verdict.outage);
+    }
+}
+
+static void a_standby_manager_is_missed(void **state)
+{
+    f.manager_down[2] = true;
+    assert_string_equal(expect_status("Degraded", "covey ceph add node3=").obstacle, "Ceph's manager on node3 is down");
+    f.change.n_add = 1;
+    expect(NULL);
+    assert_string_equal(f.planning.plan->steps[0], "Start the manager on node3 again.");
+}
+
+static void the_loss_of_two_hosts_has_a_way_out(void **state)
+{
+    f.hosts[1].online = f.hosts[2].online = false;
+    f.monitor_down[1] = f.monitor_down[2] = true;
+    expect_status("Unknown", "ceph osd down 1 2; ceph osd out 1 2"); /* one OSD cannot report the others */
+    f.down[1] = f.down[2] = true;
+    expect_status("Unavailable", "ceph osd down 1 2; ceph osd out 1 2");
+    f.down[2] = f.monitor_down[2] = false;
+    expect_status("Degraded", "covey ceph remove-host node2\".");
+}
+
+static void a_single_copy_is_a_fault(void **state)
+{
+    f.min_size = 1;
+    expect_status("Degraded", "ceph osd pool set ceph min_size 2");
+}
+
+static void shutdowns_wait_for_instances(void **state)
+{
+    const struct ceph_hosts hosts = {f.hosts, HOSTS};
+    enum ceph_shutdown_phase phases[HOSTS] = {CEPH_STOPS_INSTANCES, CEPH_HAS_STOPPED, CEPH_STOPS_INSTANCES};
+    assert_ptr_equal(ceph_find_awaited_member(&hosts, phases, 1, false), &f.hosts[2]);
+    phases[2] = CEPH_HAS_STOPPED;
+    assert_ptr_equal(ceph_find_awaited_member(&hosts, phases, 1, true), &f.hosts[3]);
+    assert_null(ceph_find_awaited_member(&hosts, phases, 1, false));
+    f.hosts[3].online = false;
+    assert_null(ceph_find_awaited_member(&hosts, phases, 1, true));
 }
 
 static void names_and_groups(void **state)
@@ -287,6 +371,11 @@ int main(void)
         cmocka_unit_test_setup_teardown(replacements_can_be_repeated, set_up, tear_down),
         cmocka_unit_test_setup_teardown(hosts_hand_over_their_monitor, set_up, tear_down),
         cmocka_unit_test_setup_teardown(losses_are_counted, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(an_outage_counts_everywhere, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_standby_manager_is_missed, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(the_loss_of_two_hosts_has_a_way_out, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_single_copy_is_a_fault, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(shutdowns_wait_for_instances, set_up, tear_down),
         cmocka_unit_test_setup_teardown(names_and_groups, set_up, tear_down),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

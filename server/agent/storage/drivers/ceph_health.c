@@ -5,30 +5,34 @@
 #include "cephfs.h"
 #include "server/agent/system/tools.h"
 #include <fnmatch.h>
+#include <stdatomic.h>
 #include <string.h>
+
+enum { FULL_QUERY_MS = 10 * 1000, NOT_FULL_MS = 2000 };
 
 /* Ceph's own messages have counters, which would change the condition all the time. The first match counts. */
 static const struct {
-    const char *code, *meaning;
+    const char *code;
+    struct ceph_complaint complaint;
 } meanings[] = {
-    {"PG_AVAILABILITY", "some data cannot be read or written"},
-    {"PG_DEGRADED", "some data has too few copies"},
-    {"PG_DAMAGED", "some data is damaged"},
-    {"OBJECT_UNFOUND", "some data is missing"},
-    {"OSD_HOST_DOWN", "all OSDs of a host are down"},
-    {"OSD_*DOWN", "OSDs are down"},
-    {"MON_DOWN", "monitors are down"},
-    {"MGR_DOWN", "no manager reports the state of the data"},
-    {"OSD_FULL", "OSDs are full"},
-    {"POOL_FULL", "a pool is full"},
-    {"*FULL", "space is running out"},
-    {"SLOW_OPS", "requests are slow or blocked"},
-    {"DEVICE_HEALTH*", "disks are expected to fail"},
-    {"MDS_ALL_DOWN", NULL}, /* it may concern another file system; see lacks_server() */
-    {"MDS_DAMAGE", "a file system is damaged"},
-    {"MDS_READ_ONLY", "a file system is read-only"},
-    {"MDS_SLOW_*", "requests to a file system are slow or blocked"},
-    {"MGR_MODULE_*", NULL}, /* Debian 13's manager cannot load some modules, which RBD does not need */
+    {"PG_AVAILABILITY", {"some data cannot be read or written", NULL, CEPH_PARTLY_STOPPED}},
+    {"PG_DEGRADED", {.cause = "some data has too few copies"}},
+    {"PG_DAMAGED", {"some data is damaged", NULL, CEPH_PARTLY_STOPPED}},
+    {"OBJECT_UNFOUND", {"some data is missing", NULL, CEPH_PARTLY_STOPPED}},
+    {"OSD_HOST_DOWN", {.cause = "all OSDs of a host are down"}},
+    {"OSD_*DOWN", {.cause = "OSDs are down"}},
+    {"MON_DOWN", {.cause = "monitors are down"}},
+    {"MGR_DOWN", {.cause = "no manager reports the state of the data"}},
+    {"OSD_FULL", {"OSDs are full, so all writes wait", CEPH_FULL_FIX, CEPH_STOPPED}},
+    {"POOL_FULL", {"a pool is full", CEPH_QUOTA_FIX, CEPH_STOPPED}},
+    {"*FULL", {.cause = "space is running out"}},
+    {"SLOW_OPS", {.cause = "requests are slow or blocked"}},
+    {"DEVICE_HEALTH*", {.cause = "disks are expected to fail"}},
+    {"MDS_ALL_DOWN", {0}}, /* it may concern another file system; see lacks_server() */
+    {"MDS_DAMAGE", {"a file system is damaged", NULL, CEPH_PARTLY_STOPPED}},
+    {"MDS_READ_ONLY", {"a file system is read-only", NULL, CEPH_PARTLY_STOPPED}},
+    {"MDS_SLOW_*", {.cause = "requests to a file system are slow or blocked"}},
+    {"MGR_MODULE_*", {0}}, /* Debian 13's manager cannot load some modules, which RBD does not need */
 };
 
 static bool is_file_system(const PoolSpec *pool)
@@ -46,22 +50,23 @@ static struct ceph_image locate_cluster(const PoolSpec *pool)
     return at;
 }
 
-static const char *find_meaning(const PoolSpec *pool, const char *code, const json_t *check)
+static struct ceph_complaint find_meaning(const PoolSpec *pool, const char *code, const json_t *check)
 {
     const char *message = json_string_value(json_object_get(json_object_get(check, "summary"), "message"));
     const bool of_file_systems = str_prefix(code, "MDS_") || str_prefix(code, "FS_");
     if (json_is_true(json_object_get(check, "muted")) || (of_file_systems && !is_file_system(pool))) {
-        return NULL;
+        return (struct ceph_complaint){0};
     }
     if (str_eq(code, "OSDMAP_FLAGS") && message != NULL && strstr(message, "pause") != NULL) {
-        return "reads or writes are paused";
+        return (struct ceph_complaint){"reads or writes are paused", CEPH_PAUSE_FIX, CEPH_STOPPED};
     }
     for (size_t i = 0; i < sizeof meanings / sizeof *meanings; i++) {
         if (fnmatch(meanings[i].code, code, 0) == 0) {
-            return meanings[i].meaning;
+            return meanings[i].complaint;
         }
     }
-    return str_eq(json_string_value(json_object_get(check, "severity")), "HEALTH_ERR") ? "an error" : NULL;
+    const bool is_error = str_eq(json_string_value(json_object_get(check, "severity")), "HEALTH_ERR");
+    return is_error ? (struct ceph_complaint){"an error", NULL, CEPH_PARTLY_STOPPED} : (struct ceph_complaint){0};
 }
 
 int ceph_driver_check(struct error *err)
@@ -94,7 +99,7 @@ static bool lacks_server(const PoolSpec *pool, const struct ceph_image *at, int6
     return lacks;
 }
 
-const char *ceph_health_describe(const PoolSpec *pool, int64_t timeout_ms, struct arena *arena)
+struct ceph_complaint ceph_health_describe(const PoolSpec *pool, int64_t timeout_ms, struct arena *arena)
 {
     const struct ceph_image at = locate_cluster(pool);
     const char *const argv[] = {"ceph", "--cluster", at.cluster, "--id", at.user, "health", "--format", "json", NULL};
@@ -106,21 +111,73 @@ const char *ceph_health_describe(const PoolSpec *pool, int64_t timeout_ms, struc
     buf_free(&output);
     if (checks == NULL) {
         json_decref(health);
-        return arena_printf(
+        const char *cause = arena_printf(
             arena, "The health of its Ceph cluster is unknown: \"ceph --cluster %s --id %s health\" %s on the leader.",
             at.cluster, at.user, status == STATUS_DEADLINE_EXCEEDED ? "does not answer in time" : "fails");
+        /* Monitors without a quorum are silent, and Ceph then serves nothing. */
+        return (struct ceph_complaint){.cause = cause, .stage = CEPH_PARTLY_STOPPED};
     }
+    struct ceph_complaint worst = {0};
     if (is_file_system(pool) && lacks_server(pool, &at, timeout_ms, arena)) {
         faults = "the file system has no active metadata server";
+        worst.stage = CEPH_PARTLY_STOPPED;
     }
     json_object_foreach(checks, code, check)
     {
-        const char *meaning = find_meaning(pool, code, check);
-        if (meaning != NULL) {
+        const struct ceph_complaint one = find_meaning(pool, code, check);
+        if (one.cause != NULL) {
             faults = arena_printf(arena, "%s%s%s (%.64s)", faults != NULL ? faults : "", faults != NULL ? "; " : "",
-                                  meaning, code);
+                                  one.cause, code);
+        }
+        if (one.stage > worst.stage || (one.cause != NULL && str_eq(code, "OSD_FULL"))) { /* it makes the pools full */
+            worst = one;
         }
     }
     json_decref(health);
-    return faults != NULL ? arena_printf(arena, "Its Ceph cluster reports: %s.", faults) : NULL;
+    worst.cause = faults != NULL ? arena_printf(arena, "Its Ceph cluster reports: %s.", faults) : NULL;
+    return worst;
+}
+
+/* Returns the remedy if the OSD pool is full, and otherwise NULL. `pools` is from "ceph osd pool ls detail". */
+static const char *find_full_pool(const json_t *pools, const char *name)
+{
+    const json_t *one = NULL;
+    size_t i = 0;
+    json_array_foreach(pools, i, one)
+    {
+        const char *flags = json_string_value(json_object_get(one, "flags_names"));
+        if (flags == NULL || !str_eq(json_string_value(json_object_get(one, "pool_name")), name)) {
+            continue;
+        }
+        if (strstr(flags, "full_quota") != NULL) {
+            return CEPH_QUOTA_FIX;
+        }
+        if (str_prefix(flags, "full") || strstr(flags, ",full") != NULL) { /* unlike "nearfull" */
+            return CEPH_FULL_FIX;
+        }
+    }
+    return NULL;
+}
+
+int ceph_health_check_not_full(const PoolSpec *pool, struct error *err)
+{
+    static _Atomic int64_t next_ms; /* an instance's snapshots are deleted in a row, and each question is slow */
+    if (pool == NULL || !str_eq(pool->driver, "ceph") || time_mono_ms() < atomic_load(&next_ms)) {
+        return STATUS_OK;
+    }
+    const struct ceph_image at = ceph__locate(pool);
+    const char *const argv[] = {"ceph", "--cluster", at.cluster, "--id",     at.user, "osd",
+                                "pool", "ls",        "detail",   "--format", "json",  NULL};
+    struct buf output = {0};
+    (void)tool__run_for(argv, NULL, &output, FULL_QUERY_MS, ERROR_IGNORED); /* the deletion reports its own failure */
+    json_t *pools = json_loadb(output.data, output.len, 0, NULL);
+    const char *fix = find_full_pool(pools, at.pool);
+    json_decref(pools);
+    buf_free(&output);
+    if (fix != NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The OSD pool \"%s\" is full and takes no writes. %s",
+                         at.pool, fix);
+    }
+    atomic_store(&next_ms, time_mono_ms() + NOT_FULL_MS);
+    return STATUS_OK;
 }

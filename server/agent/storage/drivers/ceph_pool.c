@@ -3,6 +3,7 @@
  * storage pool and the members that use it. The last member to leave removes it, and also the OSD pool if covey created
  * that. Any thread; blocks on the network. */
 #include "ceph.h"
+#include "ceph_late.h"
 #include "disks.h"
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/tools.h"
@@ -25,8 +26,9 @@
 #define KEY_IMAGE "volatile.ceph.image"
 
 enum {
-    PRESENT_MS = 5000, /* shorter than any cluster.offline_threshold */
-    SILENT_MS = 1000,  /* A timeout takes 30 s. Callers that were waiting for it get the same error for this long. */
+    PRESENT_MS = 5000,  /* shorter than any cluster.offline_threshold */
+    REGISTER_MS = 5000, /* for a late registration, which the next question about the space tries again */
+    SILENT_MS = 1000,   /* A timeout takes 30 s. Callers that were waiting for it get the same error for this long. */
 };
 
 static const char *key_or(const PoolSpec *spec, const char *key, const char *usual)
@@ -144,26 +146,55 @@ static int register_member(const struct pool *pool, const struct ceph_image *at,
     char *key = xasprintf(ENTRY_MEMBER "%s", id);
     const int status = ceph__directory_set(at, key, key_or(pool->spec, KEY_MEMBER, pool->spec->name), err);
     free(key);
-    return status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return ceph_late__unmark(pool, err);
+}
+
+/* The last registered member that leaves removes the OSD pool, so this must not wait until a volume is used here. */
+static void register_late(const struct pool *pool, const struct ceph_image *at)
+{
+    const char *member = pools__key(pool->spec, KEY_MEMBER);
+    struct ceph_image directory = *at;
+    char id[CEPH_NAME_BYTES];
+    if (member == NULL || !ceph_late__is_marked(pool) || ceph__host(pool->host, id, ERROR_IGNORED) != STATUS_OK) {
+        return;
+    }
+    ceph__name(&directory, CEPH_DIRECTORY);
+    char *key = xasprintf(ENTRY_MEMBER "%s", id);
+    const char *const argv[] = {"rbd", "--cluster",    at->cluster, "--id", at->user, "image-meta",
+                                "set", directory.path, key,         member, NULL};
+    if (tool__run_for(argv, NULL, NULL, REGISTER_MS, ERROR_IGNORED) == STATUS_OK) {
+        (void)ceph_late__unmark(pool, ERROR_IGNORED); /* the registration can be repeated */
+    }
+    free(key);
+}
+
+static int join_osd_pool(const struct pool *pool, const struct ceph_image *at, bool *created, struct error *err)
+{
+    char id[CEPH_NAME_BYTES];
+    if (ceph_late__is_requested(pool, at->cluster)) {
+        return ceph_late__mark(pool, err);
+    }
+    if (ceph__host(pool->host, id, err) || ensure_osd_pool(pool, at, created, err) || ensure_directory(pool, at, err))
+        return (int)err->code;
+    if (*created && ceph__directory_set(at, ENTRY_MADE, "true", err))
+        return (int)err->code;
+    return register_member(pool, at, id, err) ? (int)err->code : dir_make(pool->folder, 0711, err);
 }
 
 int ceph__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
 {
     const struct ceph_image at = ceph__locate(pool->spec);
     const char *source = pools__key(pool->spec, "source"), *named = pools__key(pool->spec, "ceph.osd.pool_name");
-    char id[CEPH_NAME_BYTES];
     bool created = false;
     if (source && named && !str_eq(source, named))
         return error_set(
             err, STATUS_INVALID_ARGUMENT,
             "\"source\" and \"ceph.osd.pool_name\" must name the same OSD pool, not \"%.64s\" and \"%.64s\"", source,
             named);
-    if (ceph__host(pool->host, id, err) || ensure_osd_pool(pool, &at, &created, err) ||
-        ensure_directory(pool, &at, err))
-        return (int)err->code;
-    if (created && ceph__directory_set(&at, ENTRY_MADE, "true", err))
-        return (int)err->code;
-    if (register_member(pool, &at, id, err) || dir_make(pool->folder, 0711, err))
+    if (join_osd_pool(pool, &at, &created, err))
         return (int)err->code;
     ceph__check_helper(); /* containers do not need it */
     answer[0] = (struct pool_answer){"source", xstrdup(at.pool)};
@@ -396,6 +427,8 @@ int ceph__remove(const struct pool *pool, struct error *err)
     struct error why = ERROR_INIT;
     bool exists = false, last = false, made = false;
     ceph__name(&at, CEPH_DIRECTORY);
+    if (ceph_late__is_marked(pool))
+        return ceph_late__unmark(pool, err) ? (int)err->code : pool_dir__remove_empty(pool->folder, err);
     if (ceph__usable(NULL, err) || osd_pool_exists(&at, &exists, err))
         return (int)err->code;
     if (exists && unregister_member(pool, &at, &last, &made, &why)) {
@@ -412,6 +445,18 @@ int ceph__remove(const struct pool *pool, struct error *err)
 }
 
 /* ---- disk space ---- */
+
+/* The usage comes from a manager, and the list of pools from the monitors. */
+static int explain_missing_usage(const struct ceph_image *at, struct error *err)
+{
+    bool exists = false;
+    if (osd_pool_exists(at, &exists, err)) {
+        return (int)err->code;
+    }
+    return exists
+               ? error_set(err, STATUS_UNAVAILABLE, "No manager of Ceph reports the usage of OSD pool \"%s\"", at->pool)
+               : error_set(err, STATUS_NOT_FOUND, "Cluster \"%s\" has no OSD pool \"%s\"", at->cluster, at->pool);
+}
 
 int ceph__space(const struct pool *pool, int64_t *used, int64_t *total, struct error *err)
 {
@@ -432,8 +477,9 @@ int ceph__space(const struct pool *pool, int64_t *used, int64_t *total, struct e
         }
     }
     json_decref(all);
+    register_late(pool, &at);
     if (!found)
-        return error_set(err, STATUS_NOT_FOUND, "Cluster \"%s\" has no OSD pool \"%s\"", at.cluster, at.pool);
+        return explain_missing_usage(&at, err);
     if (*used < 0 || available < 0 || __builtin_add_overflow(*used, available, total))
         return error_set(err, STATUS_INTERNAL, "Ceph reported an invalid size for OSD pool \"%s\"", at.pool);
     return STATUS_OK;

@@ -2,6 +2,7 @@
 #include "ceph_shutdown.h"
 
 #include "ceph.h"
+#include "cephfs.h"
 #include "layout.h"
 #include "path_lock.h"
 #include <dirent.h>
@@ -23,7 +24,7 @@ static void leave_volume(const char *path)
     own_mount__free(&disk.mount);
 }
 
-void ceph_shutdown_pool(const char *directory)
+static void leave_volumes(const char *directory)
 {
     for (size_t kind = 0; kind < VOLUME_FOLDERS; kind++) {
         char *parent = xasprintf("%s/%s", directory, volumes__folder(kind));
@@ -40,4 +41,21 @@ void ceph_shutdown_pool(const char *directory)
         }
         free(parent);
     }
+}
+
+void ceph_shutdown_pools(const char *state_dir)
+{
+    char *parent = xasprintf("%s/storage-pools", state_dir);
+    DIR *pools = opendir(parent);
+    for (const struct dirent *entry = NULL; pools != NULL && (entry = readdir(pools)) != NULL;) {
+        char *directory = xasprintf("%s/%s", parent, entry->d_name);
+        if (host__name_ok(entry->d_name)) {
+            (driver__is_concurrent_pool(directory) ? cephfs__shut_down : leave_volumes)(directory);
+        }
+        free(directory);
+    }
+    if (pools != NULL) {
+        closedir(pools);
+    }
+    free(parent);
 }

@@ -22,6 +22,10 @@
 
 #define CEPHFS_SETTINGS ".covey-cephfs" /* in the pool's local directory, for callers that have only a path */
 
+/* When the host of the active metadata server dies, two of Ceph's timers run in sequence: the monitors replace the
+ * server after 75 s, and the new one waits 45 s for that host's own client. The rest is for its start. */
+enum { CEPHFS_TAKEOVER_MS = 180 * 1000 };
+
 struct cephfs {
     struct arena arena; /* has the strings */
     const char *local;  /* the pool's local directory */

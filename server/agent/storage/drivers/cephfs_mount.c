@@ -25,7 +25,6 @@
 enum {
     SETTINGS_BYTES_MAX = 16384,
     MESSAGES_BYTES_MAX = 1 << 20,
-    ANSWER_MS = 90 * 1000, /* a standby metadata server takes over within about 70 s */
     SHUTDOWN_ANSWER_MS = 10 * 1000,
     MOUNT_MS = 80 * 1000,
 };
@@ -414,7 +413,7 @@ static int await_check(const struct cephfs *fs, const struct host *host, bool ma
 
 int cephfs__connect(const struct cephfs *fs, const struct host *host, struct error *err)
 {
-    return await_check(fs, host, true, ANSWER_MS, err);
+    return await_check(fs, host, true, CEPHFS_TAKEOVER_MS, err);
 }
 
 bool cephfs__answers(const struct cephfs *fs)

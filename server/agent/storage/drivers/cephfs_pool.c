@@ -2,6 +2,7 @@
  * network. */
 #include "cephfs.h"
 
+#include "ceph_late.h"
 #include "layout.h"
 #include "server/agent/system/files.h"
 #include "server/agent/system/tools.h"
@@ -16,7 +17,7 @@
 
 #define OWNER ".covey-pool"
 
-enum { COMMAND_MS = 60 * 1000, ACTIVE_MS = 120 * 1000, NO_SERVER_MS = 20 * 1000, POLL_MS = 1000 };
+enum { COMMAND_MS = 60 * 1000, ACTIVE_MS = CEPHFS_TAKEOVER_MS, NO_SERVER_MS = 20 * 1000, POLL_MS = 1000 };
 
 static const char *const directories[] = {"data", "custom", "snapshots", "work"};
 
@@ -175,12 +176,21 @@ static int mount_or_create_path(const struct pool *pool, struct cephfs *fs, stru
     return cephfs__create_path(fs, err) == STATUS_OK ? cephfs__connect(fs, pool->host, err) : (int)err->code;
 }
 
+static int join_path(const struct pool *pool, struct cephfs *fs, struct error *err)
+{
+    if (ceph_late__is_requested(pool, fs->cluster)) {
+        return ceph_late__mark(pool, err);
+    }
+    if (provide_file_system(pool, fs, err) != STATUS_OK || mount_or_create_path(pool, fs, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return claim_path(pool, fs, err);
+}
+
 int cephfs__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
 {
     struct cephfs fs;
-    const bool created = cephfs__from_pool(pool, &fs, err) == STATUS_OK &&
-                         provide_file_system(pool, &fs, err) == STATUS_OK &&
-                         mount_or_create_path(pool, &fs, err) == STATUS_OK && claim_path(pool, &fs, err) == STATUS_OK;
+    const bool created = cephfs__from_pool(pool, &fs, err) == STATUS_OK && join_path(pool, &fs, err) == STATUS_OK;
     const char *source = pools__key(pool->spec, "source");
     if (created) {
         answer[0] =
@@ -213,7 +223,11 @@ static int leave_path(const struct pool *pool, struct cephfs *fs, struct error *
 static int remove_loaded(const struct pool *pool, struct cephfs *fs, struct error *err)
 {
     struct error why = ERROR_INIT;
-    if (cephfs__connect(fs, pool->host, &why) != STATUS_OK) {
+    if (ceph_late__is_marked(pool)) {
+        if (ceph_late__unmark(pool, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    } else if (cephfs__connect(fs, pool->host, &why) != STATUS_OK) {
         log_warn("pool.remove", "pool=%s text=\"%s\"", pool->spec->name, why.text);
     } else if (leave_path(pool, fs, err) != STATUS_OK) {
         return (int)err->code;
@@ -257,6 +271,9 @@ int cephfs__space(const struct pool *pool, int64_t *used, int64_t *total, struct
     struct statvfs space = {0};
     int status =
         cephfs__from_pool(pool, &fs, err) == STATUS_OK ? cephfs__connect(&fs, pool->host, err) : (int)err->code;
+    if (status == STATUS_OK && ceph_late__is_marked(pool)) {
+        status = claim_path(pool, &fs, err) == STATUS_OK ? ceph_late__unmark(pool, err) : (int)err->code;
+    }
     if (status == STATUS_OK && statvfs(fs.mount, &space) != 0) {
         status = error_errno(err, errno, "Failed to inspect CephFS \"%s\"", fs.name);
     }
