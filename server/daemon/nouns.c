@@ -33,6 +33,7 @@
     X(rehearsals)                                                                                                      \
     X(forecast)                                                                                                        \
     X(protection)                                                                                                      \
+    X(reboots)                                                                                                         \
     X(health)                                                                                                          \
     X(alerts)                                                                                                          \
     X(image_catalog)                                                                                                   \

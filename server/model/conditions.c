@@ -6,15 +6,17 @@
 #include <string.h>
 
 static const struct condition_kind kinds[WARNING_KIND_END] = {
-    [WARNING_OFFLINE_MEMBER] =
-        {.check = "member",
-         .name = "Offline cluster member",
-         .fix = "Check its host, daemon and network. If it is lost, run \"covey cluster remove --force {member}\".",
-         .severity = WARNING_LOW,
-         .names_object = true},
+    [WARNING_OFFLINE_MEMBER] = {.check = "member",
+                                .name = "Offline cluster member",
+                                .fix = "Bring {member} back: check its power and its network, and run \"systemctl "
+                                       "status covey\" there. " CONDITION_LAST_RESORT
+                                       "If the host is lost for good, run \"covey cluster remove --force {member}\". "
+                                       "That deletes the instances and volumes that exist only there.",
+                                .severity = WARNING_LOW,
+                                .names_object = true},
     [WARNING_MEMBER_UNREACHABLE] = {.check = "member-unreachable",
                                     .name = "Cluster member cannot be reached",
-                                    .fix = "Open the port of its cluster address in the firewall of {member}, and in "
+                                    .fix = "Open the port of the cluster address in the firewall of {member}, and in "
                                            "the network between the members.",
                                     .severity = WARNING_HIGH,
                                     .names_object = true},
@@ -26,7 +28,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                            .names_object = true},
     [WARNING_AUTOSTART] = {.check = "autostart",
                            .name = "Failed to autostart instance",
-                           .fix = "Remove the cause, and run \"covey start {object}\".",
+                           .fix = "Correct the reported error, and run \"covey start {object}\".",
                            .severity = WARNING_MODERATE},
     [WARNING_NETWORK_UNAVAILABLE] =
         {.check = "network",
@@ -48,13 +50,14 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                      .severity = WARNING_HIGH},
     [WARNING_REPLICAS_MISSING] = {.check = "replica-missing",
                                   .name = "Instance lacks replicas",
-                                  .fix = "Remove the cause, and run \"covey replica update {object}\".",
+                                  .fix = "Correct the reported error, and run \"covey replica update {object}\".",
                                   .severity = WARNING_MODERATE,
                                   .names_object = true},
     [WARNING_REPLICA_STARTED] =
         {.check = "failover",
          .name = "Instance was started from a replica",
-         .fix = "Recover what you need and delete the old copy, or run \"covey warning ack {uuid}\".",
+         .fix = "When the former host is back, copy what you need out of the old instance, and delete that instance. "
+                "To close this report without deleting anything, run \"covey warning ack {uuid}\".",
          .severity = WARNING_MODERATE,
          .names_object = true,
          .event = true},
@@ -74,40 +77,49 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                        .severity = WARNING_HIGH},
     [WARNING_ACME] = {.check = "acme",
                       .name = "ACME certificate was not obtained",
-                      .fix = "Remove the cause, and run \"covey acme renew\".",
+                      .fix =
+                          "Correct the reported error, and run \"covey acme renew\" to order the certificate at once.",
                       .severity = WARNING_HIGH,
                       .periodic = true},
-    [WARNING_ALERT_RECEIVER] = {.check = "alerts",
-                                .name = "Alerts are not delivered",
-                                .fix = "Find the cause with \"covey alert test\", and remove it.",
-                                .severity = WARNING_HIGH,
-                                .names_object = true,
-                                .periodic = true},
-    [WARNING_BACKUP_LATE] = {.check = "backup",
-                             .name = "Scheduled backup is late or has failed",
-                             .fix = "Remove the cause, and run \"covey backup create\" or wait for the next backup.",
-                             .severity = WARNING_HIGH,
-                             .periodic = true},
-    [WARNING_BACKUP_FUTURE] = {.check = "backup-clock",
-                               .name = "A backup is dated in the future",
-                               .fix = "Correct the leader's clock. If the clock is right, create a new backup, and "
-                                      "then delete those that \"covey backup list\" marks as future.",
-                               .severity = WARNING_MODERATE,
-                               .periodic = true},
+    [WARNING_ALERT_RECEIVER] =
+        {.check = "alerts",
+         .name = "Alerts are not delivered",
+         .fix = "Run \"covey alert test\" to see the receiver's response, and correct the receiver or its settings.",
+         .next = "covey keeps the messages, and tries again.",
+         .severity = WARNING_HIGH,
+         .names_object = true,
+         .periodic = true},
+    [WARNING_BACKUP_LATE] =
+        {.check = "backup",
+         .name = "Scheduled backup is late or has failed",
+         .fix =
+             "Correct the reported error. To have a backup before the next scheduled one, run \"covey backup create\".",
+         .severity = WARNING_HIGH,
+         .periodic = true},
+    [WARNING_BACKUP_FUTURE] =
+        {.check = "backup-clock",
+         .name = "A backup is dated in the future",
+         .fix = "Correct the leader's clock. If the clock is right, create a new backup. " CONDITION_LAST_RESORT
+                "Once the new backup exists, delete those that \"covey backup list\" marks as future. Their data is "
+                "then gone.",
+         .severity = WARNING_MODERATE,
+         .periodic = true},
     [WARNING_BACKUP_EMPTIED] = {.check = "backup-emptied",
                                 .name = "Data has disappeared since an earlier backup",
-                                .fix = "Recover that backup. If the data was removed on purpose, delete the backup, or "
-                                       "set protection.keep_last_contents=false.",
+                                .fix = "If the data is needed, bring it back from the named backup. If it was removed "
+                                       "on purpose, set protection.keep_last_contents=false. " CONDITION_LAST_RESORT
+                                       "Delete the named backup, which is the last one that has the data.",
                                 .severity = WARNING_HIGH,
                                 .periodic = true},
     [WARNING_REPLICA_EMPTIED] = {.check = "replica-emptied",
                                  .name = "Replicated data was emptied",
-                                 .fix = "Restore the snapshot, or delete it if the data is not needed.",
+                                 .fix = "If the data is needed, restore the named snapshot. " CONDITION_LAST_RESORT
+                                        "Delete the snapshot, which has the last replicated contents.",
                                  .severity = WARNING_HIGH,
                                  .periodic = true},
     [WARNING_REPLICA_UNVERIFIED] = {.check = "replica-unverified",
                                     .name = "Replica verification has failed",
-                                    .fix = "Remove the cause, and run \"covey replica verify {object}\".",
+                                    .fix = "Correct the reported error, and run \"covey replica verify {object}\".",
                                     .severity = WARNING_MODERATE,
                                     .names_object = true},
     [WARNING_SCHEDULE_NEVER_FIRES] = {.check = "schedule-never-fires",
@@ -116,29 +128,32 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                           "Correct the day or the month. To turn the schedule off, set it to @never.",
                                       .severity = WARNING_MODERATE,
                                       .periodic = true},
-    [WARNING_BACKUP_DAMAGED] = {.check = "backup-damage",
-                                .name = "Backups are damaged",
-                                .fix =
-                                    "Check the target's storage, create new backups, and run \"covey backup verify\". "
-                                    "Delete the backups that remain damaged.",
-                                .severity = WARNING_HIGH,
-                                .names_object = true,
-                                .periodic = true},
-    [WARNING_BACKUP_MAINTENANCE] = {.check = "backup-maintenance",
-                                    .name = "Verification or pruning of backups is overdue or has failed",
-                                    .fix =
-                                        "Remove the cause, and run \"covey backup verify\" or \"covey backup prune\".",
-                                    .severity = WARNING_MODERATE,
-                                    .names_object = true,
-                                    .periodic = true},
-    [WARNING_SCHEDULE] = {.check = "schedule",
-                          .name = "Scheduled work has failed",
-                          .fix =
-                              "Remove the cause, and wait for the next run. A snapshot or backup by hand also counts.",
-                          .severity = WARNING_MODERATE},
+    [WARNING_BACKUP_DAMAGED] =
+        {.check = "backup-damage",
+         .name = "Backups are damaged",
+         .fix =
+             "Check the target's storage, create new backups, and run \"covey backup verify\". " CONDITION_LAST_RESORT
+             "Delete the backups that remain damaged. Their undamaged files are then gone too.",
+         .severity = WARNING_HIGH,
+         .names_object = true,
+         .periodic = true},
+    [WARNING_BACKUP_MAINTENANCE] =
+        {.check = "backup-maintenance",
+         .name = "Verification or pruning of backups is overdue or has failed",
+         .fix = "Correct the reported error, and run \"covey backup verify\" or \"covey backup prune\".",
+         .severity = WARNING_MODERATE,
+         .names_object = true,
+         .periodic = true},
+    [WARNING_SCHEDULE] =
+        {.check = "schedule",
+         .name = "Scheduled work has failed",
+         .fix = "Correct the reported error. A snapshot or backup that you create by hand ends this condition at once.",
+         .next = "covey tries again at the next scheduled time.",
+         .severity = WARNING_MODERATE},
     [WARNING_BACKUP_REHEARSAL] = {.check = "rehearsal",
                                   .name = "Rehearsal of a backup has failed",
-                                  .fix = "Remove the cause, and run \"covey backup rehearse TARGET {object}\".",
+                                  .fix =
+                                      "Correct the reported error, and run \"covey backup rehearse TARGET {object}\".",
                                   .severity = WARNING_HIGH},
     [WARNING_RESTORE_UNCONFIRMED] = {.check = "restore-unconfirmed",
                                      .name = "Restore from backups is not confirmed",
@@ -147,7 +162,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                      .periodic = true},
     [WARNING_STORED_VALUE] = {.check = "stored-value",
                               .name = "Stored value is no longer valid",
-                              .fix = "Correct or unset the value, for an instance with \"covey config edit\".",
+                              .fix = "Correct or unset the named key. For an instance, use \"covey config edit\".",
                               .severity = WARNING_LOW},
     [WARNING_PENDING_OPTION] =
         {.check = "pending-option",
@@ -182,7 +197,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                  .severity = WARNING_HIGH},
     [WARNING_INSTANCE_NOT_RUNNING] = {.check = "instance",
                                       .name = "Instance should run but does not",
-                                      .fix = "Remove the cause, and run \"covey start {object}\".",
+                                      .fix = "Correct the reported error, and run \"covey start {object}\".",
                                       .severity = WARNING_HIGH,
                                       .periodic = true},
     [WARNING_APPLICATION_UNHEALTHY] = {.check = "application",
@@ -191,23 +206,30 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                        .severity = WARNING_HIGH},
     [WARNING_DEVICE] = {.check = "device",
                         .name = "Device is not applied",
-                        .fix = "Remove the cause, and run \"covey restart {object}\".",
+                        .fix = "Correct the reported error, and run \"covey restart {object}\".",
                         .severity = WARNING_HIGH},
+    [WARNING_CHANGE_PENDING] = {.check = "change",
+                                .name = "Change is not in effect",
+                                .fix = "Correct the reported error, or undo the change.",
+                                .next = "covey keeps trying to apply the change.",
+                                .severity = WARNING_MODERATE,
+                                .periodic = true},
     [WARNING_GUEST_SETUP] = {.check = "guest",
                              .name = "Guest is not set up",
-                             .fix = "Remove the cause, and run \"covey restart {object}\".",
+                             .fix = "Correct the reported error, and run \"covey restart {object}\".",
                              .severity = WARNING_HIGH,
                              .periodic = true},
     [WARNING_CRASH_CONSISTENT] = {.check = "crash-consistent",
                                   .name = "Copies of a virtual machine are only crash-consistent",
-                                  .fix = "Run covey's agent or qemu-guest-agent in the guest, and remove the cause. To "
+                                  .fix = "Run covey's agent or qemu-guest-agent in the guest, or repair that agent. To "
                                          "accept such copies, run \"covey config set {object} agent.freeze=false\".",
                                   .severity = WARNING_LOW,
                                   .periodic = true},
-    [WARNING_NETWORK_RULES] = {.check = "network-rules",
-                               .name = "Network rules are not applied",
-                               .fix = "Remove the cause on {member}; \"journalctl -u covey\" there has the details.",
-                               .severity = WARNING_HIGH},
+    [WARNING_NETWORK_RULES] =
+        {.check = "network-rules",
+         .name = "Network rules are not applied",
+         .fix = "Correct the reported error on {member}; \"journalctl -u covey\" there has the details.",
+         .severity = WARNING_HIGH},
     [WARNING_UPLINK] = {.check = "uplink",
                         .name = "OVN uplink is unavailable",
                         .fix = "Restore the interface that \"covey network show {object} --target {member}\" names.",
@@ -224,7 +246,8 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                   .severity = WARNING_HIGH},
     [WARNING_BACKEND] = {.check = "backend",
                          .name = "Backend is unavailable",
-                         .fix = "Start its service; \"covey network load-balancer list {object}\" shows the addresses.",
+                         .fix = "Start the service in the backend's instance; \"covey network load-balancer list "
+                                "{object}\" shows the addresses.",
                          .severity = WARNING_MODERATE,
                          .periodic = true},
     [WARNING_FORWARDING] =
@@ -253,11 +276,11 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .name = "Recovery description is outdated",
          .fix = "Make the volume writable and free some space in its pool; \"covey storage list\" shows the pools.",
          .severity = WARNING_MODERATE},
-    [WARNING_VOLUME_INCOMPLETE] = {.check = "volume",
-                                   .name = "Volume change is incomplete",
-                                   .fix =
-                                       "Remove the cause on {member}; \"journalctl -u covey\" there has the details.",
-                                   .severity = WARNING_MODERATE},
+    [WARNING_VOLUME_INCOMPLETE] =
+        {.check = "volume",
+         .name = "Volume change is incomplete",
+         .fix = "Correct the reported error on {member}; \"journalctl -u covey\" there has the details.",
+         .severity = WARNING_MODERATE},
     [WARNING_UNRESTRICTED_OPERATORS] = {.check = "roles",
                                         .name = "Group operates an unrestricted project",
                                         .fix = "Set restricted=true in the project.",
@@ -265,7 +288,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_SHUTDOWN_EVACUATION] =
         {.check = "shutdown",
          .name = "Cluster member was not evacuated at its shutdown",
-         .fix = "Remove the cause before the next reboot, and run \"covey warning ack {uuid}\".",
+         .fix = "Correct the reported error before the next reboot, and run \"covey warning ack {uuid}\".",
          .severity = WARNING_LOW,
          .event = true},
     [WARNING_OIDC_PROVIDER] =
@@ -284,52 +307,62 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                    .fix = "Run \"covey cluster restore {member}\".",
                                    .severity = WARNING_HIGH,
                                    .periodic = true},
-    [WARNING_POOL_ERRORED] = {.check = "pool-errored",
-                              .name = "Storage pool is errored",
-                              .fix = "Remove the cause and repeat the command, or run \"covey storage delete {name}\".",
-                              .severity = WARNING_HIGH,
-                              .periodic = true},
+    [WARNING_POOL_ERRORED] =
+        {.check = "pool-errored",
+         .name = "Storage pool is errored",
+         .fix = "Correct the reported error, and repeat the command that has failed. " CONDITION_LAST_RESORT
+                "To give the pool up, run \"covey storage delete {name}\". That removes it from all members.",
+         .severity = WARNING_HIGH,
+         .periodic = true},
     [WARNING_NETWORK_ERRORED] =
         {.check = "network-errored",
          .name = "Network is errored",
-         .fix = "Remove the cause and repeat the command, or run \"covey network delete {object}\".",
+         .fix = "Correct the reported error, and repeat the command that has failed. " CONDITION_LAST_RESORT
+                "To give the network up, run \"covey network delete {object}\". That removes it from all members.",
          .severity = WARNING_HIGH,
          .periodic = true},
     [WARNING_REPLICAS_IMPOSSIBLE] = {.check = "replica-impossible",
                                      .name = "Instance lacks replicas",
-                                     .fix = "Remove the cause; \"covey protect {object} --no-backups\" lets attached "
-                                            "volumes follow. To do without replicas, run \"covey config set {object} "
-                                            "replica.members=0\".",
+                                     .fix =
+                                         "Remove the reported obstacle. If that is an attached volume, \"covey protect "
+                                         "{object} --no-backups\" replicates the volume too. " CONDITION_LAST_RESORT
+                                         "To do without replicas, run \"covey config set {object} replica.members=0\". "
+                                         "The instance then cannot fail over.",
                                      .severity = WARNING_MODERATE},
     [WARNING_REPLICA_UNUSABLE] = {.check = "replica-unusable",
                                   .name = "Replica is unusable",
-                                  .fix = "Remove the cause, and run \"covey replica update {object}\".",
+                                  .fix = "Correct the reported error, and run \"covey replica update {object}\".",
                                   .severity = WARNING_MODERATE,
                                   .periodic = true},
-    [WARNING_FAILOVER_SUSPENDED] =
-        {.check = "failover-suspended",
-         .name = "Failover is suspended",
-         .fix = "Boot {member}, or give up the last changes with \"covey replica promote {object}\".",
-         .severity = WARNING_MODERATE,
+    [WARNING_FAILOVER_SUSPENDED] = {.check = "failover-suspended",
+                                    .name = "Failover is suspended",
+                                    .fix = "Boot {member}, which has the newest data. " CONDITION_LAST_RESORT
+                                           "Run \"covey replica promote {object}\". That starts the instance from a "
+                                           "replica, without its last changes.",
+                                    .severity = WARNING_MODERATE,
+                                    .periodic = true},
+    [WARNING_FAILOVER_OFF] =
+        {.check = "failover-off",
+         .name = "Automatic failover is off",
+         .fix = "To have instances fail over after a minute, run \"covey config set cluster.healing_threshold=60\".",
+         .severity = WARNING_LOW,
          .periodic = true},
-    [WARNING_FAILOVER_OFF] = {.check = "failover-off",
-                              .name = "Automatic failover is off",
-                              .fix = "Run \"covey config set cluster.healing_threshold=60\".",
-                              .severity = WARNING_LOW,
-                              .periodic = true},
     [WARNING_REPLICA_STALE] =
         {.check = "replica",
          .name = "Replica is late",
          .fix = "Run \"covey replica update {object}\"; it updates the replicas or says why it cannot.",
          .severity = WARNING_MODERATE,
          .periodic = true},
-    [WARNING_POOL_FULL] = {.check = "pool",
-                           .name = "Storage pool is almost full",
-                           .fix = "Delete unused instances, snapshots or images, or enlarge the pool; \"covey storage "
-                                  "info {name}\" lists its users.",
-                           .severity = WARNING_MODERATE,
-                           .names_object = true,
-                           .periodic = true},
+    [WARNING_POOL_FULL] =
+        {.check = "pool",
+         .name = "Storage pool is almost full",
+         .fix = "Enlarge the pool, or move instances to another pool; \"covey storage info {name}\" lists its "
+                "users. " CONDITION_LAST_RESORT
+                "Delete instances, snapshots or images that you no longer need. Their data is then gone.",
+         .escalated_name = "Storage pool is full",
+         .severity = WARNING_MODERATE,
+         .names_object = true,
+         .periodic = true},
     [WARNING_POOL_UNWRITABLE] = {.check = "pool-write",
                                  .name = "Storage pool takes no writes",
                                  .fix = "Free some space or repair the disk; \"dmesg\" on {member} has the details. If "
@@ -338,7 +371,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                  .periodic = true},
     [WARNING_VOLUME_FULL] = {.check = "volume-full",
                              .name = "Volume is full or read-only",
-                             .fix = "Delete files in the volume, or raise its size.",
+                             .fix = "Raise the volume's size, or delete files in it that you no longer need.",
                              .severity = WARNING_MODERATE,
                              .periodic = true},
     [WARNING_DISK_FULL] = {.check = "disk",
@@ -348,7 +381,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                            .periodic = true},
     [WARNING_PROGRAM] = {.check = "program",
                          .name = "Program is missing",
-                         .fix = "Install its package with \"apt install\".",
+                         .fix = "Install the program's package with \"apt install\".",
                          .severity = WARNING_MODERATE,
                          .periodic = true},
     [WARNING_MACHINES] = {.check = "machines",
@@ -358,13 +391,16 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                           .periodic = true},
     [WARNING_MACHINE_STALLED] = {.check = "machine-paused",
                                  .name = "Virtual machine waits for its storage",
-                                 .fix = "Free space in its pool, or repair the pool. The machine then continues "
-                                        "automatically; if it does not, run \"covey restart {object} --force\".",
+                                 .fix = "Free space in the machine's pool, or repair the pool. " CONDITION_LAST_RESORT
+                                        "If the machine stays paused, run \"covey restart {object} --force\". Its "
+                                        "guest then loses the data that it has not written yet.",
+                                 .next = "covey lets the machine continue as soon as its storage takes writes.",
                                  .severity = WARNING_HIGH,
                                  .periodic = true},
     [WARNING_CEPH] = {.check = "ceph",
                       .name = "Ceph is unhealthy",
                       .fix = "Repair the Ceph cluster; \"ceph health detail\" names the daemons and pools.",
+                      .escalated_name = "Ceph has an outage",
                       .severity = WARNING_HIGH,
                       .periodic = true},
     [WARNING_LIVE_MOVE] = {.check = "live-move",
@@ -383,7 +419,8 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                           .periodic = true},
     [WARNING_CERTIFICATE] = {.check = "certificate",
                              .name = "Certificate expires soon",
-                             .fix = "Replace it with \"covey cluster update-certificate\".",
+                             .fix = "Replace the certificate with \"covey cluster update-certificate\".",
+                             .escalated_name = "Certificate has expired",
                              .severity = WARNING_MODERATE,
                              .periodic = true},
     [WARNING_VERSION] = {.check = "version",
@@ -392,21 +429,24 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                          .severity = WARNING_LOW,
                          .names_object = true,
                          .periodic = true},
-    [WARNING_NAME_CONFLICT] = {.check = "name-conflict",
-                               .name = "Instances share a DNS name",
-                               .fix = "Rename one of them, or run \"covey move {object} --stateless --target MEMBER\".",
-                               .severity = WARNING_MODERATE},
+    [WARNING_NAME_CONFLICT] =
+        {.check = "name-conflict",
+         .name = "Instances share a DNS name",
+         .fix = "Rename one of the two instances, or run \"covey move {object} --stateless --target MEMBER\".",
+         .severity = WARNING_MODERATE},
     [WARNING_ZONE_INCOMPLETE] = {.check = "zone",
                                  .name = "DNS zone leaves out records",
                                  .fix = "Edit or delete the conflicting record with \"covey network zone record\".",
                                  .severity = WARNING_MODERATE,
                                  .names_object = true},
-    [WARNING_QUORUM] =
-        {.check = "quorum",
-         .name = "Quorum is at risk",
-         .fix = "Bring offline members back, or add members with \"covey cluster add\" until three are online.",
-         .severity = WARNING_MODERATE,
-         .periodic = true},
+    [WARNING_QUORUM] = {.check = "quorum",
+                        .name = "Quorum is at risk",
+                        .fix =
+                            "Bring offline members back. If the cluster has fewer than three members, add a host: run "
+                            "\"covey cluster form\" on a member, and \"covey cluster form --join\" on the new host.",
+                        .escalated_name = "The cluster has no quorum",
+                        .severity = WARNING_MODERATE,
+                        .periodic = true},
 };
 
 const struct condition_kind *condition_kind(enum warning_kind kind)
@@ -502,6 +542,12 @@ static struct object parse_url(const char *url, struct arena *arena)
         object.noun = strstr(path, nouns[i].segment) != NULL ? nouns[i].noun : NULL;
     }
     return object;
+}
+
+const char *condition_object_name(const char *url, struct arena *arena)
+{
+    const struct object object = parse_url(url, arena);
+    return str_empty(object.project) ? object.name : arena_printf(arena, "%s/%s", object.project, object.name);
 }
 
 const char *condition_describe(enum warning_kind kind, const char *url, const char *cause, struct arena *arena)

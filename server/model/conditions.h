@@ -73,6 +73,7 @@ enum warning_kind {
     WARNING_SCHEDULE = 67,           /* scheduled work or a periodic job has failed */
     WARNING_FIREWALL = 68,           /* another firewall drops covey's traffic */
     WARNING_MEMBER_UNREACHABLE = 69, /* it reports to the leader, but the leader cannot connect to it */
+    WARNING_CHANGE_PENDING = 70,     /* stored limits, devices or a size are not in effect */
     WARNING_BACKUP_REHEARSAL = 72,
     WARNING_ALERT_RECEIVER = 77,   /* alerts cannot be delivered */
     WARNING_CRASH_CONSISTENT = 79, /* a guest did not freeze its file systems for the last copy of its disks */
@@ -92,8 +93,9 @@ enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };
 #define CONDITION_LAST_RESORT "Last resort: "
 
 struct condition_kind {
-    const char *check; /* the short name that the doctor and the metrics use */
-    const char *name;  /* the type of the warning */
+    const char *check;          /* the short name that the doctor and the metrics use */
+    const char *name;           /* the type of the warning */
+    const char *escalated_name; /* the title of its incident once it has escalated, or NULL */
     /* For conditions without a fix of their own. {name} and {project} are the object's, {object} is its name with
      * any --project option, {member} is the affected member and {uuid} the warning. */
     const char *fix;
@@ -144,6 +146,8 @@ struct condition {
 const char *condition_url(const struct condition *condition, struct arena *arena);
 /* The condition's project, or "" if its object belongs to none. */
 const char *condition_project(const struct condition *condition);
+/* The name of the object at `url`, as PROJECT/NAME outside the default project; "" if there is none. */
+const char *condition_object_name(const char *url, struct arena *arena);
 /* The cause, preceded by the object at `url` unless the kind's causes name it. */
 const char *condition_describe(enum warning_kind kind, const char *url, const char *cause, struct arena *arena);
 /* The kind's fix for the object at `url`. */

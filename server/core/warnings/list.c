@@ -2,10 +2,12 @@
 #include "list.h"
 
 #include "server/core/base/etag.h"
+#include "server/core/base/keys.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/sql_values.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 static const char *const statuses[] = {
     [WARNING_NEW] = "new", [WARNING_ACKNOWLEDGED] = "acknowledged", [WARNING_RESOLVED] = "resolved"};
@@ -51,7 +53,9 @@ enum column {
     HOLDER,
     FIX,
     PART,
-    HEALED
+    HEALED,
+    ESCALATION,
+    RETURNED
 };
 
 #define SELECT_WARNINGS(later_columns)                                                                                 \
@@ -78,10 +82,11 @@ static void describe_offline_member(struct sql_stmt *row, Covey__V1__Warning *ou
     if (sql_int(row, HEALED) != 0) {
         out->last_message = arena_printf(arena, "%s; healing has marked the member as evacuated", out->last_message);
         out->description = out->last_message;
-        out->fix = arena_printf(arena,
-                                "Bring the host back, and run \"covey cluster restore %s\". If it is lost, run \"covey "
-                                "cluster remove --force %s\".",
-                                out->location, out->location);
+        const char *last_resort = strstr(out->fix, CONDITION_LAST_RESORT);
+        const char *restore = config_int("cluster.healing_restore_delay") > 0
+                                  ? "; covey then restores it automatically"
+                                  : arena_printf(arena, ", and run \"covey cluster restore %s\"", out->location);
+        out->fix = arena_printf(arena, "Bring the host back%s. %s", restore, last_resort != NULL ? last_resort : "");
     }
 }
 
@@ -101,12 +106,13 @@ static bool is_stored_condition(struct sql_stmt *row)
 static struct warning_identity read_identity(struct sql_stmt *row, struct arena *arena)
 {
     const enum warning_kind number = (enum warning_kind)sql_int(row, KIND);
-    const struct condition_kind *kind = condition_kind(number);
     struct warning_identity identity = {.kind = number,
-                                        .severity = kind != NULL ? kind->severity : WARNING_LOW,
+                                        .severity = condition_severity(number, (int)sql_int(row, ESCALATION)),
                                         .member = (uint64_t)sql_int(row, MEMBER),
                                         .current = is_current(row),
-                                        .changed_ns = sql_int(row, LAST_SEEN)};
+                                        .changed_ns = sql_int(row, LAST_SEEN),
+                                        .began_ns = sql_int(row, sql_int(row, RETURNED) != 0 ? RETURNED : FIRST_SEEN),
+                                        .escalation = (int)sql_int(row, ESCALATION)};
     if (affects_instances(row)) {
         identity.severity = WARNING_HIGH;
     }
@@ -128,7 +134,7 @@ static Covey__V1__Warning *read_warning(struct sql_stmt *row, bool details, stru
     out->status = (char *)warning_status_name((enum warning_status)sql_int(row, STATUS));
     out->type = (char *)kind->name;
     out->check = (char *)kind->check;
-    out->severity = (char *)warning_severity_name(kind->severity);
+    out->severity = (char *)warning_severity_name(condition_severity(number, (int)sql_int(row, ESCALATION)));
     out->count = sql_int(row, COUNT);
     out->first_seen_at = timestamp_make(sql_int(row, FIRST_SEEN), arena);
     out->last_seen_at = timestamp_make(sql_int(row, LAST_SEEN), arena);
@@ -150,16 +156,36 @@ static Covey__V1__Warning *read_warning(struct sql_stmt *row, bool details, stru
     return out;
 }
 
+Covey__V1__Problem *warning_as_problem(const Covey__V1__Warning *warning, const struct warning_identity *identity,
+                                       struct arena *arena)
+{
+    Covey__V1__Problem *problem = arena_alloc(arena, sizeof *problem);
+    covey__v1__problem__init(problem);
+    problem->check = warning->check;
+    problem->severity = warning->severity;
+    problem->escalation = identity->escalation;
+    problem->location = warning->location;
+    problem->entity_url = warning->entity_url;
+    problem->description = warning->description;
+    problem->fix = warning->fix;
+    return problem;
+}
+
+#define CONDITION_COLUMNS                                                                                              \
+    "holder, fix, part, n.state = " SQL_MEMBER_EVACUATED " AND n.id IN (SELECT node_id FROM nodes_healed)"
+
 int warnings_read(struct sql *sql, void *ud, struct error *err)
 {
     struct warning_query *query = ud;
-    bool current = false;
-    if (db_schema_has(sql, CONDITIONS_SCHEMA, &current, err) != STATUS_OK) {
+    bool has_conditions = false, has_incidents = false;
+    if (db_schema_has(sql, CONDITIONS_SCHEMA, &has_conditions, err) != STATUS_OK ||
+        db_schema_has(sql, INCIDENTS_SCHEMA, &has_incidents, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *select = current ? SELECT_WARNINGS("holder, fix, part, n.state = " SQL_MEMBER_EVACUATED
-                                                   " AND n.id IN (SELECT node_id FROM nodes_healed)")
-                                 : SELECT_WARNINGS("0, '', '', 0");
+    const char *select = has_incidents ? SELECT_WARNINGS(CONDITION_COLUMNS ", escalation, w.returned_date")
+                         : has_conditions
+                             ? SELECT_WARNINGS(CONDITION_COLUMNS ", 0, CASE WHEN count > 1 THEN last_seen_date END")
+                             : SELECT_WARNINGS("0, '', '', 0, 0, CASE WHEN count > 1 THEN last_seen_date END");
     const char *order = list_window_is_page(query->window) ? "uuid >= ?4 ORDER BY uuid" : "?4 = '' ORDER BY w.id";
     struct sql_stmt *row =
         sql_query(sql, arena_printf(query->arena, "%s AND %s", select, order), "ssis", query->uuid, query->project,

@@ -2,11 +2,12 @@
 #ifndef COVEY_SERVER_WARNINGS_LIST_H
 #define COVEY_SERVER_WARNINGS_LIST_H
 
+#include "covey/v1/diagnosis.pb-c.h"
 #include "covey/v1/warning.pb-c.h"
 #include "server/core/base/list_window.h"
 #include "warnings.h"
 
-enum { CONDITIONS_SCHEMA = 23 }; /* the step in storage/schema */
+enum { CONDITIONS_SCHEMA = 23, INCIDENTS_SCHEMA = 49 }; /* the steps in storage/schema */
 
 /* The column warnings.holder. */
 enum warning_holder {
@@ -23,6 +24,8 @@ struct warning_identity {
     uint64_t member;
     bool current;
     int64_t changed_ns;
+    int64_t began_ns; /* of its last occurrence */
+    int escalation;
 };
 
 struct warning_query {
@@ -41,6 +44,9 @@ struct warning_query {
 
 /* A db_read_fn whose `ud` is a struct warning_query. */
 int warnings_read(struct sql *sql, void *ud, struct error *err);
+/* The warning, which must have details, as the doctor lists it. The result borrows its texts. */
+Covey__V1__Problem *warning_as_problem(const Covey__V1__Warning *warning, const struct warning_identity *identity,
+                                       struct arena *arena);
 /* Whether the schema has the columns that mirror conditions. */
 bool warnings_mirror_conditions(void);
 

@@ -14,7 +14,7 @@ enum {
 
 struct row {
     const char *key, *cause, *fix;
-    int64_t id, kind;
+    int64_t id, kind, escalation;
     bool resolved, published;
 };
 
@@ -27,7 +27,8 @@ struct mirror {
     struct arena arena;
     enum warning_holder holder;
     const Covey__Internal__V1__PublishConditionsRequest *published;
-    struct row *rows; /* sorted by key */
+    bool has_escalation; /* the schema has that column */
+    struct row *rows;    /* sorted by key */
     size_t row_count;
     struct change changes[CHANGES_PER_WRITE];
     size_t change_count;
@@ -43,20 +44,25 @@ static int by_key(const void *a, const void *b)
     return strcmp(((const struct row *)a)->key, ((const struct row *)b)->key);
 }
 
+#define SELECT_ROWS(escalation)                                                                                        \
+    "SELECT id, type_code, node_id, entity, part, last_message, fix, status, " escalation " FROM warnings"             \
+    " WHERE holder = ?1 AND (?1 = ?2 OR node_id = ?3)"
+
 static int load_rows(struct sql *sql, struct mirror *mirror, struct error *err)
 {
     struct arena *arena = &mirror->arena;
-    struct sql_stmt *s =
-        sql_query(sql,
-                  "SELECT id, type_code, node_id, entity, part, last_message, fix, status FROM warnings"
-                  " WHERE holder = ?1 AND (?1 = ?2 OR node_id = ?3)",
-                  "iii", (int64_t)mirror->holder, (int64_t)HOLDER_LEADER, (int64_t)mirror->published->member);
+    if (db_schema_has(sql, INCIDENTS_SCHEMA, &mirror->has_escalation, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *s = sql_query(sql, mirror->has_escalation ? SELECT_ROWS("escalation") : SELECT_ROWS("0"), "iii",
+                                   (int64_t)mirror->holder, (int64_t)HOLDER_LEADER, (int64_t)mirror->published->member);
     mirror->row_count = 0;
     while (sql_next(s)) {
         mirror->rows = arena_grow(arena, mirror->rows, mirror->row_count, sizeof *mirror->rows);
         mirror->rows[mirror->row_count++] =
             (struct row){.id = sql_int(s, 0),
                          .kind = sql_int(s, 1),
+                         .escalation = sql_int(s, 8),
                          .key = make_key(arena, sql_int(s, 1), sql_int(s, 2), sql_text(s, 3), sql_text(s, 4)),
                          .cause = arena_strdup(arena, sql_text(s, 5)),
                          .fix = arena_strdup(arena, sql_text(s, 6)),
@@ -85,7 +91,8 @@ static int compare_condition(struct sql *sql, struct mirror *mirror, const Covey
         mirror->row_count > 0 ? bsearch(&wanted, mirror->rows, mirror->row_count, sizeof wanted, by_key) : NULL;
     int64_t members = 1;
     if (row != NULL) {
-        if (!row->published && (row->resolved || !str_eq(row->cause, one->cause) || !str_eq(row->fix, one->fix))) {
+        if (!row->published && (row->resolved || !str_eq(row->cause, one->cause) || !str_eq(row->fix, one->fix) ||
+                                (mirror->has_escalation && row->escalation != one->escalation))) {
             add_change(mirror, row->id, one);
         }
         row->published = true;
@@ -151,6 +158,15 @@ static int apply_change(struct sql *sql, enum warning_holder holder, const struc
                     one->fix);
 }
 
+/* After apply_change(). An acknowledgement does not cover a worse stage. */
+static int apply_escalation(struct sql *sql, const struct change *change, struct error *err)
+{
+    return sql_exec(sql, err,
+                    "UPDATE warnings SET status = CASE WHEN ?2 > escalation THEN ?3 ELSE status END, escalation = ?2"
+                    " WHERE id = coalesce(nullif(?1, 0), last_insert_rowid()) AND escalation <> ?2",
+                    "iii", change->id, (int64_t)change->condition->escalation, (int64_t)WARNING_NEW);
+}
+
 static int write_changes(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct mirror *mirror = ud;
@@ -159,7 +175,9 @@ static int write_changes(struct sql *sql, void *ud, struct buf *result, struct e
         return (int)err->code;
     }
     for (size_t i = 0; i < mirror->change_count; i++) {
-        if (apply_change(sql, mirror->holder, &mirror->changes[i], now_ns, err) != STATUS_OK) {
+        const struct change *change = &mirror->changes[i];
+        if (apply_change(sql, mirror->holder, change, now_ns, err) != STATUS_OK ||
+            (mirror->has_escalation && change->condition != NULL && apply_escalation(sql, change, err) != STATUS_OK)) {
             return (int)err->code;
         }
     }

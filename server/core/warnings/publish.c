@@ -34,6 +34,7 @@ static Covey__Internal__V1__PublishConditionsRequest *build_request(bool by_lead
         out->part = (char *)one->part;
         out->cause = (char *)one->cause;
         out->fix = (char *)one->fix;
+        out->escalation = one->escalation;
         request->conditions[request->n_conditions++] = out;
     }
     return request;

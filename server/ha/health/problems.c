@@ -22,7 +22,8 @@ Covey__V1__Problem *problems_add(struct problems *problems, const struct conditi
     const char *url = condition_url(condition, arena);
     Covey__V1__Problem *problem = problems_append(problems);
     problem->check = (char *)kind->check;
-    problem->severity = (char *)warning_severity_name(kind->severity);
+    problem->severity = (char *)warning_severity_name(condition_severity(condition->kind, condition->escalation));
+    problem->escalation = condition->escalation;
     problem->location = arena_strdup(arena, location);
     problem->entity_url = (char *)url;
     problem->description = (char *)condition_describe(condition->kind, url, condition->cause, arena);
@@ -56,19 +57,13 @@ static void add_found_as_leader(struct problems *problems)
 
 static int add_stored(struct problems *problems, struct error *err)
 {
-    struct warning_query query = {.arena = problems->arena, .details = true, .only_stored_conditions = true};
+    struct warning_query query = {
+        .arena = problems->arena, .details = true, .only_stored_conditions = true, .with_identities = true};
     if (daemon_read(the_daemon, DB_LOCAL, warnings_read, &query, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < query.count; i++) {
-        const Covey__V1__Warning *warning = query.list[i];
-        Covey__V1__Problem *problem = problems_append(problems);
-        problem->check = warning->check;
-        problem->severity = warning->severity;
-        problem->location = warning->location;
-        problem->entity_url = warning->entity_url;
-        problem->description = warning->description;
-        problem->fix = warning->fix;
+        *problems_append(problems) = *warning_as_problem(query.list[i], &query.identities[i], problems->arena);
     }
     return STATUS_OK;
 }

@@ -74,7 +74,8 @@ def check_mail(mail):
     assert mail.raw.isascii() and max(map(len, mail.raw.split(b"\r\n"))) <= 78, mail.raw
     assert b"\n" not in mail.raw.replace(b"\r\n", b"") and mail.parsed["Date"].datetime and mail.parsed["Message-ID"]
     assert mail.subject.startswith("[Büro <@U1>] High: Device is not applied"), mail.subject
-    assert AS_TEXT in mail.text and 'Fix: Remove the cause, and run "covey restart c1".' in mail.text, mail.text
+    assert AS_TEXT in mail.text, mail.text
+    assert 'Fix: Correct the reported error, and run "covey restart c1".' in mail.text, mail.text
 
 
 def check_chat(web):

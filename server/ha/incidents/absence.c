@@ -1,0 +1,219 @@
+/* What an incident says about an absent member. The advice follows the member's state and the cluster's keys, and
+ * leaves out what covey does automatically. */
+#include "story.h"
+
+#include "proto/core/url.h"
+#include "server/core/base/timestamp.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+enum {
+    FAILOVER_BEGINS_S = 30, /* after cluster.healing_threshold; a new leader first watches the member itself */
+    MINUTE_S = 60,
+};
+
+static const struct part *find_part(const struct story *story, enum warning_kind kind)
+{
+    for (size_t i = 0; i < story->count; i++) {
+        if (story->parts[i]->condition->kind == kind) {
+            return story->parts[i];
+        }
+    }
+    return NULL;
+}
+
+static const char *duration_text(int64_t seconds, struct arena *arena)
+{
+    return seconds < (int64_t)2 * MINUTE_S
+               ? arena_printf(arena, "%" PRId64 " seconds", seconds)
+               : arena_printf(arena, "%" PRId64 " minutes", (seconds + MINUTE_S / 2) / MINUTE_S);
+}
+
+static bool is_silent(const struct story *story)
+{
+    return find_part(story, WARNING_OFFLINE_MEMBER) != NULL || (story->scene->has_details && !story->member->online);
+}
+
+static bool has_shut_down(const struct scene_member *member)
+{
+    return member->shutdown_ns != 0 && member->returned_ns == 0;
+}
+
+static const char *make_title(const struct story *story)
+{
+    const struct scene_member *member = story->member;
+    const char *state = NULL;
+    if (story->planned_until_ns != 0 && has_shut_down(member)) {
+        state = "is rebooting";
+    } else if (story->planned_until_ns != 0 && member->evacuated && !member->failed_over && !member->restores_at_boot) {
+        state = "is evacuated for maintenance";
+    } else if (story->planned_until_ns != 0) {
+        state = "is back after a reboot";
+    } else if (story->parts[0]->condition->kind == WARNING_REPLICA_STARTED) {
+        state = "was unavailable, and its instances have failed over";
+    } else if (is_silent(story) && member->online) {
+        state = "does not answer";
+    } else if (is_silent(story)) {
+        state = has_shut_down(member) ? "has shut down, and has not come back" : "is offline";
+    } else if (story->parts[0]->condition->kind == WARNING_AWAITS_RESTORE) {
+        state = member->evacuated && !member->failed_over ? "is evacuated" : "is back, and has not been restored";
+    }
+    return state != NULL ? arena_printf(story->arena, "%s %s", member->name, state) : story->incident->title;
+}
+
+/* ---- failover ---- */
+
+static bool has_movable_instances(const struct scene_member *member)
+{
+    return member->replicated.count > 0 || member->shared.count > 0;
+}
+
+static void tell_failover(struct story *story)
+{
+    const struct scene *scene = story->scene;
+    const struct scene_member *member = story->member;
+    const struct part *stranded = find_part(story, WARNING_INSTANCE_STRANDED);
+    const int64_t due_ns = member->seen_ns + (scene->healing_threshold_s + FAILOVER_BEGINS_S) * NS_PER_S;
+    if (member->failing_over) {
+        story__add_next(story, "covey is starting the instances with replicas or shared storage on other members.");
+    } else if (member->online || stranded == NULL || !has_movable_instances(member)) {
+        return;
+    } else if (scene->healing_threshold_s > 0 && !member->failed_over && scene->now_ns < due_ns) {
+        story__add_next(story, arena_printf(story->arena,
+                                            "When %s has been silent for %s, covey starts the instances that have "
+                                            "usable replicas or shared storage on other members.",
+                                            member->name, duration_text(scene->healing_threshold_s, story->arena)));
+    } else if (story->planned_until_ns == 0) {
+        story__add_step(story, stranded,
+                        arena_printf(story->arena,
+                                     "To see why instances have not failed over, run \"covey cluster what-if %s\".",
+                                     member->name));
+    }
+}
+
+/* ---- the return ---- */
+
+static void tell_return(struct story *story)
+{
+    struct arena *arena = story->arena;
+    const struct scene_member *member = story->member;
+    const struct part *awaits = find_part(story, WARNING_AWAITS_RESTORE);
+    const bool is_back = !is_silent(story) && !has_shut_down(member);
+    const bool returns_soon = !is_back || story->planned_until_ns != 0;
+    if (member->being_restored) {
+        story__add_next(story, arena_printf(arena, "covey is moving the instances of %s back.", member->name));
+    } else if (member->restores_at_boot && returns_soon) {
+        story__add_next(story,
+                        arena_printf(arena, "When %s has started, covey moves its instances back.", member->name));
+    } else if (member->failed_over && story->scene->restore_delay_s > 0) {
+        story__add_next(
+            story, arena_printf(arena, "When %s has been back for %s, covey restores it, and moves its instances back.",
+                                member->name, duration_text(story->scene->restore_delay_s, arena)));
+    } else if (awaits != NULL || member->evacuated || member->failed_over || member->moved.count > 0) {
+        story__add_step(story, awaits != NULL ? awaits : story->parts[0],
+                        arena_printf(arena, "When %s is %s, run \"covey cluster restore %s\".", member->name,
+                                     is_back ? "ready for instances" : "back", member->name));
+    } else if (!is_back && find_part(story, WARNING_INSTANCE_STRANDED) != NULL) {
+        story__add_next(story, arena_printf(arena, "When %s is back, it starts its instances again.", member->name));
+    }
+    if (find_part(story, WARNING_REPLICAS_MISSING) != NULL || find_part(story, WARNING_REPLICA_STALE) != NULL) {
+        story__add_next(story,
+                        "covey updates the replicas on their schedule, as soon as enough members are in service.");
+    }
+}
+
+static void tell_done(struct story *story)
+{
+    const struct scene_member *member = story->member;
+    if (member->moved.count > 0) {
+        story__add_done(story, story->parts[0],
+                        arena_printf(story->arena, "covey has moved %s to %s.",
+                                     story__join_names(&member->moved, story->arena),
+                                     member->moved.count == 1 ? "another member" : "other members"));
+    }
+    if (member->failed_over && member->evacuated) {
+        story__add_done(story, story->parts[0],
+                        arena_printf(story->arena, "covey has marked %s as evacuated, so that no instance runs twice.",
+                                     member->name));
+    }
+}
+
+/* During a planned absence, lost data is an incident of its own, which leaves the member to the planned one. */
+static bool is_only_about_failovers(const struct story *story)
+{
+    return story->planned_until_ns == 0 && story->parts[0]->condition->kind == WARNING_REPLICA_STARTED &&
+           scene_member_reboots(story->scene, story->member);
+}
+
+void absence__tell(struct story *story)
+{
+    struct arena *arena = story->arena;
+    const struct scene_member *member = story->member;
+    Covey__V1__Incident *incident = story->incident;
+    incident->title = (char *)make_title(story);
+    incident->entity_url = url_format(arena, "/1.0/cluster/members/%s", member->name);
+    incident->members = arena_memdup(arena, &member->name, sizeof(void *));
+    incident->n_members = 1;
+    if (has_shut_down(member) || (!member->online && member->seen_ns != 0)) {
+        incident->began_at = timestamp_make(has_shut_down(member) ? member->shutdown_ns : member->seen_ns, arena);
+    }
+    if (is_only_about_failovers(story)) {
+        return;
+    }
+    if (is_silent(story) && story->planned_until_ns == 0) {
+        story__add_step(story, story->parts[0],
+                        arena_printf(arena,
+                                     "Bring %s back: check its power and its network, and run \"systemctl status "
+                                     "covey\" there.",
+                                     member->name));
+    }
+    tell_done(story);
+    tell_failover(story);
+    tell_return(story);
+    if (story->planned_until_ns != 0) {
+        story__add_next(
+            story, arena_printf(arena, "If this lasts for another %s, covey reports it as an incident.",
+                                duration_text((story->planned_until_ns - story->scene->now_ns) / NS_PER_S + 1, arena)));
+    }
+}
+
+/* ---- last resorts ---- */
+
+static const char *describe_cost(const struct scene_member *member, struct arena *arena)
+{
+    const char *volumes = arena_printf(arena, "%" PRId64 " custom volume%s", member->local_volumes,
+                                       member->local_volumes == 1 ? "" : "s");
+    if (member->local.count == 0 && member->local_volumes == 0) {
+        return "The host can then join again only as a new, empty member.";
+    }
+    const char *instances = story__join_names(&member->local, arena);
+    return arena_printf(arena, "That deletes what exists only there: %s%s%s. Only backups can bring that back.",
+                        instances, member->local.count > 0 && member->local_volumes > 0 ? ", and " : "",
+                        member->local_volumes > 0 ? volumes : "");
+}
+
+void absence__conclude(struct story *story)
+{
+    struct arena *arena = story->arena;
+    const struct scene_member *member = story->member;
+    const struct part *stranded = find_part(story, WARNING_INSTANCE_STRANDED);
+    if (story->planned_until_ns != 0 || member->online || is_only_about_failovers(story)) {
+        return;
+    }
+    if (story->scene->healing_threshold_s == 0 && stranded != NULL && member->replicated.count > 0 &&
+        find_part(story, WARNING_FAILOVER_SUSPENDED) == NULL) {
+        story__add_step(story, stranded,
+                        arena_printf(arena,
+                                     CONDITION_LAST_RESORT "If %s cannot wait, switch the host off, and run \"covey "
+                                                           "replica promote NAME --host-is-off\". That gives up the "
+                                                           "changes since the last replica.",
+                                     story__join_names(&member->replicated, arena)));
+    }
+    story__add_step(
+        story, story->parts[0],
+        arena_printf(arena, CONDITION_LAST_RESORT "If %s is lost for good, run \"covey cluster remove --force %s\". %s",
+                     member->name, member->name,
+                     story->scene->has_details ? describe_cost(member, arena)
+                                               : "That deletes its instances and volumes, unless they have replicas."));
+}

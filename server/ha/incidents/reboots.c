@@ -1,0 +1,115 @@
+/* See reboots.h. */
+#include "reboots.h"
+
+#include "covey/internal/v1/overview.rpc.h"
+#include "server/cluster/cluster.h"
+#include "server/cluster/noun.h"
+#include "server/core/base/background_task.h"
+#include "server/core/base/cluster_calls.h"
+#include "server/core/warnings/list.h"
+#include "server/ha/evacuation/steps.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+
+#define SERVICE "covey.internal.v1.Reboots"
+#define ANNOUNCED_KEY "reboot_announced" /* in the local database, until the leader knows of the return */
+
+enum { CALL_MS = 5000, RETRY_MS = 1000 };
+
+typedef Covey__Internal__V1__RecordRebootRequest RecordRebootRequest;
+
+/* ---- on the leader ---- */
+
+static int write_reboot(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const RecordRebootRequest *request = ud;
+    bool has_table = false;
+    if (db_schema_has(sql, INCIDENTS_SCHEMA, &has_table, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!has_table) {
+        return STATUS_OK;
+    }
+    return sql_exec(sql, err,
+                    request->returned
+                        ? "UPDATE nodes_reboots SET returned_date = ?2 WHERE node_id = ?1 AND returned_date = 0"
+                        : "INSERT INTO nodes_reboots (node_id, began_date) SELECT id, ?2 FROM nodes WHERE id = ?1"
+                          " ON CONFLICT (node_id) DO UPDATE SET began_date = ?2, returned_date = 0",
+                    "ii", (int64_t)request->member, time_unix_ns());
+}
+
+static int record_reboot(struct rpc_call *call, const RecordRebootRequest *request, Covey__V1__Empty **response,
+                         struct error *err, void *ud)
+{
+    RecordRebootRequest copy = *request;
+    return daemon_write(the_daemon, NULL, write_reboot, &copy, NULL, NULL, NULL, err);
+}
+
+/* ---- on the member ---- */
+
+/* Keeps the report of a return from following the next announcement. */
+static struct {
+    pthread_mutex_t lock; /* held during a report */
+    bool shutting_down;
+} order = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+/* A leader of an earlier version keeps no record, which counts as a success. */
+static int report(bool returned, struct error *err)
+{
+    RecordRebootRequest request = COVEY__INTERNAL__V1__RECORD_REBOOT_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    struct arena arena;
+    request.member = daemon_id(the_daemon);
+    request.returned = returned;
+    arena_init(&arena);
+    const int status = call_own_dispatcher(&(struct rpc_options){.timeout_ms = CALL_MS}, SERVICE, "RecordReboot",
+                                           &request.base, &answer, &arena, err);
+    arena_clear(&arena);
+    return status == STATUS_UNIMPLEMENTED ? STATUS_OK : status;
+}
+
+void reboot_announce(void)
+{
+    struct error err = ERROR_INIT;
+    if (!daemon_clustered(the_daemon) || cluster_of_one() ||
+        (daemon_leader_id(the_daemon) == 0 && attach_known_leader() == 0)) {
+        return;
+    }
+    pthread_mutex_lock(&order.lock);
+    order.shutting_down = true;
+    if (local_state_set(the_daemon->local, ANNOUNCED_KEY, "true", &err) != STATUS_OK ||
+        report(false, &err) != STATUS_OK) {
+        log_warn("shutdown.announce", "text=\"this shutdown will count as a failure\" error=\"%s\"", err.text);
+    }
+    pthread_mutex_unlock(&order.lock);
+}
+
+static int64_t report_return(void *ud)
+{
+    struct error err = ERROR_INIT;
+    pthread_mutex_lock(&order.lock);
+    const bool is_done =
+        order.shutting_down || ((!daemon_clustered(the_daemon) || report(true, &err) == STATUS_OK) &&
+                                local_state_set(the_daemon->local, ANNOUNCED_KEY, NULL, &err) == STATUS_OK);
+    pthread_mutex_unlock(&order.lock);
+    return is_done ? BACKGROUND_DONE : RETRY_MS;
+}
+
+static void begin_serving(struct daemon *daemon)
+{
+    static struct background_task task = {.name = "reboot-return", .run = report_return};
+    char *announced = local_state_get(daemon->local, ANNOUNCED_KEY);
+    if (announced != NULL) {
+        (void)background_task_request(&task); /* the next start tries again */
+    }
+    free(announced);
+}
+
+static void bind_methods(struct daemon *daemon)
+{
+    static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_Reboots, RecordReboot, record_reboot)};
+    rpc_bind(SERVICE, bindings, sizeof bindings / sizeof *bindings, NULL);
+}
+
+const struct noun reboots_noun = {.bind = bind_methods, .ready = begin_serving};

@@ -1,0 +1,258 @@
+/* See scene.h. */
+#include "scene.h"
+
+#include "proto/core/url.h"
+#include "server/cluster/failover_mark.h"
+#include "server/core/base/keys.h"
+#include "server/core/base/quota.h"
+#include "server/core/operations/operations.h"
+#include "server/ha/evacuation/rules.h"
+#include "server/ha/replicas/replicas.h"
+#include "server/model/sql_values.h"
+#include "server/model/storage_keys.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+struct scene scene_begin(struct arena *arena)
+{
+    struct scene scene = {.arena = arena,
+                          .clustered = daemon_clustered(the_daemon),
+                          .now_ns = time_unix_ns(),
+                          .reboot_timeout_s = config_int("cluster.reboot_timeout"),
+                          .healing_threshold_s = config_int("cluster.healing_threshold"),
+                          .restore_delay_s = config_int("cluster.healing_restore_delay")};
+    const struct view *view = view_get();
+    scene.members = arena_alloc(arena, (view->message->n_members + 1) * sizeof *scene.members);
+    for (size_t i = 0; i < view->message->n_members; i++) {
+        const Covey__Internal__V1__ViewMember *member = view->message->members[i];
+        if (member->state != MEMBER_PENDING) {
+            scene.members[scene.member_count++] = (struct scene_member){.name = arena_strdup(arena, member->name),
+                                                                        .online = member->online,
+                                                                        .evacuated = member->state == MEMBER_EVACUATED,
+                                                                        .seen_ns = member->heartbeat_ns};
+        }
+    }
+    view_unref(view);
+    return scene;
+}
+
+/* ---- members ---- */
+
+static void add_instance(struct name_list *names, struct sql_stmt *row, struct arena *arena)
+{
+    const char *project = sql_text(row, 0), *name = sql_text(row, 1);
+    names->items = arena_grow(arena, names->items, names->count, sizeof(void *));
+    names->items[names->count++] =
+        str_eq(project, "default") ? arena_strdup(arena, name) : arena_printf(arena, "%s/%s", project, name);
+}
+
+#define SELECT_INSTANCES(has_replica)                                                                                  \
+    "SELECT p.name, i.name, i.node_id <> ?1, EXISTS (SELECT 1 FROM storage_pools o WHERE o.id = i.storage_pool_id"     \
+    " AND o." POOL_REMOTE "), " has_replica " FROM instances i JOIN projects p ON p.id = i.project_id"                 \
+    " WHERE i.node_id = ?1 OR i.id IN (SELECT instance_id FROM instances_config"                                       \
+    " WHERE key = '" EVACUATION_ORIGIN "' AND value = ?2) ORDER BY p.name, i.name"
+
+static int read_holdings(struct sql *sql, uint64_t id, struct scene_member *member, struct arena *arena,
+                         struct error *err)
+{
+    bool has_replicas = false;
+    if (replicas_known(sql, &has_replicas, err) != STATUS_OK ||
+        sql_get_int(sql, &member->local_volumes, err,
+                    "SELECT count(*) FROM storage_volumes v JOIN storage_pools o ON o.id = v.storage_pool_id"
+                    " WHERE v.node_id = ?1 AND v.type = " SQL_VOLUME_CUSTOM " AND NOT o." POOL_REMOTE,
+                    "i", (int64_t)id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *row = sql_query(
+        sql,
+        has_replicas ? SELECT_INSTANCES("EXISTS (SELECT 1 FROM instances_replicas r WHERE r.instance_id = i.id"
+                                        " AND r.snapshot_id = 0 AND r.node_id <> ?1)")
+                     : SELECT_INSTANCES("0"),
+        "is", (int64_t)id, member->name);
+    while (sql_next(row)) {
+        if (sql_int(row, 2) != 0) {
+            add_instance(&member->moved, row, arena);
+        } else if (sql_int(row, 3) != 0) {
+            add_instance(&member->shared, row, arena);
+        } else {
+            add_instance(sql_int(row, 4) != 0 ? &member->replicated : &member->local, row, arena);
+        }
+    }
+    return sql_done(row, err);
+}
+
+#define RUNS(type) "EXISTS (SELECT 1 FROM operations o WHERE o.node_id = n.id AND o.type = " type " AND o.status = ?4)"
+#define SELECT_MEMBERS(dates, join)                                                                                    \
+    "SELECT n.id, n.name, n.online, n.state, n.heartbeat, " RUNS("?2") ", " RUNS("?3") ", " dates " FROM nodes n" join \
+                                                                                       " WHERE n.state <> ?1"
+
+static int read_members(struct sql *sql, struct scene *scene, struct error *err)
+{
+    bool has_reboots = false;
+    if (db_schema_has(sql, INCIDENTS_SCHEMA, &has_reboots, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *row = sql_query(
+        sql,
+        has_reboots ? SELECT_MEMBERS("r.began_date, r.returned_date", " LEFT JOIN nodes_reboots r ON r.node_id = n.id")
+                    : SELECT_MEMBERS("0, 0", ""),
+        "iiii", (int64_t)MEMBER_PENDING, (int64_t)KIND_TAKEOVER, (int64_t)KIND_RESTORE, (int64_t)OP_RUNNING);
+    scene->members = NULL;
+    for (scene->member_count = 0; sql_next(row); scene->member_count++) {
+        const uint64_t id = (uint64_t)sql_int(row, 0);
+        scene->members = arena_grow(scene->arena, scene->members, scene->member_count, sizeof *scene->members);
+        struct scene_member *member = &scene->members[scene->member_count];
+        *member = (struct scene_member){.name = arena_strdup(scene->arena, sql_text(row, 1)),
+                                        .online = sql_int(row, 2) != 0,
+                                        .evacuated = sql_int(row, 3) == MEMBER_EVACUATED,
+                                        .seen_ns = sql_int(row, 4),
+                                        .failing_over = sql_int(row, 5) != 0,
+                                        .being_restored = sql_int(row, 6) != 0,
+                                        .shutdown_ns = sql_int(row, 7),
+                                        .returned_ns = sql_int(row, 8)};
+        if (member_has_failover_mark(sql, id, &member->failed_over, err) != STATUS_OK ||
+            member_has_shutdown_mark(sql, id, &member->restores_at_boot, err) != STATUS_OK ||
+            ((!member->online || member->evacuated || member->failed_over || member->restores_at_boot) &&
+             read_holdings(sql, id, member, scene->arena, err) != STATUS_OK)) {
+            sql_done(row, ERROR_IGNORED);
+            return (int)err->code;
+        }
+    }
+    return sql_done(row, err);
+}
+
+/* ---- conditions ---- */
+
+/* The path's segment after `prefix`, or NULL. */
+static const char *segment_after(const char *url, const char *prefix, struct arena *arena)
+{
+    return str_prefix(url, prefix) ? url_decode(arena, url + strlen(prefix), strcspn(url + strlen(prefix), "/?"))
+                                   : NULL;
+}
+
+/* A warning that an instance is down with its member outlasts the instance's failover by a few seconds. */
+static int read_object(struct sql *sql, struct scene_condition *condition, struct arena *arena, struct error *err)
+{
+    const Covey__V1__Problem *problem = condition->problem;
+    const char *name = segment_after(problem->entity_url, "/1.0/instances/", arena);
+    condition->pool = segment_after(problem->entity_url, "/1.0/storage-pools/", arena);
+    if (name == NULL) {
+        return STATUS_OK;
+    }
+    const char *project = url_project(arena, problem->entity_url);
+    struct sql_stmt *row = sql_query(
+        sql,
+        "SELECT o.name, n.name FROM instances i JOIN nodes n ON n.id = i.node_id LEFT JOIN storage_pools o"
+        " ON o.id = i.storage_pool_id WHERE i.name = ?1 AND i.project_id = (SELECT id FROM projects WHERE name = ?2)",
+        "ss", name, project != NULL ? project : "default");
+    if (sql_next(row)) {
+        condition->pool = arena_strdup(arena, sql_text(row, 0));
+        condition->ended = condition->kind == WARNING_INSTANCE_STRANDED && !str_eq(sql_text(row, 1), problem->location);
+    }
+    return sql_done(row, err);
+}
+
+/* Without the record of lost copies, or once the member has been removed, a loss cannot be ruled out. */
+static int read_loss(struct sql *sql, struct scene_condition *condition, struct error *err)
+{
+    bool has_record = false;
+    int64_t copies = 1;
+    if (replica_states_known(sql, &has_record, err) != STATUS_OK ||
+        (has_record && !str_empty(condition->problem->location) &&
+         sql_get_int(sql, &copies, err,
+                     "SELECT count(*) FROM warnings_lost_copies l JOIN warnings w ON w.id = l.warning_id"
+                     " WHERE w.uuid = ?1",
+                     "s", condition->warning) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    condition->lost_data = copies > 0;
+    return STATUS_OK;
+}
+
+int scene_read(struct sql *sql, struct scene *scene, struct warning_query *warnings, struct error *err)
+{
+    struct arena *arena = scene->arena;
+    *warnings = (struct warning_query){.arena = arena, .details = true, .with_identities = true};
+    if (warnings_read(sql, warnings, err) != STATUS_OK || read_members(sql, scene, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    scene->has_details = true;
+    scene->now_ns = time_unix_ns();
+    scene->conditions = arena_alloc(arena, (warnings->count + 1) * sizeof *scene->conditions);
+    scene->condition_count = warnings->count;
+    for (size_t i = 0; i < warnings->count; i++) {
+        const Covey__V1__Warning *warning = warnings->list[i];
+        const struct warning_identity *identity = &warnings->identities[i];
+        struct scene_condition *condition = &scene->conditions[i];
+        *condition =
+            (struct scene_condition){.problem = warning_as_problem(warning, identity, arena),
+                                     .warning = warning->uuid,
+                                     .began_ns = identity->began_ns,
+                                     .ended = !identity->current,
+                                     .acknowledged = str_eq(warning->status, warning_status_name(WARNING_ACKNOWLEDGED)),
+                                     .kind = identity->kind};
+        if (identity->current &&
+            (read_object(sql, condition, arena, err) != STATUS_OK ||
+             (identity->kind == WARNING_REPLICA_STARTED && read_loss(sql, condition, err) != STATUS_OK))) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* ---- the doctor's problems ---- */
+
+static int compare_objects(const Covey__V1__Problem *a, const Covey__V1__Problem *b)
+{
+    const int order = strcmp(a->check, b->check);
+    return order != 0 ? order : strcmp(a->entity_url, b->entity_url);
+}
+
+static int compare_conditions(const void *a, const void *b)
+{
+    return compare_objects(((const struct scene_condition *)a)->problem, ((const struct scene_condition *)b)->problem);
+}
+
+/* The doctor's text can be newer than that of the warning. */
+static const struct scene_condition *find_warning(const struct scene *scene, const Covey__V1__Problem *problem)
+{
+    const struct scene_condition *found = NULL;
+    size_t low = 0, high = scene->condition_count;
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        if (compare_objects(scene->conditions[middle].problem, problem) < 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    for (; low < scene->condition_count && compare_objects(scene->conditions[low].problem, problem) == 0; low++) {
+        const struct scene_condition *one = &scene->conditions[low];
+        if (!one->ended && (!scene->clustered || str_eq(one->problem->location, problem->location)) &&
+            (found == NULL || str_eq(one->problem->description, problem->description))) {
+            found = one;
+        }
+    }
+    return found;
+}
+
+void scene_set_problems(struct scene *scene, Covey__V1__Problem **problems, size_t count)
+{
+    struct scene_condition *conditions = arena_alloc(scene->arena, (count + 1) * sizeof *conditions);
+    if (scene->condition_count > 0) {
+        qsort(scene->conditions, scene->condition_count, sizeof *scene->conditions, compare_conditions);
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct scene_condition *known = find_warning(scene, problems[i]);
+        if (known != NULL) {
+            conditions[i] = *known;
+        } else {
+            conditions[i].pool = segment_after(problems[i]->entity_url, "/1.0/storage-pools/", scene->arena);
+            conditions[i].lost_data = condition_kind_of_check(problems[i]->check) == WARNING_REPLICA_STARTED;
+        }
+        conditions[i].problem = problems[i];
+    }
+    scene->conditions = conditions;
+    scene->condition_count = count;
+}

@@ -1,0 +1,330 @@
+/* Writes the texts of one incident from its conditions. absence.c adds what concerns an absent member. */
+#include "story.h"
+
+#include "server/core/base/timestamp.h"
+
+#include <string.h>
+
+/* These keep an incident readable. Each list says how much it leaves out, and `problems` has everything. */
+enum {
+    NAMES_SHOWN = 12,
+    FACTS_SHOWN = 10, /* of one kind */
+    STEPS_SHOWN = 5,  /* of one kind */
+    ID_DIGITS = 16,
+};
+
+static void add_name(struct name_list *names, const char *name, struct arena *arena)
+{
+    if (!str_empty(name) && (names->count == 0 || !str_eq(names->items[names->count - 1], name))) {
+        names->items = arena_grow(arena, names->items, names->count, sizeof(void *));
+        names->items[names->count++] = name;
+    }
+}
+
+const char *story__join_names(const struct name_list *names, struct arena *arena)
+{
+    const size_t shown = names->count <= NAMES_SHOWN ? names->count : NAMES_SHOWN - 1;
+    const char *text = "";
+    for (size_t i = 0; i < shown; i++) {
+        text = arena_printf(arena, "%s%s%s", text,
+                            i == 0                  ? ""
+                            : i + 1 == names->count ? " and "
+                                                    : ", ",
+                            names->items[i]);
+    }
+    return shown < names->count ? arena_printf(arena, "%s and %zu more", text, names->count - shown) : text;
+}
+
+/* The objects of the parts, or else their members. */
+static const char *name_objects(struct part *const *parts, size_t count, struct arena *arena)
+{
+    struct name_list names = {0};
+    for (size_t i = 0; i < count; i++) {
+        const Covey__V1__Problem *problem = parts[i]->condition->problem;
+        const char *name = condition_object_name(problem->entity_url, arena);
+        add_name(&names, str_empty(name) ? problem->location : name, arena);
+    }
+    return story__join_names(&names, arena);
+}
+
+static const char *kind_name(const struct scene_condition *condition)
+{
+    const struct condition_kind *kind = condition_kind(condition->kind);
+    if (kind == NULL) { /* a newer member has found it, or the doctor has failed */
+        return "Other problem";
+    }
+    return condition->problem->escalation > 0 && kind->escalated_name != NULL ? kind->escalated_name : kind->name;
+}
+
+/* ---- facts ---- */
+
+struct facts {
+    Covey__V1__IncidentFact ***list;
+    size_t *count;
+};
+#define FACTS(story, field) ((struct facts){&(story)->incident->field, &(story)->incident->n_##field})
+
+static void add_fact(struct story *story, struct facts facts, const struct part *part, const char *url,
+                     const char *text)
+{
+    Covey__V1__IncidentFact *fact = arena_alloc(story->arena, sizeof *fact);
+    covey__v1__incident_fact__init(fact);
+    fact->check = part->condition->problem->check;
+    fact->entity_url = (char *)url;
+    fact->text = (char *)text;
+    *facts.list = arena_grow(story->arena, *facts.list, *facts.count, sizeof(void *));
+    (*facts.list)[(*facts.count)++] = fact;
+}
+
+void story__add_done(struct story *story, const struct part *part, const char *text)
+{
+    add_fact(story, FACTS(story, done), part, "", text);
+}
+
+/* One fact for each description, with all members that have it. */
+static void add_descriptions(struct story *story, struct facts facts, struct part *const *parts, size_t count)
+{
+    struct arena *arena = story->arena;
+    size_t first = 0;
+    for (size_t shown = 0; first < count && shown < FACTS_SHOWN; shown++) {
+        const struct part *part = parts[first];
+        const Covey__V1__Problem *problem = part->condition->problem;
+        const bool is_known =
+            story->member != NULL && part != story->parts[0] && str_eq(problem->location, story->member->name);
+        const char *members = "";
+        size_t listed = 0;
+        for (; first < count && str_eq(parts[first]->condition->problem->description, problem->description); first++) {
+            const char *location = parts[first]->condition->problem->location;
+            if (!str_empty(location) && listed++ < NAMES_SHOWN) {
+                members = arena_printf(arena, "%s%s%s", members, listed > 1 ? ", " : "", location);
+            }
+        }
+        members =
+            listed > NAMES_SHOWN ? arena_printf(arena, "%s and %zu more", members, listed - NAMES_SHOWN) : members;
+        add_fact(story, facts, part, problem->entity_url,
+                 listed == 0 || !story->scene->clustered || (is_known && listed == 1) ||
+                         part->condition->kind == WARNING_REPLICA_STARTED
+                     ? problem->description
+                     : arena_printf(arena, "%s: %s", members, problem->description));
+    }
+    if (first < count) {
+        add_fact(story, facts, parts[first], "",
+                 arena_printf(arena, "%zu more of this kind: %s", count - first,
+                              name_objects(parts + first, count - first, arena)));
+    }
+}
+
+static void add_effects(struct story *story, struct part *const *parts, size_t count)
+{
+    if (count == 1 || !str_prefix(parts[0]->condition->problem->entity_url, "/1.0/instances/")) {
+        add_descriptions(story, FACTS(story, effects), parts, count);
+        return;
+    }
+    add_fact(
+        story, FACTS(story, effects), parts[0], "",
+        arena_printf(story->arena, "%s: %s", kind_name(parts[0]->condition), name_objects(parts, count, story->arena)));
+}
+
+/* Failovers say what was lost, or else what covey has done. */
+static void add_failovers(struct story *story, struct part *const *parts, size_t count)
+{
+    struct part **lost = arena_alloc(story->arena, count * sizeof(void *));
+    struct part **saved = arena_alloc(story->arena, count * sizeof(void *));
+    size_t lost_count = 0, saved_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (parts[i]->condition->lost_data) {
+            lost[lost_count++] = parts[i];
+        } else {
+            saved[saved_count++] = parts[i];
+        }
+    }
+    add_descriptions(story, FACTS(story, lost), lost, lost_count);
+    add_descriptions(story, FACTS(story, done), saved, saved_count);
+    if (story->incident->n_failed == 0) {
+        add_fact(story, FACTS(story, failed), parts[0], "",
+                 arena_printf(story->arena, "%s was unavailable, so %s failed over.",
+                              story->member != NULL ? story->member->name : "A member that has been removed",
+                              name_objects(parts, count, story->arena)));
+    }
+}
+
+/* ---- steps ---- */
+
+void story__add_next(struct story *story, const char *text)
+{
+    Covey__V1__Incident *incident = story->incident;
+    incident->next = arena_grow(story->arena, incident->next, incident->n_next, sizeof(void *));
+    incident->next[incident->n_next++] = (char *)text;
+}
+
+static void add_one_step(struct story *story, const Covey__V1__Problem *problem, const char *text, bool destructive)
+{
+    Covey__V1__Incident *incident = story->incident;
+    size_t at = incident->n_steps;
+    for (size_t i = 0; i < incident->n_steps; i++) {
+        if (str_eq(incident->steps[i]->text, text)) {
+            incident->steps[i]->location =
+                str_eq(incident->steps[i]->location, problem->location) ? problem->location : "";
+            return;
+        }
+    }
+    Covey__V1__IncidentStep *step = arena_alloc(story->arena, sizeof *step);
+    covey__v1__incident_step__init(step);
+    step->text = (char *)text;
+    step->destructive = destructive;
+    step->check = problem->check;
+    step->entity_url = problem->entity_url;
+    step->location = problem->location;
+    incident->steps = arena_grow(story->arena, incident->steps, incident->n_steps++, sizeof(void *));
+    for (; !destructive && at > 0 && incident->steps[at - 1]->destructive; at--) {
+        incident->steps[at] = incident->steps[at - 1];
+    }
+    incident->steps[at] = step;
+}
+
+void story__add_step(struct story *story, const struct part *part, const char *text)
+{
+    const char *last_resort = strstr(text, CONDITION_LAST_RESORT);
+    size_t length = last_resort != NULL ? (size_t)(last_resort - text) : strlen(text);
+    while (length > 0 && text[length - 1] == ' ') {
+        length--;
+    }
+    if (length > 0) {
+        add_one_step(story, part->condition->problem, arena_strndup(story->arena, text, length), false);
+    }
+    if (last_resort != NULL) {
+        add_one_step(story, part->condition->problem, last_resort + strlen(CONDITION_LAST_RESORT), true);
+    }
+}
+
+static void add_fixes(struct story *story, struct part *const *parts, size_t count)
+{
+    struct part **rest = arena_alloc(story->arena, count * sizeof(void *));
+    const char *previous = "";
+    size_t shown = 0, rest_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        const char *fix = parts[i]->condition->problem->fix;
+        if (!parts[i]->advises) {
+            continue;
+        }
+        if (str_eq(fix, previous) || shown++ < STEPS_SHOWN) {
+            story__add_step(story, parts[i], fix);
+            previous = fix;
+        } else {
+            rest[rest_count++] = parts[i];
+        }
+    }
+    if (rest_count > 0) {
+        story__add_step(story, rest[0],
+                        arena_printf(story->arena, "Do likewise for %s; \"covey warning list -c omF\" has each fix.",
+                                     name_objects(rest, rest_count, story->arena)));
+    }
+}
+
+static const char *join_steps(const Covey__V1__Incident *incident, struct arena *arena)
+{
+    const char *text = "";
+    for (size_t i = 0; i < incident->n_steps; i++) {
+        const Covey__V1__IncidentStep *step = incident->steps[i];
+        text = arena_printf(arena, "%s%s%s%s", text, i > 0 ? " " : "", step->destructive ? CONDITION_LAST_RESORT : "",
+                            step->text);
+    }
+    return text;
+}
+
+static void set_advice(const struct story *story)
+{
+    const Covey__V1__Incident *incident = story->incident;
+    const char *of_effects = incident->n_steps == 0
+                                 ? "No action is needed."
+                                 : arena_printf(story->arena, "Remove the cause: %s.", incident->title);
+    for (size_t i = 0; i < story->count; i++) {
+        struct scene_condition *condition = story->parts[i]->condition;
+        condition->incident = incident;
+        if (story->parts[i]->advises) {
+            condition->advice = condition->problem->fix;
+        } else {
+            condition->advice = i == 0 && incident->n_steps > 0 ? join_steps(incident, story->arena) : of_effects;
+        }
+    }
+}
+
+/* ---- the incident ---- */
+
+static void summarize(struct story *story)
+{
+    struct arena *arena = story->arena;
+    Covey__V1__Incident *incident = story->incident;
+    const struct part *root = story->parts[0];
+    enum warning_severity severity = WARNING_LOW;
+    struct name_list members = {0};
+    int64_t began_ns = 0;
+    char digest[65];
+    sha256_hex(root->key, strlen(root->key), digest);
+    incident->id = arena_strndup(arena, digest, ID_DIGITS);
+    incident->check = root->condition->problem->check;
+    incident->title = (char *)kind_name(root->condition);
+    incident->entity_url = root->condition->problem->entity_url;
+    incident->acknowledged = true;
+    incident->problems = arena_alloc(arena, story->count * sizeof(void *));
+    incident->warnings = arena_alloc(arena, story->count * sizeof(void *));
+    for (size_t i = 0; i < story->count; i++) {
+        const struct scene_condition *condition = story->parts[i]->condition;
+        const enum warning_severity own = warning_severity_of_name(condition->problem->severity);
+        severity = own > severity ? own : severity;
+        incident->acknowledged = incident->acknowledged && condition->acknowledged;
+        incident->problems[incident->n_problems++] = condition->problem;
+        if (condition->warning != NULL) {
+            incident->warnings[incident->n_warnings++] = (char *)condition->warning;
+        }
+        if (story->parts[i]->rank == root->rank) {
+            add_name(&members, story->scene->clustered ? condition->problem->location : "", arena);
+            began_ns = began_ns == 0 || (condition->began_ns != 0 && condition->began_ns < began_ns)
+                           ? condition->began_ns
+                           : began_ns;
+        }
+    }
+    incident->severity = (char *)warning_severity_name(severity);
+    incident->began_at = timestamp_make(began_ns, arena);
+    incident->members = (char **)members.items;
+    incident->n_members = members.count;
+}
+
+static void tell_kind(struct story *story, struct part *const *parts, size_t count)
+{
+    const struct condition_kind *kind = condition_kind(parts[0]->condition->kind);
+    if (parts[0]->condition->kind == WARNING_REPLICA_STARTED) {
+        add_failovers(story, parts, count);
+    } else if (parts[0] == story->parts[0]) {
+        add_descriptions(story, FACTS(story, failed), parts, count);
+    } else {
+        add_effects(story, parts, count);
+    }
+    if (kind != NULL && kind->next != NULL && story->member == NULL) {
+        story__add_next(story, kind->next);
+    }
+    add_fixes(story, parts, count);
+}
+
+void story__write(struct story *story)
+{
+    story->incident = arena_alloc(story->arena, sizeof *story->incident);
+    covey__v1__incident__init(story->incident);
+    summarize(story);
+    if (story->member != NULL) {
+        absence__tell(story);
+    }
+    for (size_t first = 0, end = 0; first < story->count; first = end) {
+        const char *check = story->parts[first]->condition->problem->check;
+        while (end < story->count && story->parts[end]->rank == story->parts[first]->rank &&
+               str_eq(story->parts[end]->condition->problem->check, check)) {
+            end++;
+        }
+        tell_kind(story, story->parts + first, end - first);
+    }
+    if (story->member != NULL) {
+        absence__conclude(story);
+    }
+    story->incident->needs_action = story->planned_until_ns == 0 && story->incident->n_steps > 0;
+    set_advice(story);
+}
