@@ -7,10 +7,12 @@
 #include "device_process.h"
 #include "devices.h"
 #include "server/agent/network/nat_rules.h"
+#include "server/agent/network/networks.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/link.h"
 #include "server/model/device_rules.h"
 #include "server/model/proxy_rules.h"
+#include "server/model/syntax.h"
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -35,6 +37,15 @@ static const struct device *find_target(const struct device_view *view, const st
         }
     }
     return NULL;
+}
+
+/* Returns the interface to which the NIC is attached, or "". */
+static const char *parent_of(const struct device_view *view, const struct device *nic)
+{
+    const char *network = device_get(nic, "network");
+    const char *parent =
+        network != NULL ? host_network_interface(view->host, network, view->arena) : device_get(nic, "parent");
+    return plain_interface_name_valid(parent) ? parent : "";
 }
 
 static int describe_process(struct device_view *view, const struct device *device, const char *connect,
@@ -74,10 +85,10 @@ static int describe_nat(struct device_view *view, const struct device *device, s
     const char *id = arena_printf(view->arena, "%s/%s", view->key, device->name);
     sha256_hex(id, strlen(id), digest);
     json_array_append_new(view->parts,
-                          json_pack("{s:s, s:s, s:s+, s:s, s:s, s:s, s:s, s:s, s:s}", "device", device->name, "kind",
-                                    nat_part.name, "table", "covey_nat_", digest, "nic", nic->name, "protocol",
+                          json_pack("{s:s, s:s, s:s+, s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "device", device->name,
+                                    "kind", nat_part.name, "table", "covey_nat_", digest, "nic", nic->name, "protocol",
                                     protocol, "listen", listen.host, "listen_ports", listen.ports, "target", target,
-                                    "target_ports", connect.ports));
+                                    "target_ports", connect.ports, "bridge", parent_of(view, nic)));
     return STATUS_OK;
 }
 
@@ -103,6 +114,9 @@ static int attach_nat(const struct part_owner *owner, const json_t *part, struct
                                                 .protocol = part_text(part, "protocol"),
                                                 .listen_ports = part_text(part, "listen_ports"),
                                                 .target_ports = part_text(part, "target_ports")});
+    if (*part_text(part, "bridge") != '\0') {
+        nat_rules_add_neighbor_rule(&rules.hairpin, part_text(part, "bridge"));
+    }
     buf_printf(&table, "table inet %.26s {\n", part_text(part, "table"));
     nat_rules_finish(&rules, &table);
     buf_puts(&table, "}\n");

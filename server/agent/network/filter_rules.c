@@ -188,19 +188,16 @@ static void add_hooks(struct buf *out, const struct acl_target *target)
                "    jump acl\n  }\n"
                "  chain acl_from_host {\n    %s\n"
                "    udp sport . udp dport { 67 . 68, 547 . 546 } accept\n"
-               "    meta priority %x:%x accept\n    jump acl\n  }\n"
-               /* br_netfilter shows the frames between two ports of the bridge to the forward hook. */
-               "  chain acl_bridged {\n    %s\n"
-               "    udp sport . udp dport { 68 . 67, 67 . 68, 546 . 547, 547 . 546 } accept\n  }\n",
-               discovery, BACKEND_PROBE_PRIORITY >> 16, BACKEND_PROBE_PRIORITY & 0xffff,
-               target->accept_bridged ? "accept" : discovery);
+               "    meta priority %x:%x accept\n    jump acl\n  }\n",
+               discovery, BACKEND_PROBE_PRIORITY >> 16, BACKEND_PROBE_PRIORITY & 0xffff);
+    /* The forward hook sees the traffic between two ports of the bridge only with br_netfilter, so ACLs ignore it. */
     buf_printf(out,
                "  chain acl_input {\n    type filter hook input priority filter; policy accept;\n"
                "    iifname \"%s\" goto acl_to_host\n    iifname != \"lo\" jump acl_to_gateway\n  }\n"
                "  chain acl_output {\n    type filter hook output priority filter; policy accept;\n"
                "    oifname \"%s\" jump acl_from_host\n  }\n"
                "  chain acl_forward {\n    type filter hook forward priority filter; policy accept;\n"
-               "    iifname \"%s\" oifname \"%s\" jump acl_bridged\n"
+               "    iifname \"%s\" oifname \"%s\" accept\n"
                "    iifname \"%s\" jump acl\n    oifname \"%s\" jump acl\n  }\n",
                network, network, network, network, network, network);
 }
@@ -280,7 +277,7 @@ static void add_return_rule(struct buf *out, const struct forward_overlay *overl
     }
 }
 
-void forward_hooks(const struct forward_overlay *overlay, struct buf *out)
+void forward_hooks(const char *network, const struct forward_overlay *overlay, struct buf *out)
 {
     nat_rules_add_hooks(out, "    ip daddr vmap @forwards4\n    ip6 daddr vmap @forwards6\n");
     /* An overlay's rules precede the NAT of the network in which the client is. */
@@ -292,6 +289,9 @@ void forward_hooks(const struct forward_overlay *overlay, struct buf *out)
         subnet_network(&overlay->subnets[i], &subnet);
         subnet_text(&subnet, true, text);
         add_return_rule(out, overlay, subnet.family, "saddr", text);
+    }
+    if (overlay == NULL) {
+        nat_rules_add_neighbor_rule(out, network);
     }
     buf_puts(out, "    meta nfproto ipv4 ct original ip daddr vmap @replies4\n"
                   "    meta nfproto ipv6 ct original ip6 daddr vmap @replies6\n  }\n");

@@ -16,7 +16,6 @@ struct acl_target {
     const Covey__V1__NetworkAcl *const *acls; /* those that security.acls names */
     size_t acl_count;
     const char *own_ipv4, *own_ipv6; /* further addresses of the host's DHCP and DNS server; may be NULL */
-    bool accept_bridged;             /* traffic within the network passes even if br_netfilter shows it to the ACLs */
 };
 
 /* Appends chains to the body of the network's table, or nothing if the network has no ACLs. */
@@ -38,7 +37,7 @@ struct forward_overlay {
 /* Each appends to the body of the network's table: the maps with the elements for these listen addresses, the chains
  * that use the maps, and the chains of one forward. */
 void forward_maps(const char *const *listen, size_t count, struct buf *out);
-void forward_hooks(const struct forward_overlay *overlay, struct buf *out);
+void forward_hooks(const char *network, const struct forward_overlay *overlay, struct buf *out);
 void forward_chains(const Covey__V1__NetworkForward *forward, const struct forward_overlay *overlay, struct buf *out);
 /* A load balancer has the same chains as a forward. `state` has its listen address and the ranks of its backends. */
 void balancer_chains(const Covey__V1__NetworkLoadBalancer *balancer, const struct balancer_state *state,

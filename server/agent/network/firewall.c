@@ -76,8 +76,7 @@ static void add_acls(const struct network *network, struct buf *out)
                                     .acls = (const Covey__V1__NetworkAcl *const *)acls.data,
                                     .acl_count = acls.len / sizeof(void *),
                                     .own_ipv4 = network->own_ipv4,
-                                    .own_ipv6 = network->own_ipv6,
-                                    .accept_bridged = network->driver->spans_cluster},
+                                    .own_ipv6 = network->own_ipv6},
                out);
     buf_free(&acls);
 }
@@ -92,7 +91,7 @@ static char *format_common(const struct network *network, const struct firewall_
 {
     struct buf text = {0};
     if (has_forwards(network)) {
-        forward_hooks(overlay_of(plan), &text);
+        forward_hooks(network->name, overlay_of(plan), &text);
     }
     buf_puts(&text, plan->inet.len > 0 ? plan->inet.data : "");
     add_acls(network, &text); /* last, where the kernel also lists those that a patch adds */

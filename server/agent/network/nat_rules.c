@@ -97,6 +97,13 @@ void nat_rules_add(struct nat_rules *rules, const struct nat_mapping *mapping)
     buf_puts(&rules->dnat, "\n");
 }
 
+/* The target would answer such a client directly, and only br_netfilter translates a reply that the bridge switches.
+ * With that module, the request is switched too, has no input interface in this hook, and keeps its source. */
+void nat_rules_add_neighbor_rule(struct buf *out, const char *bridge)
+{
+    buf_printf(out, "    iifname \"%s\" oifname \"%s\" ct status dnat masquerade\n", bridge, bridge);
+}
+
 void nat_rules_add_hooks(struct buf *out, const char *dnat)
 {
     buf_printf(out,

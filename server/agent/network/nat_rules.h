@@ -19,6 +19,8 @@ struct nat_rules {
 };
 
 void nat_rules_add(struct nat_rules *rules, const struct nat_mapping *mapping);
+/* Appends a rule for the source of the translated connections that come from the target's own bridge. */
+void nat_rules_add_neighbor_rule(struct buf *out, const char *bridge);
 /* Appends the chains that apply these rules to arriving packets and to those of the host. */
 void nat_rules_add_hooks(struct buf *out, const char *dnat);
 /* Appends the chains, if there is any mapping, to the body of an inet table, and frees the rules. */

@@ -285,6 +285,9 @@ static void nat_rule(const struct network *now, const char *family, struct buf *
     subnet_text(&network, true, text);
     if (now->driver->spans_cluster) /* with br_netfilter, every member would translate the network's multicast */
         buf_printf(out, "    oifname != \"%s\"", now->name);
+    else /* with br_netfilter, this hook also sees the multicast and broadcast between instances */
+        buf_printf(out, "    oifname \"%s\" %s daddr %s accept\n", now->name, word,
+                   str_eq(word, "ip") ? "{ 224.0.0.0/4, 255.255.255.255 }" : "ff00::/8");
     if (as)
         buf_printf(out, "    %s saddr %s %s daddr != %s snat %s to %s\n", word, text, word, text, word, as);
     else

@@ -78,7 +78,7 @@ static void long_lists(void **state)
     forward.ports = ports;
     forward.n_ports = 1;
     forward_maps((const char *const[]){forward.listen_address}, 1, &body);
-    forward_hooks(NULL, &body);
+    forward_hooks("test", NULL, &body);
     forward_chains(&forward, NULL, &body);
     assert_same_as_nft(body.data);
     buf_free(&lists[0]);
