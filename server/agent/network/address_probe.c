@@ -2,7 +2,7 @@
  * only to list its work. On an overlay, a member tries only its own instances; overlay_paths.c covers the tunnels. */
 #include "backend_probes.h"
 #include "covey/internal/v1/probes.rpc.h"
-#include "foreign_firewall.h"
+#include "firewall_advice.h"
 #include "overlay.h"
 #include "server/agent/system/sysfs.h"
 #include "server/model/port_lists.h"
@@ -36,6 +36,7 @@ struct attempt {
 struct entrance {
     const char *network, *listen;
     bool ipv6;
+    struct subnet gateway;
 };
 
 struct round {
@@ -115,10 +116,13 @@ static void list_network(struct round *round, const struct network *network)
     json_t *local = overlay != NULL ? overlay__list_local_addresses(overlay) : NULL;
     bool listed[2] = {!network__bool(network, "ipv4.routing"), !network__bool(network, "ipv6.routing")};
     for (; rule != NULL; rule = rule->hh.next) {
-        const struct entrance at = {name, arena_strdup(round->arena, rule->key), strchr(rule->key, ':') != NULL};
+        struct entrance at = {name, arena_strdup(round->arena, rule->key), strchr(rule->key, ':') != NULL};
         const struct balancer_state *balancer = backend_states_find(&network->all->backends->states, name, at.listen);
         if (!listed[at.ipv6]) {
             listed[at.ipv6] = true;
+            if (!network__subnet(network, at.ipv6 ? "ipv6" : "ipv4", &at.gateway)) {
+                at.gateway = (struct subnet){0};
+            }
             round->entrances = arena_grow(round->arena, round->entrances, round->entrance_count, sizeof at);
             round->entrances[round->entrance_count++] = at;
         }
@@ -135,21 +139,25 @@ static void list_network(struct round *round, const struct network *network)
 
 static void check_entrances(struct round *round)
 {
-    struct foreign_firewall firewall = {0};
+    struct firewall_survey survey = {0};
     struct error err = ERROR_INIT;
-    if (round->entrance_count > 0 && foreign_firewall_read(&firewall, round->arena, &err) != STATUS_OK) {
+    if (round->entrance_count > 0 && firewall_survey_read(&survey, round->arena, &err) != STATUS_OK) {
         log_warn("network.probe", "error=\"%s\"", err.text); /* a table may just have been deleted */
+        survey = (struct firewall_survey){0};
     }
     for (size_t i = 0; i < round->entrance_count; i++) {
         const struct entrance *one = &round->entrances[i];
         const char *family = one->ipv6 ? "ipv6" : "ipv4", *interface = one->ipv6 ? "all" : one->network;
-        const char *chain = foreign_firewall_find_drop(&firewall, one->network, one->ipv6, round->arena);
+        struct firewall_needs needs = {.bridge = one->network};
+        struct firewall_advice advice;
+        needs.families[one->ipv6] = (struct bridge_needs){.published = true, .gateway = one->gateway};
         if (sysfs_number("", 1, "/proc/sys/net/%s/conf/%s/forwarding", family, interface) == 0) {
             add_fault(round, one->network, one->listen)->reason =
                 arena_printf(round->arena, "net.%s.conf.%s.forwarding is 0", family, interface);
-        } else if (chain != NULL) {
-            add_fault(round, one->network, one->listen)->reason =
-                arena_printf(round->arena, "another firewall drops them in the chain \"%s\"", chain);
+        } else if (firewall_advise(&survey, &needs, &advice, round->arena)) {
+            Fault *fault = add_fault(round, one->network, one->listen);
+            fault->reason = arena_printf(round->arena, "another firewall drops them in the chain \"%s\"", advice.chain);
+            fault->fix = (char *)advice.fix;
         }
     }
 }

@@ -3,6 +3,7 @@
 #include "backends.h"
 #include "conntrack.h"
 #include "covey/internal/v1/backends.rpc.h"
+#include "firewall_checks.h"
 #include "overlay.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/registry/statuses.h"
@@ -210,4 +211,5 @@ void backends__bind(struct host *host)
     };
     rpc_bind("covey.internal.v1.BackendAgent", bindings, sizeof bindings / sizeof *bindings, host);
     address_probe__bind(host);
+    firewall_checks__bind(host);
 }

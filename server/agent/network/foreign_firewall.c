@@ -1,37 +1,50 @@
-/* See foreign_firewall.h. It reads nft's text, because the JSON form does not show the matches that iptables adds. */
+/* Reads the rules of other firewalls; see foreign_firewall.h. It reads nft's text, because the JSON form does not show
+ * the matches that iptables adds. */
 #include "foreign_firewall.h"
 
 #include "server/agent/system/tools.h"
 
 #include <ctype.h>
-#include <fnmatch.h>
 #include <string.h>
 
-enum { LIST_MS = 3000, TABLE_NAMES_BYTES_MAX = 4096 };
+enum { LIST_MS = 10000, TABLE_NAMES_BYTES_MAX = 4096 };
 
-enum outcome { OUTCOME_UNKNOWN, OUTCOME_RETURNS, OUTCOME_MAY_ACCEPT, OUTCOME_DROPS };
-
-struct foreign_chain {
-    const char *table, *name; /* the table with its family; the chains of a table share the pointer */
-    bool forwards, drops_by_policy;
-    const char **rules; /* with a space at both ends, and without comments */
-    size_t rule_count;
-    enum outcome outcome; /* in the current search */
-};
-
-static void add_line(struct foreign_chain *chain, char *line, struct arena *arena)
+/* Returns the next word, quoted text or list in braces, or "" at the end. */
+static char *next_word(char **rest)
 {
-    char *comment = strstr(line, " comment \"");
-    if (comment != NULL && line[strlen(line) - 1] == '"') {
-        *comment = '\0';
+    char *word = *rest + strspn(*rest, " \t"), *end = word;
+    int depth = 0;
+    for (bool quoted = false; *end != '\0' && (quoted || depth > 0 || *end != ' '); end++) {
+        quoted = *end == '"' ? !quoted : quoted;
+        depth += quoted ? 0 : (*end == '{') - (*end == '}');
+        end += *end == '\\' && end[1] != '\0';
     }
+    *rest = *end != '\0' ? end + 1 : end;
+    *end = '\0';
+    return word;
+}
+
+static void add_line(struct foreign_chain *chain, const char *line, struct arena *arena)
+{
     if (str_prefix(line, "type ")) {
-        chain->forwards = strstr(line, " hook forward ") != NULL;
+        chain->hook = strstr(line, " hook forward ") != NULL ? FOREIGN_FORWARD
+                      : strstr(line, " hook input ") != NULL ? FOREIGN_INPUT
+                                                             : FOREIGN_NO_HOOK;
         chain->drops_by_policy = strstr(line, "policy drop") != NULL;
         return;
     }
-    chain->rules = arena_grow(arena, (void *)chain->rules, chain->rule_count, sizeof *chain->rules);
-    chain->rules[chain->rule_count++] = arena_printf(arena, " %s ", line);
+    struct foreign_rule rule = {0};
+    char *rest = arena_strdup(arena, line);
+    for (const char *word; *(word = next_word(&rest)) != '\0' && !str_eq(word, "comment");) {
+        rule.words = arena_grow(arena, (void *)rule.words, rule.count, sizeof *rule.words);
+        rule.words[rule.count++] = word;
+    }
+    if (rule.count > 0) {
+        rule.words = arena_grow(arena, (void *)rule.words, rule.count, sizeof *rule.words);
+        rule.words[rule.count] = NULL;
+        chain->rules = arena_grow(arena, chain->rules, chain->rule_count, sizeof rule);
+        chain->rules[chain->rule_count++] = rule;
+    }
 }
 
 /* The NAME of a line "KEYWORD NAME {". */
@@ -62,10 +75,11 @@ void foreign_firewall_parse(struct foreign_firewall *firewall, const char *listi
     }
 }
 
-static struct foreign_chain *find_chain(const struct foreign_firewall *firewall, const char *table, const char *name)
+struct foreign_chain *foreign_firewall_find_chain(const struct foreign_firewall *firewall,
+                                                  const struct foreign_chain *sibling, const char *name)
 {
     for (size_t i = 0; i < firewall->count; i++) {
-        if (firewall->chains[i].table == table && str_eq(firewall->chains[i].name, name)) {
+        if (firewall->chains[i].table == sibling->table && str_eq(firewall->chains[i].name, name)) {
             return &firewall->chains[i];
         }
     }
@@ -73,19 +87,6 @@ static struct foreign_chain *find_chain(const struct foreign_firewall *firewall,
 }
 
 /* ---- iptables-legacy, whose rules nft does not show; they are rewritten in its words ---- */
-
-/* Returns the next word or quoted text, or "" at the end. */
-static char *next_word(char **rest)
-{
-    char *word = *rest + strspn(*rest, " "), *end = word;
-    for (bool quoted = false; *end != '\0' && (quoted || *end != ' '); end++) {
-        quoted = *end == '"' ? !quoted : quoted;
-        end += *end == '\\' && end[1] != '\0';
-    }
-    *rest = *end != '\0' ? end + 1 : end;
-    *end = '\0';
-    return word;
-}
 
 static char *to_lower(char *text)
 {
@@ -95,45 +96,69 @@ static char *to_lower(char *text)
     return text;
 }
 
-static void translate_option(struct buf *out, const char *option, char **rest, bool is_chain_next)
+static char *replace_all(char *text, char from, char to)
 {
-    if (str_eq(option, "-i") || str_eq(option, "-o")) {
-        char *name = next_word(rest), *wildcard = strchr(name, '+');
-        if (wildcard != NULL) {
-            *wildcard = '*';
-        }
-        buf_printf(out, " %cifname \"%s\"", option[1], name);
-    } else if (str_eq(option, "--ctstate") || str_eq(option, "--state")) {
-        const char *states = to_lower(next_word(rest));
-        buf_printf(out, " ct state %s", strstr(states, "dnat") != NULL ? "new" : states);
-    } else if (str_eq(option, "-p")) {
-        buf_printf(out, " meta l4proto %s", next_word(rest));
-    } else if (str_eq(option, "-g") || (str_eq(option, "-j") && is_chain_next)) {
-        buf_printf(out, " %s %s", option[1] == 'g' ? "goto" : "jump", next_word(rest));
-    } else if (str_eq(option, "-j")) {
-        const char *target = to_lower(next_word(rest));
-        buf_printf(out, " %s", str_eq(target, "nfqueue") ? "queue" : target);
-    } else if (str_eq(option, "-m") || str_eq(option, "--comment")) {
-        const char *module = next_word(rest); /* most restrict the rule even without options */
-        buf_puts(out, option[1] == '-' || str_eq(module, "comment") ? "" : " match");
-    } else {
-        buf_puts(out, " match");
-        if (str_eq(option, "!")) { /* a negated match is neither certain nor impossible */
-            next_word(rest);
-        }
+    for (char *at = text; (at = strchr(at, from)) != NULL;) {
+        *at = to;
     }
+    return text;
 }
 
-static void add_legacy_rule(const struct foreign_firewall *firewall, const char *table, char *rest, struct arena *arena)
+/* Returns false if the option is no condition that foreign_rules.c knows. */
+static bool translate_condition(struct buf *out, const char *option, bool negated, char **rest, bool ipv6)
 {
-    struct foreign_chain *chain = find_chain(firewall, table, next_word(&rest));
+    static const char *const subjects[][2] = {
+        {"-i", "iifname"},        {"-o", "oifname"},       {"-s", "saddr"},           {"-d", "daddr"},
+        {"-p", "meta l4proto"},   {"--sport", "th sport"}, {"--sports", "th sport"},  {"--dport", "th dport"},
+        {"--dports", "th dport"}, {"--state", "ct state"}, {"--ctstate", "ct state"}, {"--dst-type", "fib daddr type"}};
+    for (size_t i = 0; i < sizeof subjects / sizeof *subjects; i++) {
+        if (!str_eq(option, subjects[i][0])) {
+            continue;
+        }
+        const char *subject = subjects[i][1], *operator= negated ? "!= " : "";
+        char *value = next_word(rest);
+        if (strstr(subject, "ifname") != NULL) {
+            buf_printf(out, " %s %s\"%s\"", subject, operator, replace_all(value, '+', '*'));
+        } else if (str_eq(subject + 1, "addr")) {
+            buf_printf(out, " %s %s %s%s", ipv6 ? "ip6" : "ip", subject, operator, value);
+        } else {
+            buf_printf(out, " %s %s%s", subject, operator, to_lower(replace_all(value, ':', '-')));
+        }
+        return true;
+    }
+    return false;
+}
+
+static void add_legacy_rule(const struct foreign_firewall *firewall, const struct foreign_chain *sibling, char *rest,
+                            struct arena *arena)
+{
+    struct foreign_chain *chain = foreign_firewall_find_chain(firewall, sibling, next_word(&rest));
     struct buf rule = {0};
+    bool is_understood = true;
     for (const char *option; *(option = next_word(&rest)) != '\0';) {
-        const char *next = arena_strndup(arena, rest, strcspn(rest, " "));
-        translate_option(&rule, option, &rest, find_chain(firewall, table, next) != NULL);
+        const bool negated = str_eq(option, "!");
+        option = negated ? next_word(&rest) : option;
+        if (str_eq(option, "-j") || str_eq(option, "-g")) {
+            char *target = next_word(&rest);
+            buf_puts(&rule, is_understood ? "" : " match");
+            if (foreign_firewall_find_chain(firewall, sibling, target) != NULL) {
+                buf_printf(&rule, " %s %s", option[1] == 'g' ? "goto" : "jump", target);
+            } else {
+                buf_printf(&rule, " %s", str_eq(target, "NFQUEUE") ? "queue" : to_lower(target));
+            }
+            break; /* the target's options follow */
+        }
+        if (str_eq(option, "-m")) { /* the other modules restrict the rule even without options */
+            const char *module = arena_printf(arena, " %s ", next_word(&rest));
+            is_understood = is_understood && strstr(" comment tcp udp multiport conntrack state addrtype ", module);
+        } else if (str_eq(option, "--comment")) {
+            next_word(&rest);
+        } else if (!translate_condition(&rule, option, negated, &rest, str_prefix(sibling->table, "ip6 "))) {
+            is_understood = false;
+        }
     }
     if (chain != NULL && rule.len > 0) {
-        add_line(chain, rule.data + 1, arena);
+        add_line(chain, rule.data, arena);
     }
     buf_free(&rule);
 }
@@ -141,18 +166,18 @@ static void add_legacy_rule(const struct foreign_firewall *firewall, const char 
 void foreign_firewall_parse_legacy(struct foreign_firewall *firewall, const char *listing, bool ipv6,
                                    struct arena *arena)
 {
-    const char *table = ipv6 ? "ip6 legacy-filter" : "ip legacy-filter";
+    const struct foreign_chain any = {.table = ipv6 ? "ip6 " FOREIGN_LEGACY_TABLE : "ip " FOREIGN_LEGACY_TABLE};
     for (char *rest = arena_strdup(arena, listing), *line; (line = strsep(&rest, "\n")) != NULL;) {
         if (*line == ':') {
-            const char *name = next_word(&line) + 1;
-            firewall->chains = arena_grow(arena, firewall->chains, firewall->count, sizeof *firewall->chains);
-            firewall->chains[firewall->count++] =
-                (struct foreign_chain){.table = table,
-                                       .name = name,
-                                       .forwards = str_eq(name, "FORWARD"),
-                                       .drops_by_policy = str_eq(next_word(&line), "DROP")};
+            struct foreign_chain chain = {.table = any.table, .name = next_word(&line) + 1};
+            chain.hook = str_eq(chain.name, "FORWARD") ? FOREIGN_FORWARD
+                         : str_eq(chain.name, "INPUT") ? FOREIGN_INPUT
+                                                       : FOREIGN_NO_HOOK;
+            chain.drops_by_policy = str_eq(next_word(&line), "DROP");
+            firewall->chains = arena_grow(arena, firewall->chains, firewall->count, sizeof chain);
+            firewall->chains[firewall->count++] = chain;
         } else if (str_prefix(line, "-A ")) {
-            add_legacy_rule(firewall, table, line + strlen("-A "), arena);
+            add_legacy_rule(firewall, &any, line + strlen("-A "), arena);
         }
     }
 }
@@ -195,100 +220,4 @@ int foreign_firewall_read(struct foreign_firewall *firewall, struct arena *arena
     }
     buf_free(&tables);
     return status;
-}
-
-/* ---- the way of a connection's first packet ---- */
-
-struct search {
-    struct foreign_firewall *firewall;
-    const char *bridge;
-    struct arena *arena;
-};
-
-/* The word or quoted name that follows `key`, or NULL. */
-static const char *word_after(const char *rule, const char *key, struct arena *arena)
-{
-    const char *at = strstr(rule, key);
-    return at != NULL ? arena_strndup(arena, at + strlen(key), strcspn(at + strlen(key), " \"")) : NULL;
-}
-
-static bool cannot_match(const struct search *search, const char *rule)
-{
-    const char *output = word_after(rule, " oifname \"", search->arena);
-    const char *input = word_after(rule, " iifname \"", search->arena);
-    const char *states = word_after(rule, " ct state ", search->arena);
-    const char *protocol = word_after(rule, " meta l4proto ", search->arena);
-    return (output != NULL && fnmatch(output, search->bridge, 0) != 0) ||
-           (input != NULL && (str_eq(input, search->bridge) || str_eq(input, "docker0") || str_eq(input, "lo"))) ||
-           (states != NULL && strstr(states, "established") != NULL && strstr(states, "new") == NULL) ||
-           (protocol != NULL && strstr(protocol, "icmp") != NULL) || strstr(rule, " icmp type ") != NULL ||
-           strstr(rule, " icmpv6 type ") != NULL;
-}
-
-/* Skips the beginning of a rule that is true for every such packet. */
-static const char *skip_certain(const struct search *search, const char *rule)
-{
-    const char *const certain[] = {arena_printf(search->arena, " oifname \"%s\" ", search->bridge), " counter "};
-    for (size_t i = 0; i < sizeof certain / sizeof *certain; i++) {
-        rule += str_prefix(rule, certain[i]) ? strlen(certain[i]) - 1 : 0;
-    }
-    return rule;
-}
-
-static bool may_accept(const char *rule)
-{
-    static const char *const words[] = {" accept", " vmap ", " queue", " goto ", "NFQUEUE"};
-    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
-        if (strstr(rule, words[i]) != NULL) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Each chain is followed once, and the kernel limits the depth of jumps to 16. */
-static enum outcome follow_chain(const struct search *search, struct foreign_chain *chain)
-{
-    if (chain == NULL || chain->outcome != OUTCOME_UNKNOWN) {
-        return chain != NULL ? chain->outcome : OUTCOME_MAY_ACCEPT;
-    }
-    bool may_return = false, drops = false;
-    chain->outcome = OUTCOME_MAY_ACCEPT;
-    for (size_t i = 0; i < chain->rule_count && !drops; i++) {
-        const char *rule = skip_certain(search, chain->rules[i]), *target = word_after(rule, " jump ", search->arena);
-        if (cannot_match(search, rule) && !str_eq(target, "{")) {
-            continue;
-        }
-        const enum outcome jump =
-            target != NULL ? follow_chain(search, find_chain(search->firewall, chain->table, target)) : OUTCOME_RETURNS;
-        if (jump == OUTCOME_MAY_ACCEPT || may_accept(rule)) {
-            return OUTCOME_MAY_ACCEPT;
-        }
-        may_return = may_return || strstr(rule, " return ") != NULL;
-        drops = str_prefix(rule, " drop ") || str_prefix(rule, " reject ") ||
-                (jump == OUTCOME_DROPS && str_prefix(rule, " jump "));
-    }
-    chain->outcome = drops && !may_return ? OUTCOME_DROPS : OUTCOME_RETURNS;
-    return chain->outcome;
-}
-
-const char *foreign_firewall_find_drop(struct foreign_firewall *firewall, const char *bridge, bool ipv6,
-                                       struct arena *arena)
-{
-    const struct search search = {firewall, bridge, arena};
-    for (size_t i = 0; i < firewall->count; i++) {
-        firewall->chains[i].outcome = OUTCOME_UNKNOWN;
-    }
-    for (size_t i = 0; i < firewall->count; i++) {
-        struct foreign_chain *chain = &firewall->chains[i];
-        if (!chain->forwards ||
-            !(str_prefix(chain->table, "inet ") || str_prefix(chain->table, ipv6 ? "ip6 " : "ip "))) {
-            continue;
-        }
-        const enum outcome outcome = follow_chain(&search, chain);
-        if (outcome == OUTCOME_DROPS || (outcome == OUTCOME_RETURNS && chain->drops_by_policy)) {
-            return arena_printf(arena, "%s %s", chain->table, chain->name);
-        }
-    }
-    return NULL;
 }

@@ -2,6 +2,7 @@
  * its changes. The others run every minute, and all run when the doctor asks. */
 #include "health.h"
 
+#include "firewall_check.h"
 #include "option_checks.h"
 #include "server/agent/devices/device_check.h"
 #include "server/agent/runtimes.h"
@@ -53,6 +54,7 @@ static void check_own(bool probe)
     runtimes_virtualization()->check_guests(the_daemon->host);
     check_certificates(&findings, false);
     replace_kinds(&findings, false, kinds);
+    check_firewalls(&arena);
     pthread_mutex_unlock(&own_lock);
     arena_clear(&arena);
 }

@@ -181,6 +181,7 @@ static int check_address(struct sql *sql, struct findings *findings, uint64_t me
         condition.part = arena_printf(arena, HOST_PART " %s", fault->listen_address);
         condition.cause = arena_printf(arena, "The host forwards no connections to published addresses such as %s: %s.",
                                        fault->listen_address, fault->reason);
+        condition.fix = str_empty(fault->fix) ? NULL : arena_strdup(arena, fault->fix);
         findings_add(findings, condition);
         return STATUS_OK;
     }

@@ -25,6 +25,13 @@ static union ip_address group_address(int family)
     return group;
 }
 
+/* Both roles use FORM_PORT, and may run on one machine. */
+static bool share_port(int fd)
+{
+    const int on = 1;
+    return setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0;
+}
+
 /* ---- the first host ---- */
 
 static bool join_group(int fd, int family, unsigned interface)
@@ -45,7 +52,7 @@ static int open_listener(int family, const struct own_address *own, size_t count
     if (fd < 0)
         return -1;
     ip_parse(family == AF_INET6 ? "::" : "0.0.0.0", FORM_PORT, &any);
-    if ((family == AF_INET || setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof on) == 0) &&
+    if ((family == AF_INET || setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof on) == 0) && share_port(fd) &&
         bind(fd, &any.any, ip_size(&any)) == 0) {
         for (size_t i = 0; i < count; i++)
             joined |= own[i].multicast && own[i].ip.any.sa_family == family && join_group(fd, family, own[i].interface);
@@ -92,6 +99,16 @@ void discovery_close(int fds[DISCOVERY_FAMILIES])
 
 /* ---- a joining host ---- */
 
+/* A stateful firewall does not take the answer to a multicast query for a reply, so the answer must arrive at the port
+ * that the administrator has opened. Any other port has to do if another program has that one. */
+static bool bind_for_answers(int fd, const union ip_address *own)
+{
+    union ip_address preferred = *own;
+    ip_set_port(&preferred, FORM_PORT);
+    return (share_port(fd) && bind(fd, &preferred.any, ip_size(&preferred)) == 0) ||
+           bind(fd, &own->any, ip_size(own)) == 0;
+}
+
 /* Returns the socket on which answers arrive, or -1. The socket is bound to the interface's address, because an IPv6
  * query would otherwise come from a link-local address, and so would the answer. The default hop limit of 1 keeps the
  * query on the link. */
@@ -108,7 +125,7 @@ static int send_query(const struct own_address *own)
     const int failed = family == AF_INET6
                            ? setsockopt(fd, IPPROTO_IPV6, IPV6_MULTICAST_IF, &own->interface, sizeof own->interface)
                            : setsockopt(fd, IPPROTO_IP, IP_MULTICAST_IF, &interface, sizeof interface);
-    if (!failed && bind(fd, &own->ip.any, ip_size(&own->ip)) == 0 &&
+    if (!failed && bind_for_answers(fd, &own->ip) &&
         sendto(fd, query, sizeof query, 0, &group.any, ip_size(&group)) == QUERY_BYTES)
         return fd;
     close(fd);

@@ -9,6 +9,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/signals.h"
+#include "firewall.h"
 #include "inspect.h"
 #include "lobby.h"
 #include "passphrase.h"
@@ -102,6 +103,8 @@ static int gather_hosts(struct formation *run, struct error *err)
         form->passphrase = passphrase_generate(&form->arena);
     if (lobby_open(form, err))
         return (int)err->code;
+    if (form->expected != 1)
+        form_firewall_warn_of_session(form);
     print_invitation(form, generated);
     if (lobby_gather(form, run->plan.members, &run->lobby, err))
         return (int)err->code;
@@ -157,17 +160,20 @@ static const char *receive_result(struct formation *run, struct guest *guest, in
     struct error why = ERROR_INIT;
     const Covey__Internal__V1__FormationResult *result =
         SESSION_RECEIVE(guest->session, result, end_ms - time_mono_ms(), &why);
+    if (result)
+        form_firewall_warn(guest->facts->name, result->warning);
     return !result ? arena_strdup(&run->form->arena, why.text) : *result->error ? result->error : NULL;
 }
 
-static void probe_tunnel(struct formation *run)
+static void probe_paths(struct formation *run)
 {
     struct plan *plan = &run->plan;
     FormProbe request;
     probe_prepare(plan, &run->form->arena, &request);
-    const int64_t end = time_mono_ms() + FORM_PROBE_MS + FORM_ANSWER_MS;
+    const int64_t end = time_mono_ms() + FORM_PROBE_MS + (int64_t)2 * FORM_ANSWER_MS;
     send_to_all(run, &request.base);
     probe_members(run->form, &request, plan);
+    form_firewall_inspect_members(run->form, &request, plan);
     for (size_t i = 0; i < run->lobby.count; i++) {
         const char *problem = receive_result(run, &run->lobby.guests[i], end);
         if (problem)
@@ -183,7 +189,7 @@ static int check_hosts(struct formation *run, struct error *err)
         return (int)err->code;
     plan_check(plan);
     if (plan->problems.len == 0)
-        probe_tunnel(run);
+        probe_paths(run);
     return form_ceph_check(run->form, plan, err) ? (int)err->code : refuse_problems(plan, err);
 }
 

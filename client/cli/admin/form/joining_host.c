@@ -8,6 +8,7 @@
 #include "client/cli/core/signals.h"
 #include "discovery.h"
 #include "disks.h"
+#include "firewall.h"
 #include "inspect.h"
 #include "passphrase.h"
 #include "probe.h"
@@ -176,7 +177,7 @@ static int try_candidates(struct joiner *joiner, int64_t wait_ms, struct error *
 /* The hosts may be started in any order, so this waits for a first host that is not running yet. */
 static int connect_to_first_host(struct joiner *joiner, struct error *err)
 {
-    const struct form *form = joiner->form;
+    struct form *form = joiner->form;
     const int64_t end = time_mono_ms() + form->wait_s * 1000;
     bool explained = false;
     cli_say(form->cli, "Looking for the first host%s%s.\n", form->first_address ? " at " : " on the local network",
@@ -187,6 +188,8 @@ static int connect_to_first_host(struct joiner *joiner, struct error *err)
             return status;
         if (pause_ms == RETRY_MS_MAX && !explained) {
             cli_say(form->cli, "%s. Still trying.\n", err->text);
+            if (!form->first_address)
+                form_firewall_warn_of_session(form);
             explained = true;
         }
         if (status == STATUS_UNAVAILABLE)
@@ -235,6 +238,21 @@ static void send_result(struct joiner *joiner, int status, struct error *err)
     session_send(joiner->session, &result.base);
 }
 
+/* The probe runs first, because the other hosts run theirs at the same time. */
+static void answer_probe(struct joiner *joiner, const FormProbe *request)
+{
+    Covey__Internal__V1__FormationResult result = COVEY__INTERNAL__V1__FORMATION_RESULT__INIT;
+    struct form *form = joiner->form;
+    struct error why = ERROR_INIT;
+    const bool failed = probe_joining_host(form, request, &why) != STATUS_OK;
+    const struct firewall_report report = form_firewall_inspect_joining_host(form, request);
+    result.error =
+        arena_printf(&form->arena, "%s%s%s", failed ? why.text : "", failed && *report.ports ? ". " : "", report.ports);
+    result.warning = (char *)report.bridge;
+    form_firewall_warn(form->name, report.bridge);
+    session_send(joiner->session, &result.base);
+}
+
 static int answer_checks(struct joiner *joiner, struct error *err)
 {
     const Covey__Internal__V1__FormationCheck *check = SESSION_RECEIVE(joiner->session, check, FORM_DECISION_MS, err);
@@ -247,8 +265,7 @@ static int answer_checks(struct joiner *joiner, struct error *err)
     const FormProbe *request = SESSION_RECEIVE(joiner->session, probe, (int64_t)2 * FORM_ANSWER_MS, err);
     if (!request)
         return explain_end(joiner, err);
-    struct error why = ERROR_INIT;
-    send_result(joiner, probe_joining_host(joiner->form, request, &why), &why);
+    answer_probe(joiner, request);
     return STATUS_OK;
 }
 

@@ -9,6 +9,8 @@ void probe_prepare(const struct plan *plan, struct arena *arena, FormProbe *requ
     const char *member;
     json_t *address;
     covey__internal__v1__formation_probe__init(request);
+    request->bridge = (char *)(plan->overlay ? plan->network : "");
+    request->encrypted = plan->overlay && plan->encrypted;
     if (plan->tunnel_port == 0 || (plan->host_count == 1 && !plan->create_network))
         return;
     request->port = plan->tunnel_port;
