@@ -438,6 +438,9 @@ static const struct config_key server_rows[] = {
     {"cluster.max_voters", &voter_count, "3", KEY_LIVE, "Maximum number of database voters."},
     {"cluster.offline_threshold", &offline_seconds, "20", KEY_LIVE,
      "Seconds without contact after which a member is offline."},
+    {"cluster.reboot_timeout", &server_count, "600", KEY_LIVE,
+     "Seconds for which a member's announced reboot is no incident and causes no alert; 0 reports it at once.",
+     .later = true},
     {"cluster.shutdown_action", &shutdown_action, "stop", KEY_LIVE,
      "What a member does with its instances when its host shuts down: `stop` them, or `evacuate` first and restore at "
      "the next boot.",
