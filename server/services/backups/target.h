@@ -33,6 +33,7 @@ struct member_probe {
     uint64_t id;
     const char *name;
     const Covey__Internal__V1__BackupTargetProbe *result;
+    bool offline; /* its problem says nothing about the target */
 };
 struct target_probe {
     struct member_probe *members;

@@ -161,6 +161,7 @@ static void ask_member(void *ud, size_t index, struct arena *arena)
         STATUS_OK) {
         failure.problem = err.text;
         result = &failure;
+        member->offline = !member_online(the_daemon, member->id);
     }
     if (round->restic_problem != NULL && str_empty(result->restic_problem)) {
         result->restic_problem = (char *)round->restic_problem;

@@ -1,6 +1,7 @@
 /* covey.v1.Networks: reading. Lists and objects are made on the member that was asked: the managed part comes from the leader (by an internal call that is
  * routed there), the interfaces from its own host. create.c and update.c change networks. Handlers run on worker threads. */
 #include "proto/core/url.h"
+#include "proto/rpc/response_warnings.h"
 #include "proto/rpc/roles.h"
 #include "server/core/base/conceal.h"
 #include "server/services/networks/addresses/addresses.h"
@@ -481,7 +482,7 @@ static int read_leases(struct sql *sql, void *ud, struct error *err)
 }
 
 /* What members gave out, without what stands there as static already. A member that is away has its leases left out. */
-static int add_dynamic(struct leases *in, struct error *err)
+static int add_dynamic(struct rpc_call *call, struct leases *in, struct error *err)
 {
     bool clustered = daemon_clustered(the_daemon);
     int status = STATUS_OK;
@@ -493,7 +494,7 @@ static int add_dynamic(struct leases *in, struct error *err)
     agent_ask_each(questions, in->count, "GetNetworkLeases", 0, in->arena);
     for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
         if (questions[i].answer == NULL) {
-            log_info("network.leases", "network=%s member=%s error=\"%s\"", in->name, in->tasks[i].name, questions[i].err.text);
+            rpc_warn(call, "The DHCP leases on %s are missing: %s.", in->tasks[i].name, questions[i].err.text);
             continue;
         }
         const Covey__V1__ListNetworkLeasesResponse *found = (const Covey__V1__ListNetworkLeasesResponse *)questions[i].answer;
@@ -543,7 +544,7 @@ static int list_leases(struct rpc_call *call, const Covey__V1__ListNetworkLeases
     covey__v1__list_network_leases_response__init(in.out);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_leases, &in, NULL, err);
     /* A restricted client sees the addresses of its own instances; leases do not tell whose they are. */
-    status = status == STATUS_OK && rpc_views_server(in.caller) ? add_dynamic(&in, err) : status;
+    status = status == STATUS_OK && rpc_views_server(in.caller) ? add_dynamic(call, &in, err) : status;
     if (status == STATUS_OK && !str_eq(in.project, in.network.project)) {
         status = daemon_read(the_daemon, DB_LINEARIZABLE, keep_leases_of_project, &in, NULL, err);
     }

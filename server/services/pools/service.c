@@ -319,12 +319,33 @@ static int read_effects(struct sql *sql, void *ud, struct error *err)
     return status;
 }
 
+/* A member that has just died would otherwise stop the change after others have applied it. */
+static int require_answers(const struct update *in, struct error *err)
+{
+    struct agent_question *questions = arena_alloc(in->arena, in->effect_count * sizeof *questions);
+    for (size_t i = 0; i < in->effect_count; i++) {
+        questions[i] = (struct agent_question){.member = in->effects[i].member, .request = &in->effects[i].spec->base};
+    }
+    agent_ask_each(questions, in->effect_count, "GetPoolResources", 0, in->arena);
+    for (size_t i = 0; i < in->effect_count; i++) {
+        const struct error *failure = &questions[i].err;
+        if (failure->code == STATUS_UNAVAILABLE || failure->code == STATUS_DEADLINE_EXCEEDED) {
+            *err = *failure;
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int put_in_force(struct update *in, struct error *err)
 {
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_effects, in, NULL, err);
     if (status == STATUS_ABORTED && err->cause == CAUSE_ETAG) { /* only the transaction knows a repeated request */
         in->stale = *err;
         return STATUS_OK;
+    }
+    if (status == STATUS_OK && in->effect_count > 1) {
+        status = require_answers(in, err);
     }
     for (size_t i = 0; i < in->effect_count && status == STATUS_OK; i++) {
         ProtobufCMessage *response = NULL;

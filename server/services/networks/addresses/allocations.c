@@ -1,6 +1,8 @@
 /* GET /1.0/network-allocations: which addresses are in use in managed networks, and by what. Runs on the leader. */
 #include "addresses.h"
 #include "proto/core/url.h"
+#include "proto/rpc/response_warnings.h"
+#include "proto/rpc/roles.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
@@ -30,6 +32,8 @@ struct listing {
     struct listed_network *networks;
     size_t count;
     Covey__V1__ListNetworkAllocationsResponse *out;
+    uint64_t *silent; /* members that have not answered; each further question would wait as long */
+    size_t silent_count;
 };
 
 /* Adds nothing if `address` is not an address, for example "none". */
@@ -238,21 +242,46 @@ static void add_lease(const struct listing *listing, const struct listed_network
     }
 }
 
-/* The leases of a member that does not answer are left out, as in the list of leases. */
-static void add_leases(const struct listing *listing, const struct listed_network *network)
+static bool is_silent(const struct listing *listing, uint64_t member)
+{
+    for (size_t i = 0; i < listing->silent_count; i++) {
+        if (listing->silent[i] == member) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The leases of a member that does not answer are left out with a warning, as in the list of leases. */
+static void add_leases(struct rpc_call *call, struct listing *listing, const struct listed_network *network)
 {
     struct agent_get_network_leases_question *questions =
         arena_alloc(listing->arena, (network->member_count + 1) * sizeof *questions);
+    const char **names = arena_alloc(listing->arena, (network->member_count + 1) * sizeof *names);
+    size_t count = 0;
     for (size_t i = 0; i < network->member_count; i++) {
-        questions[i] = (struct agent_get_network_leases_question){
-            .member = network->members[i].member,
-            .request = (const Covey__Internal__V1__NetworkSpec *)network->members[i].spec};
+        const struct phased_task *part = &network->members[i];
+        if (!is_silent(listing, part->member)) {
+            names[count] = part->name;
+            questions[count++] = (struct agent_get_network_leases_question){
+                .member = part->member, .request = (const Covey__Internal__V1__NetworkSpec *)part->spec};
+        }
     }
-    agent_get_network_leases_each(to_agents(listing->arena, 0), questions, network->member_count);
-    for (size_t i = 0; i < network->member_count; i++) {
+    agent_get_network_leases_each(to_agents(listing->arena, 0), questions, count);
+    for (size_t i = 0; i < count; i++) {
         const Covey__V1__ListNetworkLeasesResponse *answer = questions[i].answer;
+        const struct error *failure = &questions[i].err;
         for (size_t k = 0; answer != NULL && k < answer->n_leases; k++) {
             add_lease(listing, network, answer->leases[k]);
+        }
+        if (answer == NULL) {
+            rpc_warn(call, "The DHCP leases on %s are missing: %s.", names[i],
+                     rpc_views_server(listing->caller) ? failure->text : "it has not listed them");
+        }
+        if (failure->code == STATUS_UNAVAILABLE || failure->code == STATUS_DEADLINE_EXCEEDED) {
+            listing->silent =
+                arena_grow(listing->arena, listing->silent, listing->silent_count, sizeof *listing->silent);
+            listing->silent[listing->silent_count++] = questions[i].member;
         }
     }
 }
@@ -269,7 +298,7 @@ int network_list_allocations(struct rpc_call *call, const Covey__V1__ListNetwork
     }
     for (size_t i = 0; i < listing.count; i++) {
         if (listing.networks[i].stored.driver->manages_addresses && listing.networks[i].nic_count > 0) {
-            add_leases(&listing, &listing.networks[i]);
+            add_leases(call, &listing, &listing.networks[i]);
         }
     }
     *response = listing.out;
