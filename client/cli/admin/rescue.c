@@ -77,6 +77,21 @@ static const char *chosen_name(const json_t *survey)
     return "";
 }
 
+static void print_next_steps(const json_t *survey)
+{
+    size_t index;
+    const json_t *member;
+    const char *heading = "Next, start each unreachable member. If one is lost for good, remove it, which deletes its instances that have no\n"
+                          "other copy, and add a new host with \"covey cluster form\":\n";
+    json_array_foreach(json_object_get(survey, "members"), index, member)
+    {
+        if (!json_is_true(json_object_get(member, "reachable"))) {
+            printf("%s  covey cluster remove --force %s\n", heading, json_text(member, "name"));
+            heading = "";
+        }
+    }
+}
+
 int run_admin_cluster_rescue(struct cli *cli, struct error *err)
 {
     json_t *survey = NULL, *done = NULL;
@@ -101,6 +116,8 @@ int run_admin_cluster_rescue(struct cli *cli, struct error *err)
             printf("%s is now the only database member. Start this member's daemon.\n", chosen_name(done));
         else if (!cli_switch(cli, "quiet"))
             printf("%s is the leader; all reachable members follow it.\n", chosen_name(done));
+        if (!cli_switch(cli, "quiet"))
+            print_next_steps(survey);
     }
     json_decref(survey);
     json_decref(done);

@@ -5,6 +5,7 @@
 #include "registry.h"
 #include "unpacked.h"
 
+#include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/names.h"
@@ -99,6 +100,22 @@ static int record_write(struct sql *sql, void *ud, struct buf *result, struct er
         "si", request->fingerprint, request->member);
 }
 
+/* One more member holds the existing image. If that is the only usable copy, `refusal` gets a hint that says so. */
+static int hold_duplicate(const Covey__Internal__V1__RegisterImageRequest *request, struct error *refusal,
+                          struct error *err)
+{
+    bool available = true;
+    if (image_is_available(request->fingerprint, &available, err) != STATUS_OK ||
+        image_hold(request->fingerprint, request->member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!available && refusal->code == STATUS_ALREADY_EXISTS) {
+        error_hint(refusal, "its file was unavailable, and this import has restored it");
+        images_defer_copies();
+    }
+    return STATUS_OK;
+}
+
 /* The caller holds IMAGE_LOCK, so that the row and the file change together. */
 static int record_locked(struct op *op, const char *step, const Covey__Internal__V1__RegisterImageRequest *request,
                          struct error *err)
@@ -118,7 +135,7 @@ static int record_locked(struct op *op, const char *step, const Covey__Internal_
         /* no record uses it; a failure is only logged */
         image_file_remove(request->fingerprint, request->member, &ignored);
     } else if (ignored.code == STATUS_OK && !image_holds(holders, request->member)) {
-        image_hold(request->fingerprint, request->member, &ignored); /* one more member holds the existing image */
+        hold_duplicate(request, err, &ignored);
     }
     if (ignored.code != STATUS_OK) {
         log_warn("image.orphan", "fingerprint=%.12s member=%" PRIu64 " error=\"%s\"", request->fingerprint,

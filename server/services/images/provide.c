@@ -47,7 +47,9 @@ static int refuse_unavailable(const struct image_need *need, const char *downloa
     error_set(err, STATUS_FAILED_PRECONDITION, IMAGE_UNAVAILABLE "%s%s",
               download != NULL ? ", and downloading it again failed: " : "", download != NULL ? download : "");
     if (offline.len > 0) {
-        error_hint(err, "start the member %s, which stores the image, or import the image again", offline.data);
+        error_hint(err, "start the member %s, which stores the image, or import the same file again", offline.data);
+    } else {
+        error_hint(err, "its file is missing, so delete the image and import it again");
     }
     buf_free(&offline);
     return (int)err->code;
