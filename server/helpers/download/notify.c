@@ -4,10 +4,16 @@
 #include "download.h"
 
 #include <curl/curl.h>
-#include <stdio.h>
+#include <limits.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
-enum { REPLY_BYTES_MAX = 200, SMTP_ERROR_MIN = 400, SMTP_PERMANENT_MIN = 500 };
+#define HOST_NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-."
+#define TEXT_LOGINS "AUTH=PLAIN;AUTH=LOGIN"
+#define CHALLENGE_LOGINS "AUTH=CRAM-MD5;AUTH=DIGEST-MD5;AUTH=NTLM"
+
+enum { REPLY_BYTES_MAX = 500, PAGE_BYTES_MAX = 200, SMTP_ERROR_MIN = 400, SMTP_PERMANENT_MIN = 500 };
 
 struct delivery {
     bool is_mail;
@@ -15,6 +21,7 @@ struct delivery {
     size_t sent;
     char reply[REPLY_BYTES_MAX + 1]; /* the beginning of an HTTP body, or the last SMTP error */
     long smtp_error;
+    bool error_continues; /* in the next line */
     char why[CURL_ERROR_SIZE];
 };
 
@@ -31,20 +38,37 @@ static void append_printable(char *out, size_t size, const char *data, size_t le
 static size_t on_body(char *data, size_t size, size_t count, void *ud)
 {
     struct delivery *delivery = ud;
-    append_printable(delivery->reply, sizeof delivery->reply, data, size * count);
+    append_printable(delivery->reply, PAGE_BYTES_MAX + 1, data, size * count);
     return size * count;
 }
 
+/* An error can have several lines, as in "550-The reason" and "550 A link", which all repeat the code. */
 static size_t on_smtp_reply(char *data, size_t size, size_t count, void *ud)
 {
     struct delivery *delivery = ud;
     char code[sizeof "550"];
+    const size_t code_length = sizeof code - 1;
+    size_t length = size * count;
     int64_t number = 0;
-    snprintf(code, sizeof code, "%.*s", (int)(size * count), data);
-    if (parse_i64(code, SMTP_ERROR_MIN, INT64_MAX, &number) == 0) {
+    while (length > 0 && (data[length - 1] == '\r' || data[length - 1] == '\n')) {
+        length--;
+    }
+    if (length < code_length) {
+        return size * count;
+    }
+    memcpy(code, data, code_length);
+    code[code_length] = '\0';
+    if (parse_i64(code, SMTP_ERROR_MIN, INT64_MAX, &number) != 0) {
+        return size * count;
+    }
+    if (!delivery->error_continues) {
         delivery->smtp_error = (long)number;
-        delivery->reply[0] = '\0';
-        on_body(data, size, count, delivery);
+        memcpy(delivery->reply, code, sizeof code);
+    }
+    delivery->error_continues = length > code_length && data[code_length] == '-';
+    if (length > code_length) {
+        append_printable(delivery->reply, sizeof delivery->reply, " ", 1);
+        append_printable(delivery->reply, sizeof delivery->reply, data + code_length + 1, length - code_length - 1);
     }
     return size * count;
 }
@@ -58,10 +82,29 @@ static size_t read_mail(char *out, size_t size, size_t count, void *ud)
     return length;
 }
 
+/* The URL's path is the name in EHLO. libcurl would send only the first label of the host's name, which servers that
+ * demand a fully qualified name refuse. A short name gets the sender's domain. */
+static void set_greeting(CURL *curl, const json_t *in)
+{
+    char host[HOST_NAME_MAX + 1] = "";
+    const char *domain = strrchr(text_of(in, "from"), '@');
+    if (gethostname(host, sizeof host - 1) != 0 || domain == NULL) {
+        return;
+    }
+    char *name = strchr(host, '.') != NULL ? xstrdup(host) : xasprintf("%s.%s", host, domain + 1);
+    if (name[strspn(name, HOST_NAME_CHARACTERS)] == '\0' && *host != '\0') {
+        char *url = xasprintf("%s/%s", text_of(in, "url"), name);
+        curl_easy_setopt(curl, CURLOPT_URL, url);
+        free(url);
+    }
+    free(name);
+}
+
 /* Returns the list that the handle uses. */
 static struct curl_slist *prepare_mail(CURL *curl, const json_t *in, struct delivery *delivery)
 {
     struct curl_slist *recipients = curl_slist_append(NULL, text_of(in, "to"));
+    set_greeting(curl, in);
     curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, "smtp,smtps");
     curl_easy_setopt(curl, CURLOPT_USE_SSL,
                      (long)(json_is_true(json_object_get(in, "starttls")) ? CURLUSESSL_ALL : CURLUSESSL_NONE));
@@ -99,7 +142,8 @@ static const char *describe_code(const struct delivery *delivery, CURLcode code)
     case CURLE_USE_SSL_FAILED:
         return "the server does not offer STARTTLS";
     case CURLE_LOGIN_DENIED:
-        return "the server has refused the login";
+        return delivery->is_mail && delivery->smtp_error == 0 ? "the server offers no login with a password"
+                                                              : "the server has refused the login";
     case CURLE_OPERATION_TIMEDOUT:
         return delivery->is_mail ? "the server does not answer in time, or expects security=tls"
                                  : "the server does not answer in time";
@@ -136,10 +180,28 @@ static void describe_failure(CURL *curl, const struct delivery *delivery, CURLco
                                      refuses_content, "retry_after_s", (json_int_t)retry_after_s));
 }
 
+/* libcurl tries only its favorite of the offered logins, even Kerberos without a ticket. A login always has TLS, so
+ * the plain ones are safe, and they work with every store of passwords. The others are for servers without them. */
+static CURLcode send_mail(CURL *curl, const struct delivery *delivery, int64_t timeout_ms)
+{
+    const int64_t end_ms = time_mono_ms() + timeout_ms;
+    curl_easy_setopt(curl, CURLOPT_LOGIN_OPTIONS, TEXT_LOGINS);
+    const CURLcode code = curl_easy_perform(curl);
+    const int64_t left_ms = end_ms - time_mono_ms();
+    if (code != CURLE_LOGIN_DENIED || delivery->smtp_error != 0 || left_ms <= 0) {
+        return code;
+    }
+    curl_easy_setopt(curl, CURLOPT_LOGIN_OPTIONS, CHALLENGE_LOGINS);
+    curl_easy_setopt(curl, CURLOPT_FRESH_CONNECT, 1L);
+    curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, (long)left_ms);
+    return curl_easy_perform(curl);
+}
+
 int notify_send(const json_t *in, json_t *out, struct error *err)
 {
     const char *url = text_of(in, "url");
     struct delivery delivery = {.is_mail = str_prefix(url, "smtp"), .body = text_of(in, "body")};
+    const int64_t timeout_ms = json_integer_value(json_object_get(in, "timeout_ms"));
     long status = 0;
     CURL *curl = curl_easy_init();
     if (curl == NULL) {
@@ -150,7 +212,7 @@ int notify_send(const json_t *in, json_t *out, struct error *err)
         curl_easy_setopt(curl, CURLOPT_PROXY, "");
     }
     curl_easy_setopt(curl, CURLOPT_URL, url);
-    curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, (long)json_integer_value(json_object_get(in, "timeout_ms")));
+    curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, (long)timeout_ms);
     curl_easy_setopt(curl, CURLOPT_ERRORBUFFER, delivery.why);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_body);
     curl_easy_setopt(curl, CURLOPT_WRITEDATA, &delivery);
@@ -160,7 +222,7 @@ int notify_send(const json_t *in, json_t *out, struct error *err)
     }
     struct curl_slist *list =
         delivery.is_mail ? prepare_mail(curl, in, &delivery) : prepare_request(curl, in, &delivery);
-    const CURLcode code = curl_easy_perform(curl);
+    const CURLcode code = delivery.is_mail ? send_mail(curl, &delivery, timeout_ms) : curl_easy_perform(curl);
     curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
     if (code != CURLE_OK || (!delivery.is_mail && status / 100 != 2)) {
         describe_failure(curl, &delivery, code, status, out);
