@@ -249,6 +249,8 @@ static const struct value_type oidc_tokens = {VALUE_STRING, "Value must be jwt o
 static const struct value_type backup_count = {VALUE_INTEGER, "Value must be between 1 and 1000", .min = 1,
                                                .max = 1000};
 static const struct value_type backup_periods = {VALUE_INTEGER, "Value must be between 0 and 1000", .max = 1000};
+static const struct value_type bucket_addressing = {VALUE_STRING, "Value must be path or virtual-host",
+                                                    .choices = "path virtual-host"};
 static const struct value_type backup_format = {VALUE_STRING, "Value must be archive or restic",
                                                 .choices = "archive restic"};
 static const struct value_type backup_directory = {VALUE_STRING, .check = bucket_directory_check};
@@ -381,6 +383,9 @@ static const struct config_key server_rows[] = {
     {"backups.database.target", &bucket_name, NULL, KEY_LIVE,
      "Name of the target that receives scheduled backups of the database; none are made if empty.", .later = true},
     {"backups.target.*.access_key", &bucket_word, NULL, KEY_LIVE, "Access key for the target's bucket.", .later = true},
+    {"backups.target.*.addressing", &bucket_addressing, "path", KEY_LIVE,
+     "Where requests name the bucket: `path` for `SERVER/BUCKET`, or `virtual-host` for `BUCKET.SERVER`.",
+     .later = true},
     {"backups.target.*.bandwidth_limit", &backup_bandwidth, NULL, KEY_LIVE,
      "Highest speed of each upload and download, such as `10MiB` (per second) or `100Mbit`.", .later = true},
     {"backups.target.*.bucket", &bucket_name, NULL, KEY_LIVE, "Name of the target's S3 bucket, which must exist.",

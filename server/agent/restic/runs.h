@@ -3,7 +3,7 @@
  * A repository is described in JSON, as the helper takes it: "target" (the backup target's name), "label" (for errors),
  * "path" (below the target), "location" (restic's --repo), "directory" (the mount that contains it, or ""),
  * "unmarked" (that mount is being added as a target), "encryption_keys" and "bytes_per_second", and for a bucket
- * "access_key", "secret_key", "session_token", "region", "authorities", "proxy" and "proxy_ignore". */
+ * "access_key", "secret_key", "session_token", "region", "virtual_host", "authorities", "proxy" and "proxy_ignore". */
 #ifndef COVEY_SERVER_AGENT_RESTIC_RUNS_H
 #define COVEY_SERVER_AGENT_RESTIC_RUNS_H
 

@@ -253,7 +253,9 @@ static const char **build_arguments(struct restic_session *session, const struct
 {
     const int64_t bytes_per_second = helper__number(session->repository, "bytes_per_second", 0);
     struct restic_run all = {0};
-    RESTIC_ADD(session, &all, "restic", "--cleanup-cache", "--option=s3.bucket-lookup=path");
+    const bool virtual_host = json_is_true(json_object_get(session->repository, "virtual_host"));
+    RESTIC_ADD(session, &all, "restic", "--cleanup-cache",
+               virtual_host ? "--option=s3.bucket-lookup=dns" : "--option=s3.bucket-lookup=path");
     if (bytes_per_second > 0) {
         const char *rate = arena_printf(&session->arena, "%lld", (long long)(bytes_per_second + 1023) / 1024);
         RESTIC_ADD(session, &all, "--limit-upload", rate, "--limit-download", rate);

@@ -5,6 +5,7 @@
 #include "restic.h"
 #include "server/agent/images/download.h"
 #include "server/model/server_keys.h"
+#include "server/model/syntax.h"
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -77,6 +78,32 @@ static const char *join_url(const char *server, const char *bucket, struct arena
     return arena_printf(arena, "%s%s%s", server, server[strlen(server) - 1] == '/' ? "" : "/", bucket);
 }
 
+/* Whether the bucket's name can be put in front of the server's. */
+static int check_virtual_host(const char *name, const struct settings *keys, struct arena *arena, struct error *err)
+{
+    const char *url = setting(keys, "url", arena), *scheme_end = strstr(url, "://");
+    const char *host = scheme_end != NULL ? scheme_end + strlen("://") : "", *path = host + strcspn(host, "/");
+    host = arena_strndup(arena, host, strcspn(host, ":/"));
+    if (!host_name_valid(host) || ip_valid(host) || (*path != '\0' && path[1] != '\0')) {
+        return error_invalid(err, "config.addressing",
+                             "Backup target \"%.64s\" needs a url with a host name and without a path for "
+                             "addressing=virtual-host",
+                             name);
+    }
+    return STATUS_OK;
+}
+
+/* The URL to which the keys of objects are appended. */
+static const char *request_url(const struct bucket *bucket, struct arena *arena)
+{
+    if (!bucket->virtual_host) {
+        return bucket->url;
+    }
+    const char *host = strstr(bucket->url, "://") + strlen("://"), *slash = strrchr(bucket->url, '/');
+    return arena_printf(arena, "%.*s%s.%.*s", (int)(host - bucket->url), bucket->url, slash + 1, (int)(slash - host),
+                        host);
+}
+
 static int check_complete(const char *name, const struct settings *keys, struct error *err)
 {
     static const char *const of_s3[] = {"url", "bucket", "access_key", "secret_key"};
@@ -103,7 +130,9 @@ static int check_complete(const char *name, const struct settings *keys, struct 
 int bucket_of_settings(const char *name, const struct settings *keys, struct arena *arena, struct bucket *out,
                        struct error *err)
 {
-    if (check_complete(name, keys, err) != STATUS_OK) {
+    const bool virtual_host = str_eq(settings_get(keys, "addressing"), "virtual-host");
+    if (check_complete(name, keys, err) != STATUS_OK ||
+        (virtual_host && check_virtual_host(name, keys, arena, err) != STATUS_OK)) {
         return (int)err->code;
     }
     const char *path = setting(keys, "path", arena), *url = setting(keys, "url", arena);
@@ -114,6 +143,7 @@ int bucket_of_settings(const char *name, const struct settings *keys, struct are
         .name = arena_strdup(arena, name),
         .format = str_eq(settings_get(keys, "format"), "restic") ? BACKUP_FORMAT_RESTIC : BACKUP_FORMAT_ARCHIVE,
         .url = *url != '\0' ? join_url(url, setting(keys, "bucket", arena), arena) : "",
+        .virtual_host = virtual_host,
         .directory = arena_strndup(arena, directory, length - (length > 0 && directory[length - 1] == '/')),
         .path = *path != '\0' ? arena_printf(arena, "%s/", path) : "",
         .region = setting(keys, "region", arena),
@@ -187,13 +217,14 @@ int bucket_of_request(const Covey__V1__BackupUpload *upload, struct arena *arena
 
 json_t *bucket_command(const struct bucket *bucket, const char *key, struct arena *arena)
 {
-    json_t *command = json_pack(
-        "{s:b, s:b, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s+, s:s, s:s, s:{s:s, s:s}}", "batch", true, "patient",
-        bucket->patient, "session_token", bucket->session_token, "label", bucket->label, "url", bucket->url, "region",
-        bucket->region, "access_key", bucket->access_key, "secret_key", bucket->secret_key, "authorities",
-        bucket->authorities, "object", bucket->path, key, "name", key, "encryption_keys", bucket->encryption_keys,
-        "proxies", "https", bucket_server_setting("core.proxy_https", arena), "ignore",
-        bucket_server_setting("core.proxy_ignore_hosts", arena));
+    json_t *command =
+        json_pack("{s:b, s:b, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s+, s:s, s:s, s:{s:s, s:s}}", "batch", true,
+                  "patient", bucket->patient, "session_token", bucket->session_token, "label", bucket->label, "url",
+                  request_url(bucket, arena), "region", bucket->region, "access_key", bucket->access_key, "secret_key",
+                  bucket->secret_key, "authorities", bucket->authorities, "object", bucket->path, key, "name", key,
+                  "encryption_keys", bucket->encryption_keys, "proxies", "https",
+                  bucket_server_setting("core.proxy_https", arena), "ignore",
+                  bucket_server_setting("core.proxy_ignore_hosts", arena));
     json_object_update_new(command,
                            json_pack("{s:s, s:b, s:I}", "directory", bucket->directory, "unmarked", bucket->unmarked,
                                      "bytes_per_second", (json_int_t)bucket->bytes_per_second));

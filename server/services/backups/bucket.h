@@ -16,6 +16,7 @@ struct bucket {        /* no text is NULL */
     const char *name;  /* of the target; "" for a bucket that a request describes */
     enum backup_format format;
     const char *url;       /* with the bucket's name; "" for a directory */
+    bool virtual_host;     /* requests put that name in front of the server's */
     const char *directory; /* without a final slash; "" for S3 */
     const char *path;      /* "", or with a final slash */
     const char *region, *access_key, *secret_key, *authorities, *encryption_keys;

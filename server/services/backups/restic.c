@@ -61,6 +61,7 @@ json_t *restic_repository(const struct bucket *bucket, const char *path)
     if (repository == NULL) {
         core_oom();
     }
+    json_object_set_new(repository, "virtual_host", json_boolean(bucket->virtual_host));
     json_object_set_new(repository, "unmarked", json_boolean(bucket->unmarked));
     return repository;
 }

@@ -399,7 +399,7 @@ static int check_change(struct draft *draft, const struct settings *before, stru
         inspect(draft, &content, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool has_moved = any_differs(before, &draft->keys, "url bucket directory path");
+    const bool has_moved = any_differs(before, &draft->keys, "url bucket addressing directory path");
     if (has_moved && content.is_empty) {
         add_note(draft, "The new location has no backups. The earlier ones stay where they are.");
     }

@@ -152,8 +152,11 @@ static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct 
         }
         const struct view *view = view_get();
         const bool mixed = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_3;
+        const bool lacks_0_4 = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_4;
         view_unref(view);
-        if (mixed && (bucket_key_is_new(key->name) || str_prefix(key->name, "alerts.")) && entry->value[0] != '\0') {
+        const bool too_new = (mixed && (bucket_key_is_new(key->name) || str_prefix(key->name, "alerts."))) ||
+                             (lacks_0_4 && str_eq(key->name, "backups.target.*.addressing"));
+        if (too_new && entry->value[0] != '\0') {
             return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, "Cannot set %s until all members are upgraded", entry->key);
         }
         if (key->hidden && !key->unhashed && entry->value[0] != '\0') {

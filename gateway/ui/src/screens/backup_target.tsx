@@ -37,6 +37,7 @@ const OF_DIRECTORY: Record<string, FieldSpec> = {
 };
 const MORE_OF_BUCKET: Record<string, FieldSpec> = {
   region: { label: "Region", hint: "Empty means us-east-1, or the one that the server requests." },
+  addressing: { label: "Addressing", hint: "Empty means path. Some providers need virtual-host." },
   session_token: { label: "Session token", hint: "For temporary keys.", secret: true },
   ca_cert: { label: "Private certificate authority", hint: "In PEM. Usually empty.", multiline: true },
 };
