@@ -119,6 +119,9 @@ static bool looks_faulty(struct check *check, const struct container *container)
 {
     const struct part_owner *owner = &container->owner;
     json_t *record = device_record__read(check->host, owner->key);
+    if (record == NULL) {
+        return device_record__exists(check->host, owner->key);
+    }
     const json_t *now = json_object_get(record, "now");
     bool faulty =
         json_array_size(json_object_get(record, "missing")) > 0 || json_object_get(record, "rescan_error") != NULL;
@@ -278,6 +281,10 @@ static void check_container(struct check *check, const struct container *contain
         return;
     }
     json_t *record = device_record__read(check->host, container->owner.key);
+    if (record == NULL) { /* an unreadable record does not show that a fault is gone */
+        keep_reported(check, container);
+        return;
+    }
     const int status = instances__look_init(check->host, job->instance, &pid);
     if ((status == INSTANCE_RUNNING || status == INSTANCE_FROZEN) && pid == container->owner.pid &&
         is_current(record, container, &check->arena)) {

@@ -1,4 +1,5 @@
 /* Handles a container's parts when it starts, stops or reboots, and when the daemon restarts. */
+#include "device_check.h"
 #include "device_parts.h"
 #include "devices.h"
 #include "server/agent/registry/registry.h"
@@ -111,6 +112,9 @@ void devices__ended(struct host *host, const char *key)
     const struct part_owner owner = {host, key, 0};
     json_t *record = device_record__read(host, key);
     if (record == NULL) {
+        if (device_record__exists(host, key)) {
+            log_warn("host.devices", "instance=%s text=\"the record is unreadable, so no device was released\"", key);
+        }
         return;
     }
     hotplug__watch(host, key, NULL, false);

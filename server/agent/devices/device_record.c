@@ -1,5 +1,6 @@
 /* devices.json in a container's run-time directory. Only one operation at a time works on a container, so each record
  * has one writer. */
+#include "device_check.h"
 #include "device_parts.h"
 #include "devices.h"
 #include "proto/core/passing.h"
@@ -20,7 +21,7 @@ static char *record_path(const struct host *host, const char *key)
 bool device_record__exists(const struct host *host, const char *key)
 {
     char *path = record_path(host, key);
-    const bool exists = access(path, F_OK) == 0;
+    const bool exists = access(path, F_OK) == 0 || errno != ENOENT;
     free(path);
     return exists;
 }

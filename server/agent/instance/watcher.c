@@ -3,6 +3,7 @@
 
 #include "exec.h"
 #include "instance.h"
+#include "server/agent/devices/device_check.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/registry/exit_reason.h"
 #include "server/agent/registry/registry.h"
@@ -105,13 +106,6 @@ static bool follow_status(struct host *host, const struct status_query *query, i
     return true;
 }
 
-/* A forced stop releases the devices itself. A job for nothing would end the file sessions that have begun since. */
-static bool has_devices(const struct host *host, const char *key)
-{
-    json_auto_t *parts = devices__recorded(host, key, "now");
-    return parts != NULL;
-}
-
 /* Finds out whether a container whose init exited has stopped or rebooted. A monitor that does not answer is queried
  * again later. */
 static void run_status_query(struct host *host, void *arg)
@@ -121,8 +115,9 @@ static void run_status_query(struct host *host, void *arg)
     const int status = probe_status(host, query, &pid);
     crash_point("watcher:probed");
     const bool has_released = publish_status(host, query, status, pid);
-    const bool has_news =
-        status == INSTANCE_STOPPED ? !has_released && has_devices(host, query->key) : pid > 0 && pid != query->pid;
+    /* A forced stop releases the devices itself. A needless job would end the file sessions that have begun since. */
+    const bool has_news = status == INSTANCE_STOPPED ? !has_released && device_record__exists(host, query->key)
+                                                     : pid > 0 && pid != query->pid;
     if (has_news && follow_status(host, query, pid) && pid > 0 && query->pid <= 0) {
         devices__resume(host, query->key, limits__restore);
     }
