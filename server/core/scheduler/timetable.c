@@ -19,7 +19,9 @@ enum { SPREAD_FACTOR = 97 }; /* gives objects with neighbouring IDs different ti
 struct timetable_round timetable_advance(int64_t *last_minute, int64_t now_ns)
 {
     const int64_t now = now_ns / NS_PER_MINUTE, oldest = now - TIMETABLE_CATCH_UP_MINUTES;
-    const int64_t first = *last_minute + 1 > oldest ? *last_minute + 1 : oldest;
+    /* After a step back, the current minute may never have been covered. The requests' keys prevent a second run. */
+    const int64_t next = *last_minute > now ? now : *last_minute + 1;
+    const int64_t first = next > oldest ? next : oldest;
     *last_minute = now;
     return (struct timetable_round){.first_minute = config_restore_unconfirmed() ? now + 1 : first, .last_minute = now};
 }

@@ -250,9 +250,10 @@ static void timetables_catch_up_and_retry(void **state)
     answer = STATUS_UNAVAILABLE; /* other errors are not retried */
     expect_round(MINUTE(181) + 2, "k 2 180;refused;");
     expect_round(MINUTE(181) + 3, "");
-    expect_round(MINUTE(175), ""); /* the clock was set back */
-
     answer = STATUS_OK;
+    expect_round(MINUTE(175), "k 1 175;"); /* the clock was set back into a minute that it had skipped */
+    expect_round(MINUTE(175) + 1, "");
+
     read_status = STATUS_UNAVAILABLE;
     expect_round(MINUTE(240), "");
     read_status = STATUS_OK;
