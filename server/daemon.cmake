@@ -54,6 +54,8 @@ target_link_options(test_server_rehearsal PRIVATE "LINKER:--wrap=daemon_read")
 target_link_options(test_server_health_checks PRIVATE
   "LINKER:--wrap=survey_take,--wrap=survey_take_pools,--wrap=background_task_request"
   "LINKER:--wrap=checks_run,--wrap=daemon_leads,--wrap=daemon_name,--wrap=rpc_arena")
+target_link_options(test_server_reconcile PRIVATE
+  "LINKER:--wrap=daemon_leading_term,--wrap=daemon_leader_id,--wrap=scheduler_read,--wrap=scheduler_fail")
 target_link_options(test_server_scheduler PRIVATE
   "LINKER:--wrap=background_start,--wrap=daemon_read,--wrap=self_request_send"
   "LINKER:--wrap=schedule_refusal_store,--wrap=time_mono_ms,--wrap=failure_store,--wrap=failure_is_stored")

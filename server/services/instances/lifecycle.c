@@ -718,9 +718,11 @@ int update_instance_state(struct rpc_call *call, const Covey__V1__UpdateInstance
     }
     int checks = instance_find(change.project, change.name, arena, &instance, &spec, err);
     checks = checks == STATUS_OK ? start_condition_check(&change.condition, instance, err) : checks;
-    checks = checks == STATUS_OK ? instance_reachable(instance, err) : checks;
+    /* A stop is recorded even if the member is down, because the due start would follow its return. */
+    const bool cancels_start = checks == STATUS_OK && event_of(&change) == POWER_STOP && !change.stateful && due_start_is_recorded(instance->id);
+    checks = checks == STATUS_OK && !cancels_start ? instance_reachable(instance, err) : checks;
     checks = checks == STATUS_OK ? refuse_evacuated(instance, change.action, err) : checks;
-    if (checks == STATUS_OK && event_of(&change) != POWER_NO_EVENT && change.condition.member == 0) {
+    if (checks == STATUS_OK && event_of(&change) != POWER_NO_EVENT && change.condition.member == 0 && !cancels_start) {
         checks = instance_refuse_dead_member(instance, arena, err);
     }
     struct job *inspection = checks == STATUS_OK ? job_try(JOB_INSPECT, instance->id) : NULL;

@@ -42,11 +42,16 @@ def failed_launch_frees_its_name() -> None:
 
     # A restored database can show a complete instance as unfinished. Its row waits for the member.
     asked.rest.post(f"/1.0/instances?target={lost.name}", request | {"name": "whole"})
-    lost.kill()
     sql(asked, "UPDATE cluster SET epoch = 2")
+    asked.rest.post(f"/1.0/instances?target={lost.name}", request | {"name": "newer"})
+    lost.kill()
     sql(asked, "UPDATE instances SET phase = 2 WHERE name = 'whole'")
     wait_until(lambda: "can tell whether" in pathlib.Path(asked.logfile).read_text(encoding="utf-8"), 60, "the sweep")
     assert sql(asked, "SELECT phase FROM instances WHERE name = 'whole'")["rows"] == [[2]]
+
+    # A creation that began after the restore is known to be unfinished.
+    sql(asked, "UPDATE instances SET phase = 1, operation = 'ended' WHERE name = 'newer'")
+    wait_until(lambda: not sql(asked, "SELECT id FROM instances WHERE name = 'newer'")["rows"], 90, "a free name")
 
 
 main()

@@ -195,6 +195,33 @@ def due_start_is_cancelled_by_a_move_or_a_refusal():
 
 
 @test(300)
+def due_start_is_cancelled_by_a_stop_while_the_member_is_down():
+    leader, source, target = create_cluster()
+    launch(source, "c1")
+    move_to_dying_target(leader, target, "c1")
+    assert due_starts(leader) == 1
+    assert "the stop is recorded" in leader.covey("stop", "c1", check=False).stderr
+    target.start()
+    wait_until(lambda: due_starts(leader) == 0, SECONDS, "the end of the record", every=0.5)
+    assert sql(leader, "SELECT power FROM instances") == [["stopped"]]
+    assert instance(leader, "c1")["status"] == "Stopped"
+
+
+@test(300)
+def due_start_is_not_delayed_by_a_hung_removal():
+    leader, slow = create_cluster(2)
+    for name, member in ("leftover", slow), ("near", slow), ("far", leader):
+        leader.covey("init", "busybox", name, "--target", member.name)
+    with waiting_at(slow, "delete:begun", lambda: sql(
+            leader, "UPDATE instances SET phase = 2, ephemeral = 1 WHERE name = 'leftover'")):
+        sql(leader, "UPDATE instances SET power = 'running' WHERE phase = 0")
+        sql(leader, "INSERT INTO instances_due_starts SELECT id, 'ended' FROM instances WHERE phase = 0")
+        await_running(leader, "far", "near")
+        assert sql(leader, "SELECT name FROM instances WHERE phase = 2") == [["leftover"]]
+    wait_until(lambda: not sql(leader, "SELECT name FROM instances WHERE phase = 2"), SECONDS, "the removal", every=0.5)
+
+
+@test(300)
 def due_start_is_dropped_if_the_instance_still_runs():
     needs_covey("LXD does not repeat starts")
     (server,) = cluster = Cluster(1, formed=False)

@@ -1,10 +1,10 @@
 /* Deletes an instance: its member removes the volume, and then the row is deleted. A new leader may repeat the run. */
 #include "proto/core/hint.h"
 #include "server/cluster/agents.h"
-#include "server/cluster/backup_identity.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/create/create.h"
+#include "server/services/instances/create/creation_epoch.h"
 #include "server/services/instances/handlers.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/run/lifecycle.h"
@@ -84,20 +84,16 @@ struct deferral {
     bool is_in_doubt;   /* another leadership has begun the creation */
 };
 
-/* A restored database may show an instance as unfinished that has been completed since, and may be running. */
-static int check_never_restored(struct sql *sql, const struct instance *instance, struct error *err)
+static int check_same_epoch(struct sql *sql, const struct instance *instance, struct error *err)
 {
-    AUTO(arena_clear) struct arena arena;
-    struct backup_identity identity;
-    arena_init(&arena);
-    if (backup_identity_read(sql, &arena, &identity, err) != STATUS_OK) {
+    bool is_past = false;
+    if (creation_epoch_is_past(sql, instance->id, &is_past, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return identity.epoch <= 1
-               ? STATUS_OK
-               : error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE,
-                               "Only %s can tell whether the creation was completed, and does not answer",
-                               instance->member_name);
+    return !is_past ? STATUS_OK
+                    : error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE,
+                                    "Only %s can tell whether the creation was completed, and does not answer",
+                                    instance->member_name);
 }
 
 static int write_deferred(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -113,7 +109,7 @@ static int write_deferred(struct sql *sql, void *ud, struct buf *result, struct 
     if (marked == 0) {
         return STATUS_OK;
     }
-    if (in->is_in_doubt && check_never_restored(sql, instance, err) != STATUS_OK) {
+    if (in->is_in_doubt && check_same_epoch(sql, instance, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (in->volume != NULL &&
@@ -127,7 +123,7 @@ static int write_deferred(struct sql *sql, void *ud, struct buf *result, struct 
     return in->is_in_doubt ? copies_doubt(sql, instance_uuid(instance), err) : STATUS_OK;
 }
 
-/* Deletes the row, and records the volumes for the sweep of copies. */
+/* Deletes the row, and records the volumes for the reconciler. */
 static int remove_later(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                         bool is_in_doubt, struct op *op, struct error *err)
 {
@@ -294,7 +290,7 @@ static int delete_run(struct op *op, struct error *err)
         struct error undone = ERROR_INIT;
         if (op_write(op, "undo", delete_undo, &undo, NULL, &undone) != STATUS_OK) {
             log_warn("instance.delete", "instance=%s error=\"%s\"", instance->name,
-                     undone.text); /* the sweep does it later */
+                     undone.text); /* the reconciler does it later */
         }
     }
     return status;

@@ -1,6 +1,7 @@
 /* Decides the settings and the member of a new instance, in the transaction that inserts its operation and its row. */
 #include "backup_source.h"
 #include "create.h"
+#include "creation_epoch.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/instance_sizes.h"
 #include "server/core/base/keys.h"
@@ -289,7 +290,8 @@ static int insert_instance(struct sql *sql, struct creation *work, const char *u
             return (int)err->code;
         }
     }
-    if (spec_store(sql, "instance", id, &work->own, work->arena, err) != STATUS_OK ||
+    if (creation_epoch_record(sql, id, err) != STATUS_OK ||
+        spec_store(sql, "instance", id, &work->own, work->arena, err) != STATUS_OK ||
         (work->source->insert != NULL && work->source->insert(sql, work, id, uuid, err) != STATUS_OK) ||
         (is_copy(work) && work->request->source->override_snapshot_profiles &&
          snapshots_adopt_profiles(sql, id, work->arena, err) != STATUS_OK) ||

@@ -88,6 +88,12 @@ static int write_cancellation(struct sql *sql, void *ud, struct buf *result, str
     return due_start_delete(sql, ((const struct record *)ud)->instance, err);
 }
 
+bool due_start_is_recorded(int64_t instance)
+{
+    struct record in = {.instance = instance};
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_record, &in, NULL, ERROR_IGNORED) == STATUS_OK && in.exists;
+}
+
 int due_start_cancel(int64_t instance, struct error *err)
 {
     struct record in = {.instance = instance};

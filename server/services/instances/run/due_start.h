@@ -20,6 +20,8 @@ int due_start_delete_on_member(struct sql *sql, uint64_t member, struct error *e
 
 /* Before `op` stops or moves an instance that should run. */
 int due_start_record(struct op *op, int64_t instance, struct error *err);
+/* False also if the database cannot be read. This one needs no job. */
+bool due_start_is_recorded(int64_t instance);
 /* Writes only if there is a record. */
 int due_start_cancel(int64_t instance, struct error *err);
 

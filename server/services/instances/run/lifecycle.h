@@ -16,7 +16,7 @@ int instance_step(struct op *op, const char *what, db_write_fn fn, void *ud, int
  * arrived. These three call the member first. The first, for a handler, tolerates a member that is only slow. */
 int instance_refuse_dead_member(const struct instance *instance, struct arena *arena, struct error *err);
 int instance_check_member_answers(const struct instance *instance, struct arena *arena, struct error *err);
-/* Withdraws the operation's stop if the member does not answer. */
+/* Withdraws the operation's stop if the member does not answer, unless that would let a due start happen. */
 int instance_check_stop_can_arrive(struct op *op, const struct instance *instance, struct arena *arena,
                                    struct error *err);
 /* Starts the instance for a request whose generation is in `spec`, and records a success. */
@@ -55,7 +55,7 @@ int instance_remove(const struct instance *instance, const Covey__Internal__V1__
 int instance_remove_marked(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                            struct op *op, struct error *err);
 /* The same after a failed creation. A restored database may be older than the instance, so the instance stays if its
- * volume shows that the creation once succeeded. In such a database, the row waits for the member. */
+ * volume shows that the creation once succeeded. Only such a row waits for the member. */
 int instance_remove_failed(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                            struct op *op, struct error *err);
 /* Adds a hint to an error about a taken name if the instance `id` is a leftover, which lists hide. Returns the code. */

@@ -316,7 +316,7 @@ int instance_check_stop_can_arrive(struct op *op, const struct instance *instanc
         return STATUS_OK; /* an earlier leader or request may have sent the stop */
     }
     const int status = instance_check_member_answers(instance, arena, err);
-    if (status != STATUS_OK && !is_continued(err)) {
+    if (status != STATUS_OK && !is_continued(err) && !due_start_is_recorded(instance->id)) {
         record_result(instance, &withdrawal);
     }
     return status;
