@@ -32,22 +32,29 @@ int ask_new_password(struct cli *cli, const char *question, json_t *config, stru
     return cli_no_answer(err);
 }
 
-/* The first global unicast address of this machine, or 127.0.0.1. */
+static bool find_address(const struct ifaddrs *list, int family, char *out, size_t size)
+{
+    for (const struct ifaddrs *item = list; item; item = item->ifa_next) {
+        if (!item->ifa_addr || item->ifa_addr->sa_family != family || item->ifa_flags & IFF_LOOPBACK)
+            continue;
+        const struct in_addr *v4 = &((const struct sockaddr_in *)item->ifa_addr)->sin_addr;
+        const struct in6_addr *v6 = &((const struct sockaddr_in6 *)item->ifa_addr)->sin6_addr;
+        const bool link_local = family == AF_INET ? (ntohl(v4->s_addr) >> 16) == 0xa9fe : IN6_IS_ADDR_LINKLOCAL(v6);
+        if (!link_local && inet_ntop(family, family == AF_INET ? (const void *)v4 : v6, out, (socklen_t)size))
+            return true;
+    }
+    return false;
+}
+
+/* The first global unicast address of this machine, preferably of IPv4, or 127.0.0.1. */
 static void first_address(char *out, size_t size)
 {
     struct ifaddrs *list = NULL;
     snprintf(out, size, "127.0.0.1");
     if (getifaddrs(&list))
         return;
-    bool found = false;
-    for (const struct ifaddrs *item = list; item && !found; item = item->ifa_next) {
-        if (!item->ifa_addr || item->ifa_addr->sa_family != AF_INET || item->ifa_flags & IFF_LOOPBACK)
-            continue;
-        const struct sockaddr_in *address = (const struct sockaddr_in *)item->ifa_addr;
-        if ((ntohl(address->sin_addr.s_addr) >> 16) == 0xa9fe) /* link-local */
-            continue;
-        found = inet_ntop(AF_INET, &address->sin_addr, out, (socklen_t)size) != NULL;
-    }
+    if (!find_address(list, AF_INET, out, size))
+        (void)find_address(list, AF_INET6, out, size);
     freeifaddrs(list);
 }
 

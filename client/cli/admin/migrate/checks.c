@@ -348,7 +348,8 @@ static void check_forward(struct migration *run, struct item *item)
     if (json_object_get(run->destination.interfaces, network) != NULL && !str_eq(network, item->parent)) {
         item_refuse(item, "\"%s\" is not a managed network, so it cannot have forwards. Add --skip %s.", network,
                     item->label);
-    } else if (str_prefix(run->url, arena_printf(&run->arena, "https://%s:", item->name))) {
+    } else if (str_prefix(run->url, arena_printf(&run->arena, "https://%s:", item->name)) ||
+               str_prefix(run->url, arena_printf(&run->arena, "https://[%s]:", item->name))) {
         item_note(item, "It listens on the source's own address, which must then lead to the destination.");
     }
 }
