@@ -4,6 +4,7 @@
 #include "covey/internal/v1/reachability.rpc.h"
 #include "proto/core/hint.h"
 #include "reachability.h"
+#include "server/agent/network/firewall_advice.h"
 #include "server/agent/system/tcp_probe.h"
 #include "server/core/base/keys.h"
 #include <string.h>
@@ -140,12 +141,26 @@ static const char *port_of(const char *address)
     return colon != NULL ? colon + 1 : address;
 }
 
+/* Names this host's firewall and the commands that open it, or returns "" if that firewall is not the cause. */
+static const char *advise_firewall(struct join *join)
+{
+    const char *host = join->address + (join->address[0] == '[');
+    host = arena_strndup(&join->arena, host, strcspn(host, host != join->address ? "]" : ":"));
+    int64_t port = 0;
+    if (parse_i64(port_of(join->address), 1, UINT16_MAX, &port) != 0) {
+        return "";
+    }
+    const struct firewall_needs needs = {.address = ip_valid(host) ? host : NULL, .member_port = (int)port};
+    return firewall_advice_text(&needs, &join->arena);
+}
+
 static int refuse_inbound(struct join *join, const JoinerProbe *probe, struct error *err)
 {
+    const char *advice = advise_firewall(join);
     error_set(err, STATUS_FAILED_PRECONDITION, "Cluster member %s cannot connect to this server at %s (%s)",
               probe->member, join->address, probe->failure);
-    return error_hint(err, "open TCP port %s on this server for the members, or use an address that they can reach",
-                      port_of(join->address));
+    return error_hint(err, "open TCP port %s on this server for the members, or use an address that they can reach%s%s",
+                      port_of(join->address), advice[0] != '\0' ? ". " : "", advice);
 }
 
 static bool cluster_connects(struct daemon *daemon, struct join *join, char *address)
