@@ -7,7 +7,6 @@ import http.server
 import json
 import logging
 import pathlib
-import socket
 import ssl
 import threading
 import warnings
@@ -16,11 +15,14 @@ from collections.abc import Callable
 from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult
 
+import worlds
+from harness import with_port
+from listening import HttpServer, listen
 from self_signed import self_signed
 
 USER, PASSWORD = "covey", "pä55 wörd:@%20\"'"
 SENDER = "covey@example.test"
-HOST = "127.0.0.1"
+HOST = worlds.CURRENT.host_address("127.0.0.1")
 RETRY_AFTER_SECONDS = 6
 
 
@@ -60,7 +62,7 @@ class MailServer:
         logging.getLogger("mail.log").setLevel(logging.CRITICAL)
         warnings.filterwarnings("ignore", module="aiosmtpd")
         if not port:
-            with socket.create_server((HOST, 0)) as probe:
+            with listen(HOST) as probe:
                 port = probe.getsockname()[1]
         self.security, self.port = security, port
         self.mails: list[Mail] = []
@@ -88,7 +90,7 @@ class MailServer:
 
     def keys(self, to: str = "ops@example.test") -> dict[str, str]:
         login = {"username": USER, "password": PASSWORD, "ca_cert": self.certificate}
-        return {"type": "email", "server": f"{HOST}:{self.port}", "from": SENDER, "to": to,
+        return {"type": "email", "server": with_port(HOST, self.port), "from": SENDER, "to": to,
                 "security": self.security} | (login if self.security != "none" else {})
 
 
@@ -132,13 +134,13 @@ class WebReceiver:
             def log_message(self, *_: object) -> None:
                 pass
 
-        self.server = http.server.ThreadingHTTPServer((HOST, 0), Handler)
+        self.server = HttpServer((HOST, 0), Handler)
         self.server.handle_error = lambda *_: None  # a client may refuse the certificate, or be killed
         self.certificate = ""
         if tls:
             context, self.certificate = _tls(f"web-{self.server.server_port}")
             self.server.socket = context.wrap_socket(self.server.socket, server_side=True)
-        self.url = f"{'https' if tls else 'http'}://{HOST}:{self.server.server_port}"
+        self.url = f"{'https' if tls else 'http'}://{with_port(HOST, self.server.server_port)}"
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     def keys(self, kind: str, path: str) -> dict[str, str]:

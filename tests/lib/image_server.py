@@ -12,6 +12,10 @@ import tarfile
 import threading
 import time
 
+import worlds
+from harness import with_port
+from listening import HttpServer, listen
+
 
 def split(unified):
     """A unified image as the two files that public servers offer."""
@@ -35,6 +39,7 @@ class ImageServer:
     """`seen` lists the requested paths. `files` maps a path to bytes, or to a function that writes the response."""
 
     def __init__(self, host, folder, name="images.test", port=0):
+        host = worlds.CURRENT.host_address(host)
         self.files, self.seen, self.products = {}, [], {}
         self.certificate = folder + "/server.crt"
         subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2",
@@ -61,15 +66,15 @@ class ImageServer:
             def log_message(self, *_):
                 pass
 
-        self.server = http.server.ThreadingHTTPServer((host, port), Handler)
+        self.server = HttpServer((host, port), Handler)
         self.server.daemon_threads = True
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(self.certificate, folder + "/server.key")
         self.server.socket = context.wrap_socket(self.server.socket, server_side=True)
-        self.url = f"https://{host}:{self.server.server_port}"
+        self.url = f"https://{with_port(host, self.server.server_port)}"
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
-        self.proxy = socket.create_server((host, 0))
-        self.proxy_url = f"http://{host}:{self.proxy.getsockname()[1]}"
+        self.proxy = listen(host)
+        self.proxy_url = f"http://{with_port(host, self.proxy.getsockname()[1])}"
         threading.Thread(target=self._serve_proxy, daemon=True).start()
 
     def offer(self, alias, version, meta, root, kind="root.tar.xz"):

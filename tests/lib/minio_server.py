@@ -4,6 +4,7 @@ import pathlib
 import subprocess
 
 import harness
+import worlds
 from harness import Skip, needs_covey, wait_until
 from s3_server import ACCESS_KEY, BUCKET, SECRET_KEY
 
@@ -19,12 +20,13 @@ class MinioServer:
         needs_covey("LXD has no backups to S3")
         if not os.access(MINIO, os.X_OK):
             raise Skip(f"{MINIO} is missing; see deploy/deps")
-        self.url = f"http://{address}:{port}"
+        address = harness.with_port(worlds.CURRENT.host_address(address), port)
+        self.url = f"http://{address}"
         root = pathlib.Path(harness.CURRENT.dir, f"minio-{port}")
         (root / "data").mkdir(parents=True)
         with (root / "log").open("w") as log:
             self.process = subprocess.Popen(
-                [MINIO, "server", "--address", f"{address}:{port}", "--certs-dir", root / "certs", root / "data"],
+                [MINIO, "server", "--address", address, "--certs-dir", root / "certs", root / "data"],
                 env=os.environ | SETTINGS | {"COVEY_TEST_ID": harness.CURRENT.id, "HOME": str(root)},
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         create = ["curl", "--fail", "--silent", "--noproxy", "*", "-X", "PUT", "--aws-sigv4", "aws:amz:us-east-1:s3",

@@ -38,7 +38,7 @@ class PeerDaemon:
         self.logfile = self.dir + ".log"
         os.makedirs(self.dir, mode=0o711)
         self.namespace = beside.namespace if beside else self._create_namespace(f"{test.id}-{name or kind}")
-        self.address = f"{beside.host if beside else '127.0.0.1'}:{port}"
+        self.address = harness.with_port(beside.host if beside else "127.0.0.1", port)
         self.launcher = ("nsenter", f"--net=/run/netns/{self.namespace}", "--")
         self.environment = dict(os.environ, COVEY_TEST_ID=test.id)
         self.environment |= {f"{prefix}_DIR": self.dir, f"{prefix}_CONF": self.dir + "-conf"}

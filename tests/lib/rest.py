@@ -78,7 +78,7 @@ class _TlsConnection(http.client.HTTPConnection):
 
     def __init__(self, address, context, fingerprint, timeout, preface=b""):
         host, port = address.rsplit(":", 1)
-        super().__init__(host, int(port), timeout=timeout)
+        super().__init__(host.strip("[]"), int(port), timeout=timeout)
         self.context = context
         self.fingerprint = fingerprint
         self.preface = preface

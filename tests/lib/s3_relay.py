@@ -5,6 +5,7 @@ import http.server
 import threading
 import urllib.parse
 
+from listening import HttpServer
 from namespaces import inside
 
 REFUSAL = b"<Error><Code>AccessDenied</Code><Message>Access Denied</Message></Error>"
@@ -45,7 +46,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = forward
 
 
-class _Server(http.server.ThreadingHTTPServer):
+class _Server(HttpServer):
     def handle_error(self, *_):
         """Clients may disconnect at any time."""
 
@@ -68,7 +69,7 @@ class S3Relay:
             with enter():  # the threads of the connections inherit the namespace
                 server.serve_forever()
         with enter():
-            server = _Server((host, int(port) + 1), _Handler)
+            server = _Server((s3.host, int(port) + 1), _Handler)
         server.relay = self
         threading.Thread(target=serve, daemon=True).start()
 

@@ -21,12 +21,13 @@ class S3Server:
         needs_covey("LXD has no backups to S3")
         if not os.access(RCLONE, os.X_OK):
             raise Skip(f"{RCLONE} is missing; see deploy/deps")
-        self.address, self.launcher = f"{address}:{port}", launcher
+        self.host = worlds.CURRENT.host_address(address)
+        self.address, self.launcher = harness.with_port(self.host, port), launcher
         self.url = f"{'https' if tls else 'http'}://{self.address}"
         self.root = harness.HostPath(harness.CURRENT.dir, f"s3-{port}")
         self.bucket = self.root / BUCKET
         self.bucket.mkdir(parents=True)
-        self.certificate = self_signed(f"s3-{port}", address) if tls else None
+        self.certificate = self_signed(f"s3-{port}", self.host) if tls else None
         self.process = None
         self.start()
 

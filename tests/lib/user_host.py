@@ -24,14 +24,14 @@ TIME_ZONE = "America/St_Johns"  # its offset is not a whole hour, and it has day
 ID_RANGES = "alice:100000:65536\nroot:1000000:1000000000\n"
 # Typical of a host that runs its own dnsmasq. A bridge's dnsmasq that reads this file fails to start.
 DNSMASQ = "bind-dynamic\nport=5353\ndhcp-range=192.0.2.50,192.0.2.150,12h\n"
-ADDRESS = "198.18.0.2"
+ADDRESS, ROUTER = "198.18.0.2", "198.18.0.1"
 NETWORK = f"""link set lo up
 link add host0 type veth peer name host0-peer
 address add {ADDRESS}/24 dev host0
 link set host0-peer addrgenmode none
 link set host0-peer up
 link set host0 up
-route add default via 198.18.0.1
+route add default via {ROUTER}
 """
 
 LIBC = ctypes.CDLL(None, use_errno=True)
