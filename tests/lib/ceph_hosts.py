@@ -20,7 +20,8 @@ import time
 import harness
 import leftovers
 from forming import Form, write_preseed
-from harness import ROOT, Skip, wait_until
+from guide_blocks import blocks
+from harness import ROOT, Skip, program, wait_until
 from host_cluster import HostCluster, HostMember
 
 SECONDS = 600
@@ -127,10 +128,10 @@ class CephHost(HostMember):
         stays, with its libraries."""
         (self.root / "packages").symlink_to(packages)
         self.copy_units(f"{packages}/usr/lib/systemd/system")
-        kept, program, programs = self.root / "rbd-fuse", shutil.which("rbd-fuse"), self.root / "usr/local/sbin"
+        kept, fuse, programs = self.root / "rbd-fuse", shutil.which("rbd-fuse"), self.root / "usr/local/sbin"
         kept.mkdir()
-        libraries = re.findall(r"/\S+/lib(?:rbd|rados|ceph)\S+", subprocess.check_output(["ldd", program], text=True))
-        for path in (program, *libraries):
+        libraries = re.findall(r"/\S+/lib(?:rbd|rados|ceph)\S+", subprocess.check_output(["ldd", fuse], text=True))
+        for path in (fuse, *libraries):
             shutil.copy(path, kept)
         (programs / "rbd-fuse").write_text(
             f'#!/bin/bash\nLD_LIBRARY_PATH={kept} exec -a rbd-fuse {kept}/rbd-fuse "$@"\n')
@@ -146,9 +147,14 @@ class CephHost(HostMember):
                                        stdout=subprocess.PIPE, env=dict(os.environ, COVEY_TEST_ID=self.test.id))
         assert self.holder.stdout.readline(), f"{self.name} has no mount namespace"
         self.launcher = self.inside = ("nsenter", f"--target={self.holder.pid}", "--mount", "--net", "--")
+        self.set_link("up")
         self.name_disks()
         if systemd:
             self.start_systemd()
+
+    def set_link(self, state):
+        """At the switch, so that all addresses of the host stop answering."""
+        subprocess.run(["ip", "-n", f"{self.test.id}-switch", "link", "set", f"port{self.index}", state], check=True)
 
     def start_systemd(self):
         unified = next(path for path in ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")
@@ -233,10 +239,11 @@ class CephHost(HostMember):
         self.start()
 
     def power_off(self):
-        """The replacement of the RBD client dies first, so unsynced writes of instances are lost."""
+        """The link goes first, so no peer is told, and then the RBD client, so unsynced writes are lost."""
         if self.holder is None:
             return
         self.expected_down = True
+        self.set_link("down")
         own = {self.holder.pid, self.process.pid if self.alive() else None}
         for pid in set(map(int, subprocess.check_output(["ip", "netns", "pids", self.namespace]).split())) - own:
             with contextlib.suppress(OSError):
@@ -327,6 +334,19 @@ def osds(member, owner):
 
 def change(member, *arguments, **options):
     return member.covey("ceph", *arguments, seconds=SECONDS, **options).stdout
+
+
+def run_as_root(host, script):
+    tools = f"{os.path.dirname(program('covey'))}:/usr/local/sbin:/usr/sbin:/usr/bin"
+    host.run(["sh", "-ec", script], env={"PATH": tools}, stdin="", seconds=SECONDS)
+
+
+def follow_manual(host, text, names=None):
+    """Runs the one block of the manual that has this text. `names` replace those of its example."""
+    (script,) = [block.text for block in blocks("ceph.md") if text in block.text]
+    for example, name in (names or {}).items():
+        script = script.replace(example, name)
+    run_as_root(host, script)
 
 
 def problems(member):

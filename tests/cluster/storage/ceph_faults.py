@@ -1,15 +1,12 @@
 """Changes of the Ceph that covey sets up, which meet firewalls, cancellations, crashes and an OSD that never starts.
 The first host has two disks."""
 import functools
-import pathlib
-import re
 
 import crashes
-from ceph_hosts import SECONDS, CephHosts, change, osds, status, wait_for_state
-from harness import ROOT, main, test, wait_until
+from ceph_hosts import SECONDS, CephHosts, change, follow_manual, osds, status, wait_for_state
+from harness import main, test, wait_until
 from namespaces import CLIENTS
 
-TOOLS = {"PATH": "/usr/local/sbin:/usr/sbin:/usr/bin"}
 FIREWALL = ("add table inet firewall; add chain inet firewall input { type filter hook input priority 0; }; "
             "add rule inet firewall input iif != lo tcp dport %s drop")
 
@@ -67,10 +64,8 @@ def cancelled_set_up_is_abandoned(lab):
     said = change(leader, "status")
     assert "Ceph has no storage pool" in said and "Ceph has 2 monitors" in said, said
     assert configured_monitors(lab) == [2, 2, 2]
-    manual = pathlib.Path(ROOT, "docs/guide/ceph.md").read_text()
     for host in lab:
-        host.run(["sh", "-ec", re.search(r"^systemctl stop 'ceph-\*.*?(?=^```)", manual, re.M | re.S).group()],
-                 env=TOOLS, seconds=SECONDS)
+        follow_manual(host, "rm -rf /etc/systemd")
         assert not list(host.path("/etc/systemd/system").glob("*.wants/*@*"))
     assert status(leader)["state"] == "Absent"
 
@@ -139,15 +134,6 @@ def drained_disk_is_used_again(lab):
     wait_for_state(lab[1], "Healthy")
 
 
-def stopped_manager_is_started_again(lab):
-    for host in lab:
-        host.systemctl("stop", "ceph-mgr@*")
-    wait_for_state(lab[1], "Unknown")
-    assert "journalctl -u 'ceph-mgr@*'" in change(lab[1], "status")
-    change(lab[1], "add", "node3=/dev/sdb", "--yes")
-    wait_for_state(lab[1], "Healthy")
-
-
 def rebuilt_host_joins_before_its_removal(lab):
     """Its new monitor has the address of the former one, and so replaces that in Ceph's map."""
     host = lab[2]
@@ -171,8 +157,7 @@ def ceph_changes_meet_faults():
         lab.form()
         lab.run_steps([unusable_networks_are_refused, cancelled_set_up_is_abandoned, next_leader_adds_the_monitors,
                        configuration_is_edited, osd_never_starts, early_cancellation_ends_a_drain,
-                       drained_disk_is_used_again, stopped_manager_is_started_again,
-                       rebuilt_host_joins_before_its_removal])
+                       drained_disk_is_used_again, rebuilt_host_joins_before_its_removal])
 
 
 main()

@@ -1,18 +1,17 @@
 """The Ceph that covey sets up. One cluster goes through all steps, because forming it is the dearest of them."""
 import functools
 import json
-import pathlib
 import re
 
 import crashes
 from browser import run_script
-from ceph_hosts import SECONDS, CephHosts, change, debian13_packages, doctor, obstacles, osds, status, wait_for_state
+from ceph_hosts import (SECONDS, CephHosts, change, debian13_packages, doctor, follow_manual, obstacles, osds,
+                        run_as_root, status, wait_for_state)
 from forming import state, unattended
-from harness import ROOT, Cluster, main, needs_covey, refused, test, wait_until
+from harness import Cluster, main, needs_covey, refused, test, wait_until
 from host_cluster import run_inside
 from namespaces import CLIENTS
 
-TOOLS = {"PATH": "/usr/local/sbin:/usr/sbin:/usr/bin"}
 NETWORK = f"{CLIENTS}.0/24"
 
 
@@ -307,10 +306,9 @@ def two_monitors_are_lost(lab):
     lost = [one["name"] for one in lab[1].ceph("mon", "dump")["mons"] if not one["name"].startswith("node1")]
     lab[1].covey("stop", "c1", "--force")
     for host in (lab[3], lab[4]):
-        host.run(["sh", "-c", "systemctl stop 'ceph-mon@*' && rm -r /var/lib/ceph/mon/*"], env=TOOLS)
+        run_as_root(host, "systemctl stop 'ceph-mon@*'; rm -r /var/lib/ceph/mon/*")
     wait_for_state(lab[1], "Unavailable")
-    script = re.search(r"^name=.*?(?=^```)", pathlib.Path(ROOT, "docs/guide/ceph.md").read_text(), re.M | re.S).group()
-    lab[1].run(["sh", "-ec", script.replace("node2-m2", lost[0]).replace("node3-m3", lost[1])], env=TOOLS)
+    follow_manual(lab[1], "--extract-monmap", {"node2-m2": lost[0], "node3-m3": lost[1]})
     wait_for_state(lab[1], "Degraded")
     change(lab[1], "add", "node4=/dev/sdb", "--yes")
     assert monitors(lab[4]) == ["node1", "node4", "renamed"]
