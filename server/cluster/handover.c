@@ -54,17 +54,10 @@ static struct raft_node_server *find_successor(struct daemon *daemon, struct raf
 }
 
 /* A sole voter cannot give leadership to anybody: another member gets a vote first, and takes this one's away when it leads. */
-static void share_vote(struct daemon *daemon, struct raft_node_server *servers, size_t count)
+static void share_vote(struct daemon *daemon, struct raft_node_server *other)
 {
-    struct raft_node_server *other = find_successor(daemon, servers, count);
     struct error err = ERROR_INIT;
-    if (other == NULL) {
-        return;
-    }
-    membership_lock();
-    int status = state_with_raft(daemon, make_voter, &other->id, &err);
-    membership_unlock();
-    if (status == STATUS_OK) {
+    if (state_with_raft(daemon, make_voter, &other->id, &err) == STATUS_OK) {
         other->role = RAFT_NODE_VOTER;
     } else {
         log_warn("handover.vote", "member=%" PRIu64 " error=\"%s\"", other->id, err.text);
@@ -76,7 +69,11 @@ bool handover_leadership(struct daemon *daemon)
     struct raft_node_server *servers = xcalloc(SERVERS_MAX, sizeof *servers);
     size_t count = state_raft_servers(servers, SERVERS_MAX);
     bool given = false;
-    share_vote(daemon, servers, count);
+    struct raft_node_server *successor = find_successor(daemon, servers, count);
+    if (successor != NULL) {
+        membership_lock(); /* until the transfer, or the controller would take the second vote away again */
+        share_vote(daemon, successor);
+    }
     for (size_t i = 0; i < count && !given; i++) {
         uint64_t id = servers[i].id;
         struct error err = ERROR_INIT;
@@ -89,6 +86,9 @@ bool handover_leadership(struct daemon *daemon)
         } else {
             log_warn("handover.leader", "member=%" PRIu64 " error=\"%s\"", id, err.text);
         }
+    }
+    if (successor != NULL) {
+        membership_unlock();
     }
     if (!given && count > 1) {
         log_warn("handover.leader", "error=\"No online voter found\"");

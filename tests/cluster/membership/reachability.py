@@ -89,6 +89,10 @@ def wildcards_accept_both_families():
     for wildcard in ("", "0.0.0.0", "[::]"):
         member.rest.patch("/1.0", {"config": {CORE: f"{wildcard}:{PORT}"}})
         assert all(accepts(member, host) for host in (member.host, "127.0.0.1", SECOND_ADDRESS)), wildcard
+    member.rest.patch("/1.0", {"config": {"core.dns_address": ":53"}})
+    for host in (member.host, "127.0.0.1", SECOND_ADDRESS):
+        wait_until(lambda: "status: REFUSED" in member.run(["dig", f"@{host}", "example.test"], check=False).stdout,
+                   SECONDS, f"a DNS response from {host}")
 
     # As behind a router that translates the cluster address, only the wildcard receives the members' connections.
     prefix = 64 if ":" in member.host else 24
