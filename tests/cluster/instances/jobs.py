@@ -227,6 +227,19 @@ def jobs_let_a_forced_stop_end_a_restart():
     assert member.rest.get(f"{INSTANCES}/deaf")["expanded_devices"]["root"]["pool"] == "other"
 
 
+@test(300)
+def jobs_on_schedules_do_not_fail_a_request():
+    member = create_server()
+    member.rest.post(INSTANCES, {"name": "c1", "source": IMAGE})
+    config = {"snapshots.schedule": "* * * * *", "snapshots.schedule.stopped": "true"}
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        with waiting_at(member, "job:instance:scheduled-snapshot",
+                        lambda: member.rest.patch(f"{INSTANCES}/c1", {"config": config})):
+            start = pool.submit(send, member, ON_INSTANCES["start"], "c1")
+            assert not concurrent.futures.wait([start], WAIT_SECONDS + 3).done, start.result()
+        assert start.result() is None
+
+
 @test(120)
 def jobs_on_hosts_leave_file_sessions_alone():
     """The host examines the exit of a container only after a forced stop, when an SFTP session has begun."""

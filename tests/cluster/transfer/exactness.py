@@ -242,6 +242,23 @@ def replica_requests_wait_for_a_long_update():
 
 
 @test(300)
+def replica_requests_wait_across_a_rename():
+    first, _ = start_cluster("dir")
+    first.covey("init", "busybox", "c1", "--target", first.name, "-creplica.schedule=@yearly")
+
+    def replicate():
+        first.covey("config", "set", "c1", "replica.members=1")
+        start_update(first)
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        with waiting_at(first, "replica:fetched", replicate):
+            first.covey("rename", "c1", "renamed")
+            update = threads.submit(first.covey, "replica", "update", "renamed")
+            assert not concurrent.futures.wait([update], 8).done
+        update.result()
+    assert [one["usable"] for one in first.rest.get("/1.0/instances/renamed/replicas")] == [True]
+
+
+@test(300)
 def move_replaces_an_altered_snapshot():
     """On btrfs, a move takes the snapshots of a replica over without reading their contents."""
     _, second = cluster = start_cluster("btrfs")
