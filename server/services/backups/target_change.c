@@ -170,6 +170,12 @@ static int test_members(struct draft *draft, const char *format, struct error *e
         if (!str_empty(member->result->warning)) {
             add_note(draft, member->result->warning);
         }
+        if (member->offline) {
+            add_note(draft, arena_printf(draft->arena,
+                                         "%s is offline, so it has not tested the target. When it is back, run: covey "
+                                         "backup target test %s",
+                                         member->name, draft->name));
+        }
     }
     return STATUS_OK;
 }
@@ -181,6 +187,9 @@ static const char *find_problem(const struct draft *draft, bool of_restic)
     size_t more = 0;
     for (size_t i = 0; i < draft->probe.count; i++) {
         const struct member_probe *member = &draft->probe.members[i];
+        if (member->offline) {
+            continue;
+        }
         const char *problem = of_restic ? member->result->restic_problem : member->result->problem;
         more += !str_empty(problem) && first != NULL;
         if (!str_empty(problem) && first == NULL) {
