@@ -1,6 +1,6 @@
 -- additive: until it is applied, a pending change is marked by a volatile key, without a generation or an error
 
--- See docs/design/instances.md. Only server/services/instances/change/pending.c writes this table.
+-- See docs/design/instances.md. Only server/services/instances/apply/pending.c writes this table.
 CREATE TABLE instances_changes (
   instance_id INTEGER PRIMARY KEY NOT NULL REFERENCES instances (id) ON DELETE CASCADE,
   generation INTEGER NOT NULL,                      -- raised by each change that the host must apply
