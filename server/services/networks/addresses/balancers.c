@@ -4,6 +4,7 @@
 #include "address_users.h"
 #include "backend_health.h"
 #include "covey/v1/network_load_balancer.rpc.h"
+#include "exposures.h"
 #include "external_subnets.h"
 #include "failover_addresses.h"
 #include "ovn_drain.h"
@@ -17,8 +18,12 @@
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
 #include "server/services/networks/delivery/rules.h"
+#include "server/services/networks/read/ovn_wait.h"
 #include "server/services/ovn/ovn.h"
 #include "targets.h"
+
+#include <stdlib.h>
+#include <string.h>
 
 typedef Covey__V1__NetworkLoadBalancer Balancer;
 
@@ -340,6 +345,22 @@ static int check_new_probes(struct sql *sql, const struct balancer_work *work, c
     return address_check_probe(sql, &work->network, &address, err);
 }
 
+static int insert_row(struct sql *sql, const struct balancer_work *work, Balancer *balancer, struct error *err)
+{
+    if (check_against(balancer, &work->network.config, work->arena, err) != STATUS_OK ||
+        check_listen_address(sql, work, err) != STATUS_OK || check_new_probes(sql, work, balancer, err) != STATUS_OK ||
+        proxy_ports_check_balancer(sql, NULL, balancer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *content = complete_content(sql, work, balancer, err);
+    if (content == NULL) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err,
+                    "INSERT INTO networks_load_balancers (network_id, listen_address, content) VALUES (?1, ?2, ?3)",
+                    "iss", work->network.row.id, work->address, content);
+}
+
 static int create_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct balancer_work *work = ud;
@@ -352,19 +373,10 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
     balancer.ports = request->ports;
     balancer.n_ports = request->n_ports;
     set_config(&balancer, (struct settings){0}, request->config, request->n_config, work->arena);
-    if (begin_write(sql, work, result, err) != STATUS_OK ||
-        check_against(&balancer, &work->network.config, work->arena, err) != STATUS_OK ||
-        check_listen_address(sql, work, err) != STATUS_OK || check_new_probes(sql, work, &balancer, err) != STATUS_OK ||
-        proxy_ports_check_balancer(sql, NULL, &balancer, err) != STATUS_OK) {
+    if (begin_write(sql, work, result, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *content = complete_content(sql, work, &balancer, err);
-    if (content == NULL) {
-        return (int)err->code;
-    }
-    return sql_exec(sql, err,
-                    "INSERT INTO networks_load_balancers (network_id, listen_address, content) VALUES (?1, ?2, ?3)",
-                    "iss", work->network.row.id, work->address, content);
+    return insert_row(sql, work, &balancer, err);
 }
 
 static void emit_created(struct rpc_call *call, const void *work, const struct buf *result)
@@ -406,6 +418,24 @@ static void apply_update(Balancer *balancer, const Covey__V1__UpdateNetworkLoadB
     }
 }
 
+static int update_row(struct sql *sql, const struct balancer_work *work, const Balancer *before, Balancer *balancer,
+                      struct error *err)
+{
+    if (settings_check_count(balancer->n_config, 0, err) != STATUS_OK ||
+        check_against(balancer, &work->network.config, work->arena, err) != STATUS_OK ||
+        (!balancer_read_settings(before).checks_health && check_new_probes(sql, work, balancer, err) != STATUS_OK) ||
+        proxy_ports_check_balancer(sql, before, balancer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *content = complete_content(sql, work, balancer, err);
+    if (content == NULL) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err,
+                    "UPDATE networks_load_balancers SET content = ?3 WHERE network_id = ?1 AND listen_address = ?2",
+                    "iss", work->network.row.id, work->address, content);
+}
+
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct balancer_work *work = ud;
@@ -416,19 +446,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     Balancer *balancer = work->found.items[0];
     const Balancer before = *balancer;
     apply_update(balancer, work->update, work->arena);
-    if (settings_check_count(balancer->n_config, 0, err) != STATUS_OK ||
-        check_against(balancer, &work->network.config, work->arena, err) != STATUS_OK ||
-        (!balancer_read_settings(&before).checks_health && check_new_probes(sql, work, balancer, err) != STATUS_OK) ||
-        proxy_ports_check_balancer(sql, &before, balancer, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const char *content = complete_content(sql, work, balancer, err);
-    if (content == NULL) {
-        return (int)err->code;
-    }
-    return sql_exec(sql, err,
-                    "UPDATE networks_load_balancers SET content = ?3 WHERE network_id = ?1 AND listen_address = ?2",
-                    "iss", work->network.row.id, work->address, content);
+    return update_row(sql, work, &before, balancer, err);
 }
 
 static void emit_updated(struct rpc_call *call, const void *work, const struct buf *result)
@@ -449,14 +467,22 @@ static int update_balancer(struct rpc_call *call, const Covey__V1__UpdateNetwork
     return change_start(call, &kind, &work, sizeof work, err);
 }
 
-static int delete_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int delete_row(struct sql *sql, const struct balancer_work *work, struct error *err)
 {
-    struct balancer_work *work = ud;
-    if (begin_write(sql, work, result, err) != STATUS_OK || check_found(work, err) != STATUS_OK) {
+    if (check_found(work, err) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_exec(sql, err, "DELETE FROM networks_load_balancers WHERE network_id = ?1 AND listen_address = ?2", "is",
                     work->network.row.id, work->address);
+}
+
+static int delete_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct balancer_work *work = ud;
+    if (begin_write(sql, work, result, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return delete_row(sql, work, err);
 }
 
 static void emit_deleted(struct rpc_call *call, const void *work, const struct buf *result)
@@ -473,6 +499,76 @@ static int delete_balancer(struct rpc_call *call, const Covey__V1__DeleteNetwork
     return change_start(call, &kind, &work, sizeof work, err);
 }
 
+/* ---- edits ---- */
+
+/* The note in the result is a line "DELETED OVN_NETWORK_ID ADDRESS NETWORK". The ID of an overlay is given as 0. */
+int balancers__edit(struct sql *sql, struct balancer_edit *edit, struct buf *result, struct error *err)
+{
+    struct balancer_work work = {.arena = edit->arena,
+                                 .caller = edit->caller,
+                                 .project = edit->project,
+                                 .network_name = edit->network,
+                                 .address = edit->address};
+    struct buf remembered = {0};
+    const int status = begin_write(sql, &work, &remembered, err);
+    const int64_t ovn_network = network_remembered_id(&remembered);
+    buf_free(&remembered);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    Balancer empty = COVEY__V1__NETWORK_LOAD_BALANCER__INIT;
+    empty.listen_address = arena_strdup(edit->arena, edit->address);
+    const Balancer *before = work.found.count > 0 ? work.found.items[0] : NULL;
+    Balancer *balancer = before != NULL ? (Balancer *)codec_copy(&before->base, edit->arena) : &empty;
+    if (edit->change(balancer, edit->ud, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool is_unused = balancer->n_ports == 0 && balancer->n_backends == 0;
+    buf_printf(result, "%d %lld %s %s\n", is_unused, (long long)ovn_network, edit->address, edit->network);
+    edit->network_project = work.network.project;
+    if (is_unused) {
+        edit->event = "network-load-balancer-deleted";
+        return delete_row(sql, &work, err);
+    }
+    edit->event = before != NULL ? "network-load-balancer-updated" : "network-load-balancer-created";
+    return before != NULL ? update_row(sql, &work, before, balancer, err) : insert_row(sql, &work, balancer, err);
+}
+
+void balancers__emit_edit(struct rpc_call *call, const struct balancer_edit *edit)
+{
+    const struct balancer_work work = {.arena = edit->arena,
+                                       .network_name = edit->network,
+                                       .address = edit->address,
+                                       .network.project = edit->network_project};
+    emit_event(call, edit->event, &work);
+}
+
+int balancers__apply_edits(const struct buf *result, bool needs_ovn, char ***deleted, size_t *deleted_count,
+                           struct arena *arena, struct error *err)
+{
+    char *notes = arena_strndup(arena, result->len > 0 ? result->data : "", result->len);
+    int status = STATUS_OK;
+    while (!str_empty(notes)) {
+        char *note = strsep(&notes, "\n");
+        const bool is_deleted = str_eq(strsep(&note, " "), "1");
+        const int64_t ovn_network = strtoll(strsep(&note, " "), NULL, 10);
+        char *address = strsep(&note, " ");
+        struct error failure = ERROR_INIT;
+        if (is_deleted) {
+            *deleted = arena_grow(arena, *deleted, *deleted_count, sizeof(char *));
+            (*deleted)[(*deleted_count)++] = address;
+        }
+        if (ovn_network != 0 && !needs_ovn) {
+            ovn_wait_briefly(ovn_network, ERROR_IGNORED); /* OVN follows when it is back. */
+        } else if ((ovn_network != 0 ? network_wait_for_ovn(ovn_network, &failure)
+                                     : rules_send_forwards(note, address, &failure)) != STATUS_OK) {
+            *err = failure; /* The other edits are still applied. */
+            status = (int)failure.code;
+        }
+    }
+    return status;
+}
+
 void balancers_bind(void)
 {
     static const struct rpc_binding bindings[] = {
@@ -487,4 +583,5 @@ void balancers_bind(void)
     network_check_register(check_network);
     backend_faults_bind();
     ovn_drain_bind();
+    exposures_bind();
 }

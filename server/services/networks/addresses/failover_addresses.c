@@ -66,10 +66,11 @@ static int check_members_know_key(struct sql *sql, struct error *err)
                      : STATUS_OK;
 }
 
+/* Does not name the key, which `covey expose` sets without the user typing it. */
 static int refuse(const char *address, const char *reason, struct error *err)
 {
-    return error_invalid(err, "config.failover", "Cannot set \"" FAILOVER_KEY "\": the listen address %s %s", address,
-                         reason);
+    return error_invalid(err, "config.failover", "The listen address %s cannot be a failover address, because it %s",
+                         address, reason);
 }
 
 /* A member that is offline answers no probe. */
