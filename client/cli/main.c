@@ -3,11 +3,14 @@
 #include "client/cli/admin/commands.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/command.h"
+#include "client/cli/core/habits.h"
 #include "client/cli/core/help.h"
+#include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/signals.h"
 #include "client/cli/core/terminal.h"
 #include "client/lib/warnings.h"
+#include "proto/core/hint.h"
 #include <locale.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -16,14 +19,22 @@
 
 static void print_error(const struct error *err) { fprintf(stderr, "Error: %s\n", *err->text ? err->text : status_name(err->code)); }
 
+static bool is_about_arguments(const struct error *err) { return err->cause == CAUSE_TOO_FEW_ARGUMENTS || err->cause == CAUSE_TOO_MANY_ARGUMENTS; }
+
+/* Adds advice if a word of the command line means something else in another program. */
+static void hint_habit(const char *where, int argc, char *const *argv, struct error *err)
+{
+    const char *advice = habit_misread_advice(where, argc, argv);
+    if (advice)
+        error_hint(err, "%s", advice);
+}
+
 /* Wrong usage: the error, and where help is. */
 static int usage_error(const struct cli *cli, const char *where, const struct error *err)
 {
-    if (err->cause == CAUSE_TOO_FEW_ARGUMENTS || err->cause == CAUSE_TOO_MANY_ARGUMENTS) {
-        command_help(cli, where, stderr);
-        fputc('\n', stderr);
-    }
     print_error(err);
+    if (is_about_arguments(err) && cli->command && *where)
+        command_usage(cli, cli->command, stderr);
     if (cli->daemon_grammar && str_prefix(where, "admin "))
         where += 6;
     fprintf(stderr, "See \"%s%s%s --help\"\n", cli->program, *where ? " " : "", where);
@@ -38,7 +49,7 @@ static void print_warnings(void)
     warning_texts_clear(&warnings);
 }
 
-static int run(struct cli *cli)
+static int run(struct cli *cli, int argc, char *const *argv)
 {
     struct error err = ERROR_INIT;
     int status = STATUS_OK;
@@ -49,9 +60,13 @@ static int run(struct cli *cli)
     if (!terminal_flush() && !status)
         status = error_set(&err, STATUS_INTERNAL, "cannot write to standard output");
     print_warnings();
-    if (status)
-        print_error(&err);
-    return status ? 1 : cli->exit_code;
+    if (!status)
+        return cli->exit_code;
+    hint_habit(cli->command->path, argc, argv, &err);
+    if (is_about_arguments(&err))
+        return usage_error(cli, cli->command->path, &err);
+    print_error(&err);
+    return 1;
 }
 
 int main(int argc, char **argv)
@@ -79,6 +94,8 @@ int main(int argc, char **argv)
         print_error(&err);
         code = 1;
     } else if (argc && command_parse(&cli, words, typed, &where, &err)) {
+        if (is_about_arguments(&err))
+            hint_habit(where, words, typed, &err);
         code = usage_error(&cli, where, &err);
     } else if (cli_switch(&cli, "version")) {
         printf("%s\n", cli_version(&cli));
@@ -88,7 +105,8 @@ int main(int argc, char **argv)
         code = 0;
     } else {
         log_init("covey", cli_switch(&cli, "debug") ? LOG_LEVEL_DEBUG : cli_switch(&cli, "verbose") ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR);
-        code = run(&cli);
+        cli_choose_time_format(&cli);
+        code = run(&cli, words, typed);
     }
     bool connected = cli.connection_count > 0;
     cli_close(&cli);

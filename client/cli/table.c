@@ -6,6 +6,7 @@
 #include "client/cli/commands/cluster/alert.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/copies/protect.h"
+#include "client/cli/commands/networks/expose.h"
 #include "client/cli/commands/networks/zone.h"
 #include "client/cli/commands/noun.h"
 #include "client/cli/commands/storage/ceph.h"

@@ -165,7 +165,7 @@ void catalog_explain_part(const struct backup_catalog *catalog, const struct sto
 const char *catalog_flaw(const struct stored *backup, struct arena *arena);
 /* Such as "instance web" or "volume local/data". */
 const char *stored_subject(const struct stored_name *name, struct arena *arena);
-/* Such as "2026-01-07T23:00:00Z". */
+/* Such as "2026/01/07 23:00 UTC". */
 const char *stored_time_text(const struct stored *backup, struct arena *arena);
 
 /* ---- catalog_retention.c ---- */

@@ -3,6 +3,7 @@
 
 #include "catalog_private.h"
 #include "consistency.h"
+#include "proto/core/time_text.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -171,9 +172,8 @@ const char *stored_subject(const struct stored_name *name, struct arena *arena)
 
 const char *stored_time_text(const struct stored *backup, struct arena *arena)
 {
-    char text[40];
-    time_rfc3339_parts(backup->name.created_ms / 1000, 0, text, sizeof text);
-    return arena_strdup(arena, text);
+    char text[TIME_TEXT_SIZE];
+    return arena_strdup(arena, time_text_utc(backup->name.created_ms / 1000, text));
 }
 
 void catalog_note(struct catalog_notes *notes, bool incomplete, struct arena *arena, const char *text)

@@ -115,7 +115,7 @@ int catalog_choose_configuration(const struct backup_catalog *catalog, const str
         catalog_note(&out->notes, true, arena,
                      arena_printf(arena,
                                   "The configuration %s is damaged, so that of %s is used. It lacks the changes since "
-                                  "then; restore later instances with \"covey backup recover\"",
+                                  "then; restore later instances with \"covey backup restore\"",
                                   best.last->key, stored_time_text(best.backup, arena)));
     }
     return STATUS_OK;

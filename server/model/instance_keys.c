@@ -33,9 +33,13 @@ static int invalid_value(struct error *err, const char *what, const char *value)
 static int check_cpus(const char *value, struct error *err)
 {
     int64_t count;
-    return cpu_limit_parse(value, &count, err) == STATUS_OK
-               ? STATUS_OK
-               : error_hint(err, "use a number of CPUs such as 2, or a set such as 0-1 or 0,3");
+    if (cpu_limit_parse(value, &count, err) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    return error_hint(err, "%s",
+                      strpbrk(value, ".%") != NULL
+                          ? "use whole CPUs here, and limits.cpu.allowance for a part of one, such as 50ms/100ms"
+                          : "use a number of CPUs such as 2, or a set such as 0-1 or 0,3");
 }
 
 static int check_allowance(const char *value, struct error *err)

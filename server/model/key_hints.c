@@ -10,6 +10,10 @@
 
 enum { AMOUNT_DIGITS_MAX = 12, AMOUNT_BYTES_MAX = 32 };
 
+#define ROOT_SIZE_ADVICE                                                                                               \
+    "the size is an option of the root disk: launch with -d root,size=SIZE, or use "                                   \
+    "\"covey config device override INSTANCE root size=SIZE\""
+
 /* ---- names ---- */
 
 static bool is_offered(const struct config_key *key, const char *variant)
@@ -54,7 +58,23 @@ static char *find_similar(const struct key_table *table, const char *variant, co
     return found;
 }
 
-/* Keys of LXD and Incus that users of virtual machines may expect. docs/guide/machines.md has the reasons. */
+/* Finds the key that has `name` as its end, as "limits.memory" has "memory". */
+static const char *find_with_prefix(const struct key_table *table, const char *variant, const char *name)
+{
+    const char *found = NULL;
+    for (size_t i = 0; i < table->count; i++) {
+        const char *dot = strchr(table->keys[i].name, '.');
+        if (dot != NULL && str_eq(dot + 1, name) && is_offered(&table->keys[i], variant)) {
+            if (found != NULL) {
+                return NULL;
+            }
+            found = table->keys[i].name;
+        }
+    }
+    return found;
+}
+
+/* Keys that users of other programs expect. For those of virtual machines, docs/guide/machines.md has the reasons. */
 static const char *find_advice(const struct key_table *table, const char *name)
 {
     static const struct {
@@ -64,6 +84,22 @@ static const char *find_advice(const struct key_table *table, const char *name)
         {"security.csm", "boot.mode", "security.secureboot and security.csm select the firmware"},
         {"security.csm", "security.guestapi", "use security.devlxd"},
         {"security.csm", "security.guestapi.images", "use security.devlxd.images"},
+        {"security.csm", "security.protection.start",
+         "covey has no such lock; boot.autostart=false prevents automatic starts"},
+        {"security.csm", "cpus", "use limits.cpu"},
+        {"security.csm", "cores", "use limits.cpu"},
+        {"security.csm", "cpulimit", "use limits.cpu.allowance"},
+        {"security.csm", "mem", "use limits.memory"},
+        {"security.csm", "ram", "use limits.memory"},
+        {"security.csm", "swap", "use limits.memory.swap"},
+        {"security.csm", "onboot", "use boot.autostart"},
+        {"security.csm", "restart", "use boot.autorestart"},
+        {"security.csm", "unprivileged", "containers are unprivileged unless security.privileged is set"},
+        {"security.csm", "limits.disk", ROOT_SIZE_ADVICE},
+        {"security.csm", "disk", ROOT_SIZE_ADVICE},
+        {"security.csm", "size", ROOT_SIZE_ADVICE},
+        {"security.csm", "rootfs", ROOT_SIZE_ADVICE},
+        {"core.https_address", "core.shutdown_action", "use cluster.shutdown_action"},
         {"core.https_address", "instances.migration.stateful",
          "migration.stateful is true by default, and a profile can turn it off"},
         {"security.shifted", "security.shared",
@@ -89,7 +125,8 @@ int key_hint_name(const struct key_table *table, const char *variant, const char
     if (other != NULL && !key_has_variant(other, variant)) {
         return error_hint(err, "the type \"%s\" does not have this key", variant);
     }
-    char *similar = find_similar(table, variant, name);
+    const char *longer = find_with_prefix(table, variant, name);
+    char *similar = longer != NULL ? xstrdup(longer) : find_similar(table, variant, name);
     if (similar != NULL) {
         error_hint(err, "did you mean \"%s\"?", similar);
     } else if (other == NULL && key_find(table, variant, "user.note") != NULL) {

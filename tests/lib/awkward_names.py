@@ -28,6 +28,7 @@ LOST = r"-lost\d*"  # A failover appends this to the names that it leaves behind
 SUFFIX = re.compile(rf"{START}(?:(?!{START}).){{0,1200}}?(?:{END}|(?={LOST}))", re.DOTALL)
 BACKUP_KEY = re.compile(r"(?<=/)(instance|volume)/((?:[\w-]+/){2,3})(?=\d{8}T)")
 OF_VOLUME = re.compile(r"/volume/|^[^/]+/[^/]+$")  # the key of a volume's backup, or POOL/VOLUME
+RESTORING = ("backup import", "backup recover", "backup restore")
 QUOTED_CELL = re.compile(rf'(?<![^,\n])"(?=[\w/-]*{START})((?:{SUFFIX.pattern}|(?!{START})[\w/-])+)"(?![^,\n])')
 PEER = re.compile(r"(?<=@)[\w-]+(?=/)")  # the network of a peer in an ACL's rule
 GUEST = re.compile(r"[\w-]+(?=\.lxd\b)")
@@ -256,6 +257,9 @@ class Names:
         kind = next((kind for start, kind in NEW_NAMES.items() if f"{command} ".startswith(start + " ")), "")
         head, positions = self._flags(command, words[:end])
         positions = positions[len(command.split()):]
+        if len(positions) > 2 and (command, head[positions[0]]) == ("snapshot", "restore") or \
+                positions and (command, head[positions[0]]) == ("expose", "list"):
+            positions = positions[1:]  # a verb, and no name
         if command.startswith("storage volume attach") and len(positions) > 2 and \
                 all(head[index].startswith("/") for index in positions[3:]):  # A volume's name may suit no device.
             head.insert(positions[2] + 1, head[positions[1]])
@@ -315,7 +319,7 @@ class Names:
                                      placeholders):
             names = re.findall(r"<([^>]*)>", placeholder.partition("[,")[0])
             own = ("name", "new-name", "backup") if kind == "backed-up" else ("name",)
-            if command in ("backup import", "backup recover") and translated and OF_VOLUME.search(translated[-1]):
+            if command in RESTORING and translated and OF_VOLUME.search(translated[-1]):
                 kind = "volume"
             kinds = [kind if name in own else PLACEHOLDERS.get(name, "") for name in names]
             if placeholder.startswith("[<project>/]") and "/" not in word:

@@ -110,12 +110,12 @@ int run_admin_shutdown(struct cli *cli, struct error *err)
 int run_admin_sql(struct cli *cli, struct error *err)
 {
     if (cli->argc < 2) {
-        command_help(cli, cli->command->path, cli->argc ? stderr : stdout);
+        if (!cli->argc)
+            command_help(cli, cli->command->path, stdout);
         return cli->argc ? error_because(err, CAUSE_TOO_FEW_ARGUMENTS, STATUS_INVALID_ARGUMENT, "Missing required arguments") : STATUS_OK;
     }
     bool global = strcmp(cli->argv[0], "global") == 0;
     if (!global && strcmp(cli->argv[0], "local") != 0) {
-        command_help(cli, cli->command->path, stderr);
         return error_choice(err, "global local", "Invalid database type");
     }
     struct buf query = {0}, out = {0};

@@ -29,7 +29,9 @@ command_function run_export, run_volume_export, run_import, run_volume_import;
 /* backup_target.c */
 command_function run_backup_create, run_backup_export, run_backup_import, run_backup_delete;
 /* restore.c, restore_confirm.c */
-command_function run_backup_recover, run_backup_restore, run_backup_confirm;
+command_function run_backup_restore, run_backup_restore_cluster, run_backup_confirm;
+/* recover.c */
+command_function run_backup_recover;
 /* cluster.c */
 command_function run_cluster_list, run_cluster_show, run_cluster_info, run_cluster_get, run_cluster_set,
     run_cluster_unset, run_cluster_add, run_cluster_list_tokens, run_cluster_revoke_token, run_cluster_enable,
@@ -61,7 +63,7 @@ command_function run_image_copy, run_image_refresh, run_publish;
 /* image_import.c */
 command_function run_image_import;
 /* instance.c */
-command_function run_start, run_stop, run_restart, run_pause, run_delete, run_info;
+command_function run_start, run_stop, run_restart, run_pause, run_resume, run_delete, run_info;
 /* list.c */
 command_function run_list;
 /* member.c */

@@ -6,6 +6,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/terminal.h"
+#include "proto/core/hint.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,10 +14,17 @@
 static json_t *own_device(const json_t *record, const char *name, const char *done, struct error *err)
 {
     json_t *device = json_object_get(json_object_get(record, "devices"), name);
-    if (!device && json_object_get(json_object_get(record, "expanded_devices"), name))
+    if (!device && json_object_get(json_object_get(record, "expanded_devices"), name)) {
         error_set(err, STATUS_FAILED_PRECONDITION, "Device from profile(s) cannot be %s", done);
-    else if (!device)
+        if (str_prefix(done, "modified"))
+            error_hint(err, "use \"covey config device override %s %s KEY=VALUE\"", json_text(record, "name"), name);
+        else if (str_prefix(done, "removed"))
+            error_hint(err, "to hide it, use \"covey config device add %s %s none\"", json_text(record, "name"), name);
+        else
+            error_hint(err, "\"covey config show %s --expanded\" shows it", json_text(record, "name"));
+    } else if (!device) {
         error_set(err, STATUS_NOT_FOUND, "Device doesn't exist");
+    }
     return device;
 }
 
@@ -45,8 +53,10 @@ static int add(struct cli *cli, json_t *record, void *ud, struct error *err)
 static int override(struct cli *cli, json_t *record, void *ud, struct error *err)
 {
     const json_t *given = json_object_get(json_object_get(record, "expanded_devices"), cli->argv[1]);
-    if (json_object_get(json_object_get(record, "devices"), cli->argv[1]))
-        return error_set(err, STATUS_ALREADY_EXISTS, "The device already exists");
+    if (json_object_get(json_object_get(record, "devices"), cli->argv[1])) {
+        error_set(err, STATUS_ALREADY_EXISTS, "The device already exists");
+        return error_hint(err, "change it with \"covey config device set %s %s KEY=VALUE\"", cli->argv[0], cli->argv[1]);
+    }
     if (!given)
         return error_set(err, STATUS_NOT_FOUND, "The profile device doesn't exist");
     json_t *changes = cli_pairs(cli->argv + 2, cli->argc - 2, err);

@@ -4,6 +4,9 @@
 
 #include "client/cli/core/cli.h"
 
+/* The image that "REMOTE:" without a name stands for. */
+#define IMAGE_DEFAULT_ALIAS "default"
+
 /* Replaces *name, an alias or the prefix of a fingerprint, with the fingerprint to request. */
 int image_find(struct cli *cli, struct covey_client *client, char **name, struct error *err);
 /* With --vm, refuses the record of a container's image. */

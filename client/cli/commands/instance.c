@@ -3,6 +3,7 @@
 #include "client/cli/commands/instance.h"
 #include "client/cli/commands/copies/snapshot.h"
 #include "client/cli/commands/copies/protect.h"
+#include "client/cli/commands/networks/expose.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
@@ -188,6 +189,7 @@ int run_start(struct cli *cli, struct error *err) { return change_state(cli, "st
 int run_stop(struct cli *cli, struct error *err) { return change_state(cli, "stop", err); }
 int run_restart(struct cli *cli, struct error *err) { return change_state(cli, "restart", err); }
 int run_pause(struct cli *cli, struct error *err) { return change_state(cli, "freeze", err); }
+int run_resume(struct cli *cli, struct error *err) { return change_state(cli, "unfreeze", err); }
 
 /* ---- delete ---- */
 
@@ -253,8 +255,11 @@ int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct err
 int run_delete(struct cli *cli, struct error *err)
 {
     int status = STATUS_OK;
-    for (int i = 0; i < cli->argc && !status; i++)
+    for (int i = 0; i < cli->argc && !status; i++) {
         status = cli_delete_instance(cli, cli->argv[i], cli_switch(cli, "force"), err);
+        if (!status)
+            cli_warn_of_exposures(cli, cli->argv[i]);
+    }
     return status;
 }
 
@@ -386,6 +391,7 @@ int run_info(struct cli *cli, struct error *err)
             status = cli_call(cli, client, "Instances/ListInstanceSnapshots", json_pack("{s:s,s:i}", "instance", name, "recursion", 1), &snapshots, err);
         if (!status) {
             print_instance(instance, state);
+            cli_show_exposures(cli, client, name);
             cli_print_snapshots(json_object_get(snapshots, "snapshots"));
             cli_show_replicas(cli, client, name);
             cli_show_protection(cli, client, name);

@@ -1,6 +1,7 @@
 /* list: the instances as a table. Filters are in filter.c. */
 #include "client/cli/core/columns.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/commands/networks/expose.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
@@ -15,6 +16,7 @@ static char *col_location(const json_t *i) { return xstrdup(json_text(i, "locati
 static char *col_architecture(const json_t *i) { return xstrdup(json_text(i, "architecture")); }
 static char *col_description(const json_t *i) { return xstrdup(json_text(i, "description")); }
 static char *col_project(const json_t *i) { return xstrdup(json_text(i, "project")); }
+static char *col_exposed(const json_t *i) { return xstrdup(json_text(i, "exposed")); }
 static char *minute_of(const json_t *i, const char *key)
 {
     char text[CLI_SHORT_TIME_SIZE];
@@ -156,7 +158,29 @@ static const struct column columns[] = {
     {'M', "MEMORY USAGE%", col_memory_share, true},
     {'N', "PROCESSES", col_processes, true},
     {'u', "CPU USAGE", col_cpu, true},
+    {'x', "EXPOSED", col_exposed, false},
 };
+
+/* Fills the column of exposed ports. The default table gets that column if it has such an instance. */
+static int add_exposed(struct cli *cli, struct covey_client *client, struct columns *chosen, json_t *instances, struct error *err)
+{
+    const struct column *exposed = &columns[sizeof(columns) / sizeof(*columns) - 1];
+    const char *format = cli_flag(cli, "format");
+    bool any = false;
+    if (str_eq(format, "json") || str_eq(format, "yaml") || !json_array_size(instances))
+        return STATUS_OK;
+    for (size_t i = 0; i < chosen->count; i++)
+        if (chosen->chosen[i] == exposed)
+            return cli_mark_exposed(cli, client, instances, &any, err);
+    if (cli_is_stock(cli) || cli_flag(cli, "columns") || cli_switch(cli, "fast") || str_prefix(format ? format : "", "csv"))
+        return STATUS_OK;
+    struct error why = ERROR_INIT;
+    if (cli_mark_exposed(cli, client, instances, &any, &why) != STATUS_OK && why.code != STATUS_UNIMPLEMENTED)
+        fprintf(stderr, "Warning: The exposed ports are unknown: %s\n", why.text);
+    if (any)
+        chosen->chosen[chosen->count++] = exposed;
+    return STATUS_OK;
+}
 
 static int default_columns(struct cli *cli, struct covey_client *client, char out[32], struct error *err)
 {
@@ -199,6 +223,8 @@ int run_list(struct cli *cli, struct error *err)
         if (filters_match_instance(instance, cli->argv, cli->argc))
             json_array_append(raw, instance);
     }
+    if (!status)
+        status = add_exposed(cli, client, &chosen, raw, err);
     if (!status)
         status = columns_print(cli, &chosen, raw, err);
     json_decref(raw);

@@ -39,6 +39,8 @@ const char *command_word_below(const struct command *command, const char *group)
     return !strchr(last, ' ') && !str_prefix(last, "__") ? last : NULL;
 }
 
+bool command_list_has(const char *list, const char *word) { return in_list(list, word, strlen(word)); }
+
 bool flag_in_list(const struct flag *flag, const char *ids) { return in_list(ids, flag->id, strlen(flag->id)); }
 
 bool command_has_flag(const struct command *command, const char *id)
@@ -150,7 +152,8 @@ static int check_count(const struct cli *cli, struct error *err)
     if (cli->argc < command->args_min)
         return error_because(err, CAUSE_TOO_FEW_ARGUMENTS, STATUS_INVALID_ARGUMENT, "Missing required arguments");
     if (command->args_max >= 0 && cli->argc > command->args_max)
-        return error_because(err, CAUSE_TOO_MANY_ARGUMENTS, STATUS_INVALID_ARGUMENT, "Invalid number of arguments");
+        return error_because(err, CAUSE_TOO_MANY_ARGUMENTS, STATUS_INVALID_ARGUMENT, "Invalid number of arguments; \"%.64s\" is not expected",
+                             cli->argv[command->args_max]);
     return STATUS_OK;
 }
 

@@ -10,12 +10,23 @@ extern const size_t command_count;
 extern const struct flag flag_table[];
 extern const size_t flag_table_count;
 
+/* What a shared flag does in some commands, for their help. */
+struct flag_meaning {
+    const char *id;
+    const char *paths; /* of the commands, separated by commas */
+    const char *help;
+};
+extern const struct flag_meaning flag_meanings[];
+extern const size_t flag_meaning_count;
+
 #define COMMAND_GLOBAL_FLAGS "help,project,quiet,verbose,debug,force-local,dir,version"
 
 const struct command *command_find(const char *path);
 /* Returns the last word of the command if it is a visible, direct subcommand of `group` ("" is the top), or NULL. */
 const char *command_word_below(const struct command *command, const char *group);
 const struct flag *flag_find(const char *id);
+/* Whether a comma-separated list contains the word. */
+bool command_list_has(const char *list, const char *word);
 /* Whether a comma-separated list of flag IDs contains the flag. */
 bool flag_in_list(const struct flag *flag, const char *ids);
 /* Includes the global flags. `command` may be NULL. */

@@ -80,7 +80,7 @@ static void add_options(struct buf *out, const struct command *command)
         buf_puts(out, "\\-\\-");
         add_escaped(out, flag->name, "");
         add_line(out, flag->value != NULL ? " \\fI" : "", flag->value != NULL ? flag->value : "", "\\fR");
-        add_line(out, "", flag->help, "");
+        add_line(out, "", flag_help(flag, command->path), "");
     }
     if (command != &program) {
         buf_printf(out, "%sThe global options are described in\n.BR covey (1).\n",

@@ -3,6 +3,7 @@
 #include "client/cli/core/terminal.h"
 #include "client/cli/core/yaml_json.h"
 #include "proto/core/hint.h"
+#include "proto/core/time_text.h"
 #include <libsmartcols.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,33 +12,43 @@
 #include <unistd.h>
 #include <wchar.h>
 
+static bool people_read_times;
+
+void cli_choose_time_format(const struct cli *cli)
+{
+    const char *format = cli_flag(cli, "format");
+    people_read_times = !cli_is_stock(cli) && (!format || str_eq(format, "table") || str_eq(format, "compact"));
+}
+
+static void format_minute(const char *rfc3339, bool local, char out[CLI_SHORT_TIME_SIZE])
+{
+    int64_t seconds = 0;
+    int32_t nanos = 0;
+    out[0] = 0;
+    if (!str_prefix(rfc3339, "0001") && !str_prefix(rfc3339, "1970") && time_parse_rfc3339_parts(rfc3339, &seconds, &nanos) == 0)
+        (local ? time_text_local : time_text_utc)(seconds, out);
+}
+
+void cli_minute_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]) { format_minute(rfc3339, people_read_times, out); }
+void cli_local_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]) { format_minute(rfc3339, true, out); }
+
+const char *cli_plain_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE])
+{
+    cli_local_time(rfc3339, out);
+    return people_read_times ? out : rfc3339;
+}
+
 void cli_short_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE])
 {
+    if (people_read_times) {
+        cli_local_time(rfc3339, out);
+        return;
+    }
     static const char *const months[] = {"Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
     unsigned year, month, day, hour, minute;
     out[0] = 0;
     if (sscanf(rfc3339, "%4u-%2u-%2uT%2u:%2u", &year, &month, &day, &hour, &minute) == 5 && month >= 1 && month <= 12 && year <= 9999 && day <= 31 && hour <= 23 && minute <= 59)
         snprintf(out, CLI_SHORT_TIME_SIZE, "%s %u, %u at %u:%02u%s (UTC)", months[month - 1], day, year, (hour + 11) % 12 + 1, minute, hour < 12 ? "am" : "pm");
-}
-
-void cli_minute_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE])
-{
-    bool known = strlen(rfc3339) >= 16 && !str_prefix(rfc3339, "0001") && !str_prefix(rfc3339, "1970");
-    out[0] = 0;
-    if (known)
-        snprintf(out, CLI_SHORT_TIME_SIZE, "%.4s/%.2s/%.2s %.5s UTC", rfc3339, rfc3339 + 5, rfc3339 + 8, rfc3339 + 11);
-}
-
-void cli_local_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE])
-{
-    struct tm parts = {0};
-    cli_minute_time(rfc3339, out);
-    if (!*out || !strptime(rfc3339, "%Y-%m-%dT%H:%M", &parts))
-        return;
-    const time_t moment = timegm(&parts);
-    tzset();
-    if (!localtime_r(&moment, &parts) || !strftime(out, CLI_SHORT_TIME_SIZE, "%Y/%m/%d %H:%M %Z", &parts))
-        cli_minute_time(rfc3339, out);
 }
 
 const char *cli_decimal_size(long long bytes, char out[CLI_DECIMAL_SIZE])
@@ -285,7 +296,8 @@ int table_render_compact(const struct table *table, struct buf *out, struct erro
 {
     struct libscols_table *scols = scols_new_table();
     char *text = NULL;
-    bool ok = scols && !scols_table_set_column_separator(scols, "  ") && !scols_table_enable_nowrap(scols, 1);
+    bool ok = scols && !scols_table_set_column_separator(scols, "  ") && !scols_table_enable_nowrap(scols, 1) &&
+              !scols_table_set_termforce(scols, SCOLS_TERMFORCE_NEVER); /* it would cut lines at the terminal's edge */
     for (size_t i = 0; ok && i < table->columns; i++) {
         struct libscols_column *column = scols_table_new_column(scols, table->headers[i], 0, SCOLS_FL_WRAP);
         ok = column && !scols_column_set_safechars(column, "\n") &&
@@ -354,9 +366,8 @@ int cli_print(struct cli *cli, const struct table *table, const json_t *raw, str
     if (!format || strcmp(format, "table") == 0) {
         struct winsize terminal = {0};
         (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &terminal); /* not one: no limit */
-        struct table *fitting = table_fit(table, terminal.ws_col);
-        table_render(fitting ? fitting : table, &out);
-        table_fit_free(fitting);
+        const bool chosen = cli_flag(cli, "columns") || cli_flag(cli, "image-columns") || cli_flag(cli, "warning-columns") || cli_flag(cli, "volume-columns");
+        table_render_fitted(table, terminal.ws_col, !chosen, &out);
     } else if (strcmp(format, "csv") == 0) {
         table_render_csv(table, &out);
     } else if (strcmp(format, "csv-safe") == 0) {

@@ -1,4 +1,4 @@
-/* Tables, times and sizes, in the formats that lxc prints. */
+/* Tables, times and sizes. */
 #ifndef COVEY_CLI_CORE_OUTPUT_H
 #define COVEY_CLI_CORE_OUTPUT_H
 
@@ -6,12 +6,17 @@
 
 enum { CLI_SHORT_TIME_SIZE = 32, CLI_DECIMAL_SIZE = 32 };
 
+/* Decides once whether people read this run's times. They then all have the format of proto/core/time_text.h, in the
+ * local time zone. CSV, JSON, YAML, and the client called as lxc or incus keep the formats named below. */
+void cli_choose_time_format(const struct cli *cli);
 /* Formats "Nov 21, 2026 at 2:15pm (UTC)", or "" if the text is not a time. */
 void cli_short_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]);
 /* Formats "2026/11/21 11:42 UTC", or "" for times before 1971, which mean never. */
 void cli_minute_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]);
 /* Like cli_minute_time(), in the local time zone. */
 void cli_local_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]);
+/* Returns the RFC 3339 text itself, or `out` for people. */
+const char *cli_plain_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]);
 /* Formats "5.22GB", in powers of 1000. */
 const char *cli_decimal_size(long long bytes, char out[CLI_DECIMAL_SIZE]);
 /* Formats "1.50GiB". The caller frees it. */
@@ -40,10 +45,9 @@ void table_render_csv(const struct table *table, struct buf *out);
 int table_render_compact(const struct table *table, struct buf *out, struct error *err);
 /* Returns the width of each column, including its header. The caller frees the array. */
 size_t *table_widths(const struct table *table);
-/* Returns a copy that fits into `width` terminal columns as well as possible, or NULL if the table fits already. */
-struct table *table_fit(const struct table *table, size_t width);
-/* Accepts NULL. */
-void table_fit_free(struct table *table);
+/* Renders a table for `width` terminal columns, without breaking any word; 0 means no limit. With `may_drop`, columns
+ * of minor interest can be left out, which a last line says. */
+void table_render_fitted(const struct table *table, size_t width, bool may_drop, struct buf *out);
 
 int cli_check_format(const struct cli *cli, struct error *err);
 /* Prints according to --format: table, csv and compact from `table`, json and yaml from `raw`. */

@@ -75,6 +75,16 @@ int cli_ask_bool(struct cli *cli, const char *question, const char *default_answ
     return cli_no_answer(err);
 }
 
+int cli_confirm(struct cli *cli, struct error *err)
+{
+    bool agreed = false;
+    if (cli_ask_bool(cli, "Continue? (yes/no) [default=no]: ", "no", &agreed, err) != STATUS_OK) {
+        printf("\n");
+        return error_set(err, STATUS_CANCELLED, "The question was not answered, and nothing was changed; see --yes");
+    }
+    return agreed ? STATUS_OK : error_set(err, STATUS_CANCELLED, "Cancelled; nothing was changed");
+}
+
 int cli_ask_password(struct cli *cli, const char *question, char **answer, struct error *err)
 {
     struct termios before, quiet;

@@ -153,6 +153,7 @@ static int pinned_certificate(const char *name, struct buf *pem, struct error *e
 
 #define PROXY_HINT "a proxy in front of it must pass TCP connections on without ending TLS"
 
+static bool is_public(const json_t *remote) { return json_is_true(json_object_get(remote, "public")); }
 static bool uses_oidc(const json_t *remote) { return str_eq(json_text(remote, "auth_type"), "oidc"); }
 
 static int pinned_fingerprint(const char *name, char fingerprint[FINGERPRINT_SIZE], struct error *err)
@@ -172,6 +173,8 @@ static int connect_remote(struct cli *cli, const char *name, struct covey_client
         return error_set(err, STATUS_INVALID_ARGUMENT, "The remote \"%s\" is a public image server: its images can only be listed, copied or launched", name);
     if (!remote) {
         error_set(err, STATUS_NOT_FOUND, "The remote \"%s\" doesn't exist", name);
+        if (cli->command != NULL && str_eq(cli->command->path, "copy"))
+            return error_hint(err, "\"%s remote list\" shows the remotes; to copy files, use \"%s file push\" or \"%s file pull\"", cli->program, cli->program, cli->program);
         return cli->command != NULL && str_prefix(cli->command->path, "file ")
                    ? error_hint(err, "for a file in an instance, use %s/<path> without a colon", name)
                    : error_hint(err, "\"%s remote list\" shows the remotes", cli->program);
@@ -311,10 +314,19 @@ int remote_reach(struct cli *cli, struct covey_client *client, char **url, char 
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The source server is not listening on the network");
     } else {
         *url = xasprintf("https://%s", address);
-        *certificate = xstrdup(json_text(environment, "certificate"));
+        struct buf pem = {0};
+        if (is_public(remote)) /* it tells an untrusted client nothing */
+            status = pinned_certificate(remote_of(cli, client), &pem, err);
+        *certificate = xstrdup(pem.data ? pem.data : json_text(environment, "certificate"));
+        buf_free(&pem);
     }
     json_decref(server);
     return status;
+}
+
+bool remote_is_public(const struct cli *cli, const struct covey_client *client)
+{
+    return is_public(json_object_get(json_object_get(cli->remotes, "remotes"), remote_of(cli, client)));
 }
 
 const char *cli_project(const struct cli *cli, const struct covey_client *client)
@@ -432,6 +444,7 @@ struct new_server {
     struct covey_client *client;
     struct rest *rest;
     bool offers_oidc, uses_oidc;
+    bool is_public; /* it does not trust us, and serves only its public images */
 };
 
 static int is_trusted(struct new_server *server, bool *trusted, struct error *err)
@@ -465,6 +478,10 @@ static int log_in(struct cli *cli, struct new_server *server, const char *addres
     if (status == STATUS_UNIMPLEMENTED) { /* an HTTP server without the gRPC API */
         server->rest = rest_open_address(address, pem, err);
         status = server->rest ? is_trusted(server, &trusted, err) : (int)err->code;
+    }
+    if (cli_switch(cli, "public") && str_empty(secret) && !cli_flag(cli, "auth-type")) {
+        server->is_public = !trusted;
+        return status;
     }
     const char *wanted = cli_flag(cli, "auth-type");
     const bool needs_oidc = wanted ? str_eq(wanted, "oidc") : !status && !trusted && str_empty(secret);
@@ -544,6 +561,8 @@ static int add_address(struct cli *cli, const char *name, const char *address, c
     if (!status) {
         json_object_set_new(json_object_get(cli->remotes, "remotes"), name,
                             json_pack("{s:s,s:s,s:s*}", "addr", address, "protocol", server.rest ? "rest" : "grpc", "auth_type", server.uses_oidc ? "oidc" : NULL));
+        if (server.is_public)
+            json_object_set_new(json_object_get(json_object_get(cli->remotes, "remotes"), name), "public", json_true());
         status = save(cli, err);
     }
     rest_close(server.rest);
@@ -610,7 +629,8 @@ int run_remote_add(struct cli *cli, struct error *err)
         }
     }
     json_decref(token);
-    if (!status && !uses_oidc(json_object_get(json_object_get(cli->remotes, "remotes"), name)))
+    const json_t *added = json_object_get(json_object_get(cli->remotes, "remotes"), name);
+    if (!status && !uses_oidc(added) && !is_public(added))
         cli_say(cli, "Client certificate now trusted by server: %s\n", name);
     return status;
 }
@@ -633,7 +653,7 @@ int run_remote_list(struct cli *cli, struct error *err)
     {
         char *shown = xasprintf("%s%s", name, strcmp(name, chosen) == 0 ? " (current)" : "");
         const bool stream = public_url(cli->remotes, name) != NULL;
-        table_add(&table, shown, json_text(remote, "addr"), stream || str_eq(json_text(remote, "protocol"), "rest") ? json_text(remote, "protocol") : "grpc", stream ? "none" : uses_oidc(remote) ? "oidc" : "tls", stream ? "YES" : "NO");
+        table_add(&table, shown, json_text(remote, "addr"), stream || str_eq(json_text(remote, "protocol"), "rest") ? json_text(remote, "protocol") : "grpc", stream || is_public(remote) ? "none" : uses_oidc(remote) ? "oidc" : "tls", stream || is_public(remote) ? "YES" : "NO");
         free(shown);
     }
     for (size_t i = 0; i < PUBLIC_SERVERS; i++)

@@ -19,6 +19,8 @@ const char *cli_project(const struct cli *cli, const struct covey_client *client
 int remote_choose_project(struct cli *cli, const struct covey_client *client, const char *project, struct error *err);
 /* Returns the URL of the public image server that `arg` names, or NULL if it names another remote or none. */
 const char *remote_image_server(struct cli *cli, const char *arg);
+/* Whether the server was added with --public, and offers only its public images. */
+bool remote_is_public(const struct cli *cli, const struct covey_client *client);
 /* Returns the https URL and the PEM certificate with which other servers reach this one. The caller frees both. */
 int remote_reach(struct cli *cli, struct covey_client *client, char **url, char **certificate, struct error *err);
 /* Returns the path of a file in the client's configuration directory. The caller frees it. */

@@ -1,6 +1,7 @@
-/* Errors for unknown commands and flags. They suggest a similar command, or say that the stock clients have a flag and
- * covey does not. */
+/* Errors for unknown commands and flags. They say what was probably meant: first by the habits of other programs, and
+ * then by the spelling. */
 #include "client/cli/core/command.h"
+#include "client/cli/core/habits.h"
 #include "proto/core/hint.h"
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +15,38 @@ static const struct {
     {"remote add", "domain"},
 };
 
+static const struct flag *find_nearest_flag(const struct command *command, const char *name)
+{
+    const struct flag *found = NULL;
+    size_t best = HINT_DISTANCE_MAX + 1;
+    for (size_t i = 0; i < flag_table_count; i++) {
+        const size_t away = edit_distance(name, flag_table[i].name);
+        if (away < best && 2 * away < strlen(name) && command_has_flag(command, flag_table[i].id)) {
+            best = away;
+            found = &flag_table[i];
+        }
+    }
+    return found;
+}
+
+/* `flag` is "--name" or "-x". */
+static void hint_flag(const struct cli *cli, const struct command *command, const char *flag, struct error *err)
+{
+    const bool is_exec = command != NULL && str_eq(command->path, "exec");
+    const bool after_command = is_exec && cli->argc > 1;
+    const char *advice = after_command ? NULL : habit_flag_advice(command, flag);
+    const struct flag *near = flag[1] == '-' && !after_command ? find_nearest_flag(command, flag + 2) : NULL;
+    if (advice != NULL) {
+        error_hint(err, "%s", advice);
+    } else if (command_has_flag(command, "format") && command_list_has("-o,--output,--json", flag)) {
+        error_hint(err, "--format or -f chooses the format");
+    } else if (near != NULL) {
+        error_hint(err, "did you mean --%s?", near->name);
+    } else if (is_exec) {
+        error_hint(err, "put -- before a command that has flags of its own");
+    }
+}
+
 int flag_unknown(const struct cli *cli, const struct command *command, const char *name, size_t len, char letter,
                  const char *arg, struct error *err)
 {
@@ -25,16 +58,18 @@ int flag_unknown(const struct cli *cli, const struct command *command, const cha
                              command->path);
         }
     }
-    if (command != NULL && strcmp(command->path, "exec") == 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "unknown flag: %s; put -- before a command that has flags of its own", arg);
+    char *flag = letter != '\0' ? xasprintf("-%c", letter) : xasprintf("--%.*s", (int)len, name);
+    if (letter == '\0') {
+        error_set(err, STATUS_INVALID_ARGUMENT, "unknown flag: %s", flag);
+    } else if ((command != NULL && str_eq(command->path, "exec")) ||
+               (letter == 'o' && command_has_flag(command, "format"))) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "unknown flag: %s", arg);
+    } else {
+        error_set(err, STATUS_INVALID_ARGUMENT, "unknown shorthand flag: '%c' in %s", letter, arg);
     }
-    if (command_has_flag(command, "format") &&
-        (letter != '\0' ? letter == 'o' : len == strlen("output") && str_prefix(name, "output"))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "unknown flag: %s; --format or -f chooses the format", arg);
-    }
-    return letter != '\0' ? error_set(err, STATUS_INVALID_ARGUMENT, "unknown shorthand flag: '%c' in %s", letter, arg)
-                          : error_set(err, STATUS_INVALID_ARGUMENT, "unknown flag: --%.*s", (int)len, name);
+    hint_flag(cli, command, flag, err);
+    free(flag);
+    return STATUS_INVALID_ARGUMENT;
 }
 
 /* Returns the last word of `path` if it is directly below `group`, or NULL. */
@@ -50,12 +85,6 @@ static const char *word_below(const char *path, const char *group)
 
 static const char *find_nearest_command(const char *group, const char *word)
 {
-    static const char *const of_docker[][2] = {{"run", "launch"}, {"ps", "list"}};
-    for (size_t i = 0; i < sizeof of_docker / sizeof *of_docker && *group == '\0'; i++) {
-        if (str_eq(word, of_docker[i][0])) {
-            return of_docker[i][1];
-        }
-    }
     const char *found = NULL;
     size_t best = HINT_DISTANCE_MAX + 1;
     for (size_t i = 0; i < command_count; i++) {
@@ -107,16 +136,20 @@ int command_unknown(const char *program, const char *group, const char *word, co
     struct buf meant = {0};
     const struct command *turned = find_swapped_command(group, word, next);
     const char *near = find_nearest_command(group, word);
-    if (turned != NULL) {
-        buf_printf(&meant, "\"%s\"", turned->path);
-    } else {
+    const char *habit = habit_command(group, word), *advice = habit_command_advice(group, word);
+    if (turned != NULL || habit != NULL) {
+        buf_printf(&meant, "\"%s\"", turned != NULL ? turned->path : habit);
+    } else if (advice == NULL) {
         list_in_other_groups(word, &meant);
     }
-    if (meant.len == 0 && near != NULL) {
+    if (meant.len == 0 && advice == NULL && near != NULL) {
         buf_printf(&meant, "\"%s\"", near);
     }
     error_set(err, STATUS_INVALID_ARGUMENT, "unknown command \"%s\" for \"%s%s%s\"%s%s%s", word, program, space, group,
               meant.len > 0 ? "; did you mean " : "", meant.len > 0 ? meant.data : "", meant.len > 0 ? "?" : "");
+    if (meant.len == 0 && advice != NULL) {
+        error_hint(err, "%s", advice);
+    }
     buf_free(&meant);
     return STATUS_INVALID_ARGUMENT;
 }

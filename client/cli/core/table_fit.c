@@ -1,72 +1,76 @@
-/* Fits a table to the terminal's width. Empty columns are dropped first. Then the widest columns are narrowed and their
- * cells are wrapped. Pure. */
+/* Fits a table to the terminal's width. People copy names, addresses and tokens from tables, so a line is broken only
+ * at a space or after a comma. These steps are taken until the table fits: empty columns are dropped, cells are
+ * wrapped, columns of minor interest are dropped, and at last each row becomes a list of its fields. Pure. */
 #include "client/cli/core/output.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-enum {
-    NARROWEST = 6, /* the minimum width of a column */
-    FRAME = 3,     /* terminal columns for a cell's border and padding */
-};
+enum { FRAME = 3 }; /* terminal columns for a cell's border and padding */
 
-/* Whether a line may be broken after this character. */
-static bool ends_word(char c)
-{
-    return strchr(" -/:,.", c) != NULL && c != '\0';
-}
+/* The least interesting column is first. One that `needs` another is dropped only while that one is shown. */
+static const struct {
+    const char *header, *needs;
+} minor_columns[] = {{"ARCHITECTURE"}, {"SNAPSHOTS"}, {"IPV6", "IPV4"}, {"FAILURE DOMAIN"}, {"TYPE", "IPV4"}};
+enum { MINOR_COUNT = sizeof minor_columns / sizeof *minor_columns };
 
-/* Returns the number of bytes that fit into `width` columns, ending at a word boundary if possible. */
-static size_t line_part(const char *text, size_t len, size_t width)
+/* Returns the length of the text's first unbreakable part, without the space or newline that ends it. */
+static size_t word_length(const char *text)
 {
-    size_t part = 0, after_word = 0;
-    while (part < len) {
-        size_t next = part + 1;
-        while (next < len && ((unsigned char)text[next] & 0xc0) == 0x80) { /* the rest of a UTF-8 character */
-            next++;
-        }
-        if (text_width(text, next) > width && part > 0) {
-            return after_word > 0 ? after_word : part;
-        }
-        part = next;
-        after_word = ends_word(text[part - 1]) ? part : after_word;
-    }
-    return len;
+    const size_t length = strcspn(text, " ,\n");
+    return length + (text[length] == ',');
 }
 
 static char *wrap_cell(const char *text, size_t width)
 {
     struct buf out = {0};
-    buf_puts(&out, "");
-    for (;;) {
-        size_t len = strcspn(text, "\n");
-        while (text_width(text, len) > width) {
-            const size_t part = line_part(text, len, width);
-            if (part == len) {
-                break;
-            }
-            buf_add(&out, text, part - (text[part - 1] == ' '));
+    size_t column = 0;
+    for (bool spaced = false; *text != '\0';) {
+        const size_t length = word_length(text), word = text_width(text, length);
+        if (column > 0 && column + spaced + word > width) {
             buf_puts(&out, "\n");
-            text += part;
-            len -= part;
+            column = 0;
+        } else if (spaced) {
+            buf_puts(&out, " ");
+            column++;
         }
-        buf_add(&out, text, len);
-        if (text[len] == '\0') {
-            return buf_take(&out);
+        buf_add(&out, text, length);
+        column += word;
+        text += length;
+        spaced = *text == ' ';
+        if (*text == '\n') {
+            buf_puts(&out, "\n");
+            column = 0;
         }
-        buf_puts(&out, "\n");
-        text += len + 1;
+        text += *text == ' ' || *text == '\n';
     }
+    return buf_take(&out);
 }
 
-static bool is_empty(const struct table *table, size_t column)
+static size_t longest_word(const char *text, size_t at_least)
 {
-    for (size_t row = 0; row < table->rows; row++) {
-        if (table->cells[row * table->columns + column][0] != '\0') {
-            return false;
+    while (*text != '\0') {
+        const size_t length = word_length(text), width = text_width(text, length);
+        at_least = width > at_least ? width : at_least;
+        text += length;
+        text += *text == ' ' || *text == '\n';
+    }
+    return at_least;
+}
+
+/* Returns the least width of each column, which is 0 for an empty one. The caller frees the array. */
+static size_t *least_widths(const struct table *table)
+{
+    size_t *least = xcalloc(table->columns, sizeof *least);
+    for (size_t i = 0; i < table->columns; i++) {
+        for (size_t row = 0; row < table->rows; row++) {
+            least[i] = longest_word(table->cells[row * table->columns + i], least[i]);
+        }
+        if (least[i] > 0 || i == 0 || table->rows == 0) {
+            least[i] = longest_word(table->headers[i], least[i]);
         }
     }
-    return table->rows > 0;
+    return least;
 }
 
 static size_t sum_of(const size_t *widths, size_t columns)
@@ -78,100 +82,127 @@ static size_t sum_of(const size_t *widths, size_t columns)
     return sum;
 }
 
-/* Returns the width of the longest part that cannot be broken. */
-static size_t longest_part(const char *text)
+/* Returns the number of columns if no such column is shown. */
+static size_t find_column(const struct table *table, const size_t *least, const char *header)
 {
-    size_t longest = 0, len = 0;
-    for (; *text != '\0'; text += len) {
-        for (len = 0; text[len] != '\0' && text[len] != '\n' && !ends_word(text[len]); len++) {
-        }
-        len += text[len] != '\0';
-        const size_t width = text_width(text, len - (len > 0 && strchr(" \n", text[len - 1]) != NULL));
-        longest = width > longest ? width : longest;
+    size_t at = 0;
+    while (at < table->columns && (least[at] == 0 || !str_eq(table->headers[at], header))) {
+        at++;
     }
-    return longest;
+    return at;
 }
 
-static size_t *longest_parts(const struct table *table)
+/* Sets the widths of as few minor columns as necessary to 0, and appends their headers to `dropped`. */
+static void drop_minor_columns(const struct table *table, size_t *least, size_t width, struct buf *dropped)
 {
-    size_t *parts = xcalloc(table->columns, sizeof(*parts));
-    for (size_t i = 0; i < table->columns; i++) {
-        parts[i] = longest_part(table->headers[i]);
-        for (size_t row = 0; row < table->rows; row++) {
-            const size_t part = longest_part(table->cells[row * table->columns + i]);
-            parts[i] = part > parts[i] ? part : parts[i];
+    size_t columns[MINOR_COUNT] = {0}, former[MINOR_COUNT] = {0};
+    for (size_t i = 0; i < MINOR_COUNT; i++) {
+        const char *needs = minor_columns[i].needs;
+        columns[i] = find_column(table, least, minor_columns[i].header);
+        if (columns[i] < table->columns && (needs == NULL || find_column(table, least, needs) < table->columns)) {
+            former[i] = least[columns[i]];
+            least[columns[i]] = 0;
         }
     }
-    return parts;
+    for (size_t i = MINOR_COUNT; i-- > 0;) {
+        if (former[i] > 0 && sum_of(least, table->columns) + former[i] + FRAME <= width) {
+            least[columns[i]] = former[i];
+        } else if (former[i] > 0) {
+            buf_printf(dropped, "%s%s", dropped->len > 0 ? ", " : "", minor_columns[i].header);
+        }
+    }
 }
 
-/* Narrows the widest column until the table fits or all columns are at their limits. If `limits` is NULL, each limit is
- * NARROWEST. */
-static void narrow_columns(size_t *widths, const size_t *limits, size_t columns, size_t width)
+/* Narrows the widest column until the table fits, which it does with the least widths. */
+static void narrow_columns(size_t *widths, const size_t *least, size_t columns, size_t width)
 {
+    for (size_t i = 0; i < columns; i++) {
+        widths[i] = least[i] == 0 ? 0 : widths[i];
+    }
     while (sum_of(widths, columns) > width) {
         size_t widest = columns;
         for (size_t i = 0; i < columns; i++) {
-            const bool may = widths[i] > NARROWEST && (limits == NULL || widths[i] > limits[i]);
-            widest = may && (widest == columns || widths[i] > widths[widest]) ? i : widest;
+            if (widths[i] > least[i] && (widest == columns || widths[i] > widths[widest])) {
+                widest = i;
+            }
         }
-        if (widest == columns) {
-            return;
-        }
+        covey_assert(widest < columns);
         widths[widest]--;
     }
 }
 
-struct table *table_fit(const struct table *table, size_t width)
+/* Wraps the texts of the columns that have a width into `out`, and returns their number. */
+static size_t wrap_row(const char *const *texts, const size_t *widths, size_t columns, char **out)
 {
-    size_t *widths = table_widths(table), columns = 0;
-    if (width == 0 || sum_of(widths, table->columns) <= width) {
-        free(widths);
-        return NULL;
-    }
-    for (size_t i = 1; i < table->columns; i++) {
-        widths[i] = is_empty(table, i) ? 0 : widths[i];
-    }
-    size_t *parts = longest_parts(table);
-    narrow_columns(widths, parts, table->columns, width);
-    narrow_columns(widths, NULL, table->columns, width); /* break words only if that is necessary */
-    free(parts);
-    struct table *out = xcalloc(1, sizeof(*out));
-    char **headers = xcalloc(table->columns, sizeof(*headers));
-    char **cells = xcalloc(table->columns, sizeof(*cells));
-    for (size_t i = 0; i < table->columns; i++) {
+    size_t count = 0;
+    for (size_t i = 0; i < columns; i++) {
         if (widths[i] > 0) {
-            headers[columns++] = wrap_cell(table->headers[i], widths[i]);
+            out[count++] = wrap_cell(texts[i], widths[i]);
         }
     }
-    table_init(out, (const char *const *)headers, columns);
-    out->row_lines = table->row_lines;
-    for (size_t row = 0; row < table->rows; row++) {
-        size_t at = 0;
-        for (size_t i = 0; i < table->columns; i++) {
-            if (widths[i] > 0) {
-                cells[at++] = wrap_cell(table->cells[row * table->columns + i], widths[i]);
-            }
-        }
-        table_add_row(out, (const char *const *)cells);
-        while (at > 0) {
-            free(cells[--at]);
-        }
-    }
-    free(cells);
-    free(widths);
-    return out;
+    return count;
 }
 
-void table_fit_free(struct table *table)
+static void free_row(char **texts, size_t count)
 {
-    if (table == NULL) {
-        return;
+    for (size_t i = 0; i < count; i++) {
+        free(texts[i]);
     }
-    for (size_t i = 0; i < table->columns; i++) {
-        free((char *)(uintptr_t)table->headers[i]);
+}
+
+static void render_wrapped(const struct table *table, const size_t *widths, struct buf *out)
+{
+    char **headers = xcalloc(table->columns, sizeof *headers), **cells = xcalloc(table->columns, sizeof *cells);
+    const size_t count = wrap_row(table->headers, widths, table->columns, headers);
+    struct table wrapped;
+    table_init(&wrapped, (const char *const *)headers, count);
+    wrapped.row_lines = table->row_lines;
+    for (size_t row = 0; row < table->rows; row++) {
+        wrap_row((const char *const *)&table->cells[row * table->columns], widths, table->columns, cells);
+        table_add_row(&wrapped, (const char *const *)cells);
+        free_row(cells, count);
     }
-    free((char **)(uintptr_t)table->headers);
-    table_free(table);
-    free(table);
+    table_render(&wrapped, out);
+    table_free(&wrapped);
+    free_row(headers, count);
+    free((void *)headers);
+    free((void *)cells);
+}
+
+/* The terminal itself continues a long line, so that a value can still be selected in one piece. */
+static void render_fields(const struct table *table, struct buf *out)
+{
+    for (size_t at = 0; at < table->rows * table->columns; at++) {
+        const char *header = table->headers[at % table->columns], *text = table->cells[at];
+        buf_puts(out, at > 0 && at % table->columns == 0 ? "\n" : "");
+        for (bool first = true; *text != '\0'; first = false) {
+            const int length = (int)strcspn(text, "\n");
+            buf_printf(out, "%*s%c %.*s\n", (int)strlen(header), first ? header : "", first ? ':' : ' ', length, text);
+            text += length + (text[length] != '\0');
+        }
+    }
+}
+
+void table_render_fitted(const struct table *table, size_t width, bool may_drop, struct buf *out)
+{
+    size_t *widths = table_widths(table), *least = least_widths(table);
+    struct buf dropped = {0};
+    if (may_drop && sum_of(least, table->columns) > width) {
+        drop_minor_columns(table, least, width, &dropped);
+    }
+    const bool can_fit = sum_of(least, table->columns) <= width;
+    if (width == 0 || sum_of(widths, table->columns) <= width || (!can_fit && table->rows == 0)) {
+        table_render(table, out);
+    } else if (can_fit) {
+        narrow_columns(widths, least, table->columns, width);
+        render_wrapped(table, widths, out);
+        if (dropped.len > 0) {
+            buf_printf(out, "Too wide to show: %s. To see all, add \"-f compact\".\n", dropped.data);
+        }
+    } else {
+        render_fields(table, out);
+    }
+    buf_free(&dropped);
+    free(least);
+    free(widths);
 }

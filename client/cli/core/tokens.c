@@ -51,6 +51,8 @@ int tokens_print(struct cli *cli, struct covey_client *client, const struct toke
         if (kind->minutes) {
             cli_minute_time(expires, minute);
             expires = minute;
+        } else {
+            expires = cli_plain_time(expires, minute);
         }
         table_add(&table, name, token, expires);
         json_array_append_new(raw, json_pack("{s:s,s:s,s:s}", keys[TOKEN_NAME], name, keys[TOKEN_TEXT], token,

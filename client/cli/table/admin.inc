@@ -1,6 +1,6 @@
 /* Rows of the command table (../table.c): the administration of this host. */
 {"admin", "", "", 0, 0, "",
- "Administer the server on this host", NULL,
+ "Set up, repair and shut down the server on this host", NULL,
  .description = "These commands need access to the daemon's socket or to its state directory."},
 {"admin init", "", "", 0, 0,
  "auto,minimal,preseed,dump,network-address,network-port,storage-backend,storage-create-device,storage-create-loop,"

@@ -1,6 +1,6 @@
 /* Rows of the command table (../table.c): the receivers of alerts. */
 {"alert", "", "", 0, 0, "",
- "Send problems by e-mail or webhook", NULL,
+ "Choose who is told about problems, by e-mail, chat or webhook", NULL,
  .description = "A receiver gets a message when a condition begins and when it ends. Its keys are the server's "
                 "alerts.receiver.NAME.* keys."},
 {"alert add", "create", "[<remote>:]<name> <type> [<key>=<value>...]", 2, -1, "",

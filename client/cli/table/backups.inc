@@ -1,6 +1,6 @@
 /* Rows of the command table (../table.c): backups in targets. */
 {"backup", "", "", 0, 0, "",
- "Manage backups in buckets and directories", NULL,
+ "Make and restore backups in buckets and directories", NULL,
  .description = "Backups go to a target; begin with \"covey backup target add\". To send them on a schedule, run "
                 "\"covey protect\", or set backups.schedule and backups.target on instances, profiles or "
                 "volumes.\n"
@@ -83,31 +83,39 @@
 {"backup import", "", "[<remote>:]<backup-target> <backup> [<name>]", 2, 3, "storage,target",
  "Create an instance or a volume from a backup in a target", run_backup_import,
  .description = "The result goes into the current project, and an instance attaches the same volumes as its original. "
-                "Its profiles, networks and volumes must exist. \"covey backup recover\" also restores the volumes.",
+                "Its profiles, networks and volumes must exist. \"covey backup restore\" also restores the volumes.",
  .examples = "covey backup import offsite KEY web2"},
+{"backup restore", "", "[<remote>:]<backup-target> <name> [<new-name>]", 1, 3,
+ "recover-in-place,recover-keep-volumes,recover-disk,recover-start,backup-before,backup-cluster,target,target-project,"
+ "storage,instance-only,dry-run,yes,backup-member",
+ "Restore an instance with its volumes, or a volume", run_backup_restore,
+ .description = "The name is an instance or POOL/VOLUME, whose newest backup is restored, or the ID or key of a backup. "
+                "With a new name, the result is a copy, which gets volumes of its own.\n"
+                "--in-place replaces the instance and its volumes, so a terminal is asked first. The instance keeps "
+                "running until all data has arrived, and keeps its snapshots. The exit status is 1 if the result lacks "
+                "a volume or a device.\n"
+                "Without a name, the command is an older spelling of \"covey backup restore-cluster\", and does not ask.",
+ .examples = "covey backup restore offsite web web-copy\n"
+             "covey backup restore offsite web --in-place --before 2026-03-01T12:00:00Z\n"
+             "covey backup restore offsite vm1 old-disk --disk"},
 {"backup recover", "", "[<remote>:]<backup-target> <name> [<new-name>]", 2, 3,
  "recover-in-place,recover-keep-volumes,recover-disk,recover-start,backup-before,backup-cluster,target,target-project,"
  "storage,instance-only,dry-run",
- "Restore an instance with its volumes, or a volume", run_backup_recover,
- .description = "The name is an instance or POOL/VOLUME, whose newest backup is restored, or the ID or key of a backup. "
-                "With a new name, the result is a copy, which gets volumes of its own.\n"
-                "With --in-place, the instance keeps running until all data has arrived, and keeps its snapshots. "
-                "The exit status is 1 if the result lacks a volume or a device.",
- .examples = "covey backup recover offsite web web-copy\n"
-             "covey backup recover offsite web --in-place --before 2026-03-01T12:00:00Z\n"
-             "covey backup recover offsite vm1 old-disk --disk"},
+ "The same as \"backup restore\", but never asks", run_backup_recover},
 {"backup delete", "rm", "[<remote>:]<backup-target> <backup>", 2, 2, "",
  "Delete a backup from a target", run_backup_delete,
  .examples = "covey backup delete offsite KEY"},
-{"backup restore", "", "[<remote>:]<backup-target>", 1, 1, "backup-cluster,backup-before,backup-member,dry-run",
- "Rebuild a lost cluster from a target", run_backup_restore,
+{"backup restore-cluster", "", "[<remote>:]<backup-target>", 1, 1,
+ "backup-cluster,backup-before,backup-member,dry-run,yes",
+ "Restore everything that a lost cluster had, into a new cluster", run_backup_restore_cluster,
  .description = "Creates the projects, profiles, networks, ACLs, zones, roles, volumes and instances of the cluster that "
                 "wrote the backups. This cluster must have no instances, and storage pools of the same names. Objects "
-                "that it already has under those names are replaced. For one instance, use \"covey backup recover\".\n"
-                "Instances stay stopped, and schedules and published addresses paused, until \"covey backup confirm\". "
+                "that it already has under those names are replaced, so a terminal is asked first. For one instance, "
+                "use \"covey backup restore\".\n"
+                "Instances stay stopped, and schedules and exposed addresses paused, until \"covey backup confirm\". "
                 "After an interruption or a failure, run the command again.",
- .examples = "covey backup restore offsite --dry-run\n"
-             "covey backup restore offsite --member node3=host1"},
+ .examples = "covey backup restore-cluster offsite --dry-run\n"
+             "covey backup restore-cluster offsite --member node3=host1"},
 {"backup confirm", "", "[<remote>:]", 0, 1, "force",
  "Put a restored cluster into service", run_backup_confirm,
  .description = "Starts the instances that were running, creates the forwards and load balancers, and resumes the "

@@ -54,7 +54,8 @@
  "Show the details of a cluster group", run_noun_show, &noun_cluster_groups},
 {"cluster add", "", "[<remote>:]<name>", 0, 1, "name",
  "Create a join token for a new member", run_cluster_add,
- .description = "Give the token to \"covey admin init\" on the new host. It is valid for one join.",
+ .description = "Give the token to \"covey admin init\" on the new host. It is valid for one join. \"covey cluster "
+                "form\" adds hosts without tokens, and checks them first.",
  .examples = "covey cluster add node4"},
 {"cluster list-tokens", "", "[<remote>:]", 0, 1, "format",
  "List unused join tokens", run_cluster_list_tokens},

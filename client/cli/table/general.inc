@@ -45,7 +45,7 @@
  "Add a remote server", run_remote_add,
  .description = "Give a trust token from \"covey config trust add\" on the server, or the server's address. The "
                 "server's certificate is pinned. Without a token or password, you log in with the server's OIDC "
-                "provider, if it has one.",
+                "provider, if it has one. With --public, you do not log in, and can use only the server's public images.",
  .examples = "covey remote add prod 192.0.2.1:8443\n"
              "covey remote add mirror https://images.example.org --protocol simplestreams\n"
              "covey remote add hub https://registry.example --protocol oci"},
@@ -88,7 +88,7 @@
 {"alias rename", "mv", "<alias> <name>", 2, 2, "",
  "Rename a command alias", run_alias_rename},
 {"version", "", "[<remote>:]", 0, 1, "",
- "Print the versions of the client, of the LXD API that the server offers, and of covey on the server", run_version},
+ "Print the versions of the client, the server and its LXD API", run_version},
 {"completion", "", "<shell>", 1, 1, "",
  "Print the shell completion script for bash, fish or zsh", run_completion,
  .examples = "covey completion bash > /etc/bash_completion.d/covey"},

@@ -3,8 +3,9 @@
  "target,config,profile,no-profiles,network,storage,ephemeral,empty,device,type,vm,description,dry-run,console,"
  "env,env-file,environment-file,launch-volume,launch-publish,launch-spread,wait-healthy,healthy-timeout",
  "Create and start an instance", run_launch,
- .description = "Creates a container from an image and starts it. Without a name, the server generates one. In a "
-                "cluster, the scheduler chooses the member unless --target names a member or a group.",
+ .description = "Creates a container, or with --vm a virtual machine, from an image and starts it. Without a name, "
+                "the server generates one. In a cluster, the scheduler chooses the member unless --target names a "
+                "member or a group. A remote without an image, such as \"prod:\", means its image \"default\".",
  .examples = "covey launch images:debian/12 web\n"
              "# With resource limits, on a member of the cluster group \"fast\"\n"
              "covey launch images:debian/12 db -c limits.cpu=2 -c limits.memory=4GiB --target @fast\n"
@@ -26,15 +27,15 @@
                 "Column letters: n name, s state, 4 IPv4 addresses, 6 IPv6 addresses, t type, S number of snapshots, "
                 "L location, p PID, a architecture, d description, e project, P profiles, l last used, c created, b "
                 "storage pool, f and F base image (short and full fingerprint), D disk usage, m and M memory usage "
-                "(bytes and percent), N number of processes, u CPU usage. A column can also show a configuration key "
-                "or a device option: [config:|devices:]KEY[:HEADER][:WIDTH].",
+                "(bytes and percent), N number of processes, u CPU usage, x exposed ports. A column can also show "
+                "a configuration key or a device option: [config:|devices:]KEY[:HEADER][:WIDTH].",
  .examples = "covey list status=running location=node1\n"
              "covey list -c ns4,limits.memory:MEMORY --format csv"},
 {"info", "", "[<remote>:][<instance>]", 0, 1, "target,resources,show-log,placement",
  "Show the state of an instance or of the server", run_info,
- .description = "For an instance, shows its status, resource usage, addresses, snapshots and replicas, and what "
-                "the loss of hosts would cost. Without an instance, shows the server's configuration and "
-                "environment.",
+ .description = "For an instance, shows its status, resource usage, addresses, exposed ports, snapshots and "
+                "replicas, and what the loss of hosts would cost. Without an instance, shows the server's "
+                "configuration and environment; \"covey status\" shows the cluster.",
  .examples = "covey info web --show-log\n"
              "covey info web --placement\n"
              "covey info --resources --target node2"},
@@ -105,11 +106,15 @@
  "Restart instances", run_restart,
  .description = "With --force, the instance's processes are killed instead of being shut down."},
 {"pause", "freeze", "[<remote>:]<instance>...", 0, -1, "all",
- "Freeze instances", run_pause,
- .description = "Suspends all processes of an instance. \"covey start\" resumes them."},
+ "Freeze the processes of instances", run_pause,
+ .description = "The instance keeps its memory, but uses no CPU until \"covey resume\" or \"covey start\"."},
+{"resume", "unpause,unfreeze", "[<remote>:]<instance>...", 0, -1, "all",
+ "Let paused instances continue", run_resume,
+ .examples = "covey resume web"},
 {"delete", "rm", "[<remote>:]<instance>...", 1, -1, "force,interactive,disk-volumes",
  "Delete instances or snapshots", run_delete,
- .description = "Deleting an instance also deletes its snapshots. With --force, a running instance is stopped first.",
+ .description = "Deleting an instance also deletes its snapshots. Its exposed ports stay, and lead to the next "
+                "instance of that name; \"covey unexpose\" withdraws them.",
  .examples = "covey delete web --force\n"
              "covey delete web/snap0"},
 {"rebuild", "", "[<remote>:]<image> [<remote>:]<instance>", 1, 2, "empty,force,discard-data,wait-healthy,healthy-timeout",
@@ -151,14 +156,17 @@
  .examples = "covey copy web/snap0 test\n"
              "covey copy web other:web --refresh"},
 {"snapshot", "", "[<remote>:]<instance> [<name>]", 1, 3, "stateful,disk-volumes,no-expiry,reuse,format",
- "Create a snapshot of an instance", run_snapshot,
- .description = "Without a name, the snapshot is named according to the instance's snapshots.pattern key.\n"
-                "The forms of Incus work too: create, list, restore or delete before the instance. With only one "
-                "more argument, an instance of that name takes precedence.",
+ "Create, list, restore and delete the snapshots of an instance", run_snapshot,
+ .description = "A snapshot keeps the present state of an instance in its storage pool, so that you can undo a change. "
+                "Without a name, the snapshot is named according to the instance's snapshots.pattern key.\n"
+                "Put list, restore or delete before the instance to work with its snapshots. A restore loses all "
+                "changes that were made after the snapshot, and does not ask. If an instance has the name of one of "
+                "these verbs, and only one argument follows, the command takes a snapshot of that instance.",
  .examples = "covey snapshot web before-upgrade --no-expiry\n"
              "covey snapshot db --disk-volumes all-exclusive\n"
              "covey snapshot list web\n"
-             "covey snapshot restore web before-upgrade"},
+             "covey snapshot restore web before-upgrade\n"
+             "covey snapshot delete web before-upgrade"},
 {"publish", "", "[<remote>:]<instance>[/<snapshot>] [<remote>:] [<key>=<value>...]", 1, -1,
  "alias,public,compression,expire,force,reuse",
  "Create an image from an instance or a snapshot", run_publish,
@@ -166,37 +174,51 @@
                 "while the image is created, and started again afterwards.",
  .examples = "covey publish web/snap0 --alias web-base description=\"Web server\""},
 {"restore", "", "[<remote>:]<instance> <snapshot>", 2, 2, "stateful,disk-volumes",
- "Restore an instance from a snapshot", run_restore,
- .description = "Changes that were made after the snapshot are lost.",
+ "The same as \"snapshot restore\"", run_restore,
+ .description = "Restores an instance from a snapshot. Changes that were made after the snapshot are lost.",
  .examples = "covey restore web before-upgrade"},
 {"protect", "", "[<remote>:]<instance>...", 1, -1,
  "no-failover,protect-replicas,replica-schedule,failover-after,no-backups,backup-target,backup-schedule,backup-keep,"
  "dry-run,yes",
  "Set up failover and backups for instances and their volumes", run_protect,
- .description = "Shows its plan, including any change for the whole cluster, and asks. It then waits for the first "
-                "usable replicas and backups, and says what the loss of a host, or of all hosts, would cost. "
-                "\"covey info\" shows the same later.\n"
-                "Without a flag, a value that the instance or its profiles have is kept. The exit status is 1 if a "
-                "planned copy or failover is not ready. \"covey unprotect\" undoes the changes.",
+ .description = "Gives the instances replicas on other members, so that they survive the loss of their host, and "
+                "scheduled backups, so that they survive the loss of all hosts. The command shows its plan, including "
+                "any change for the whole cluster, and asks. It then waits for the first usable copies, and says what "
+                "each loss would cost; \"covey info\" shows the same later.\n"
+                "Settings that the instance or its profiles already have are kept unless a flag overrides them. The "
+                "exit status is 1 if a planned copy or failover is not ready. \"covey unprotect\" undoes the changes.",
  .examples = "covey protect db web1 web2\n"
              "covey protect db --backup-target offsite --backup-schedule @hourly --backup-keep 48"},
 {"unprotect", "", "[<remote>:]<instance>...", 1, -1, "dry-run,yes",
  "Undo \"covey protect\"", run_unprotect,
- .description = "The keys that \"covey protect\" has changed get their former values. Those of the cluster follow with "
-                "the last instance that needs them. Replicas are deleted, and existing backups stay.",
+ .description = "The settings that \"covey protect\" has changed get their former values. The settings of the whole "
+                "cluster are reset when no protected instance needs them any more. Replicas are deleted, but existing "
+                "backups stay.",
  .examples = "covey unprotect db"},
-{"expose", "", "[<remote>:]<instance>...", 1, -1, "expose-address,expose-port,expose-network,force",
- "Publish ports of instances at an address that fails over", run_expose,
- .description = "Creates a load balancer with health checks, or adds the ports to the one at this address. On an "
-                "overlay, choose a free address of the hosts' link, and on an OVN network one of the uplink's routes.\n"
-                "With --force, the instances replace those that a port has now. \"covey network load-balancer delete\" "
-                "withdraws the address.",
+{"expose", "", "[<remote>:]<instance>...", 1, -1, "expose-address,expose-port,expose-network,force,format,all-projects",
+ "Make ports of instances reachable from outside, or list such ports", run_expose,
+ .description = "Clients connect to the address, which moves to another member when a host fails. The instances that "
+                "pass a health check share the connections. On an overlay network, choose a free address of the hosts' "
+                "LAN. On an OVN network, choose one of the uplink's routes.\n"
+                "\"covey expose list\" shows the exposed ports and their health, and \"covey unexpose\" withdraws "
+                "them. The ports are stored in a load balancer, which \"covey network load-balancer\" can tune.",
  .examples = "covey expose web1 web2 --address 192.0.2.50 --port 80:8080 --port 443:8443\n"
-             "covey expose dns --address 192.0.2.53 --port 53 --port 53/udp"},
+             "covey expose dns --address 192.0.2.53 --port 53 --port 53/udp\n"
+             "covey expose list\n"
+             "covey expose list web1"},
+{"unexpose", "", "[<remote>:][<instance>...]", 0, -1, "expose-address,expose-port",
+ "Undo \"covey expose\"", run_unexpose,
+ .description = "Withdraws the exposed ports of the instances, which may have been deleted already. Without instances, "
+                "--address selects all instances of the project. Other instances behind the same port keep serving it. "
+                "An address is free again when its last port is withdrawn.",
+ .examples = "covey unexpose web2\n"
+             "covey unexpose web1 --port 443\n"
+             "covey unexpose --address 192.0.2.50"},
 {"replica", "", "", 0, 0, "",
- "Manage the replicas of instances", NULL,
- .description = "With the instance key replica.members, other members keep copies of an instance. If its member is "
-                "lost, the instance starts from the newest copy."},
+ "List, update and promote the copies of instances on other members", NULL,
+ .description = "A replica is a copy of an instance on another member. If the instance's host is lost, the newest "
+                "replica is promoted, and the instance starts from it. \"covey protect\", or the instance key "
+                "replica.members, creates replicas."},
 {"replica list", "ls", "[<remote>:][<instance>]", 0, 1, "format,all-projects",
  "List replicas with their age, volumes and state", run_replica_list,
  .description = "Without an instance, lists the replicas of all instances that set replica.members. An instance that "
@@ -214,9 +236,10 @@
                 "from. It fails unless all are equal. Copies that differ are sent again.",
  .examples = "covey replica verify web"},
 {"replica promote", "", "[<remote>:]<instance>", 1, 1, "target,dry-run,force-yes,host-is-off",
- "Fail an instance over to a replica", run_replica_promote,
+ "Bring an instance back from a replica, when its member is offline", run_replica_promote,
  .description = "Shows what would be lost, and asks for confirmation. Uses the newest usable replica, or the one on "
-                "--target. The instance's member must be offline. If neither a lease nor a shutdown has stopped the "
-                "instance there, turn the host off and add --host-is-off.",
+                "--target.\n"
+                "With automatic failover off, the old copy may still be running. Switch its host off, and then add "
+                "--host-is-off. After a clean shutdown, you need neither step.",
  .examples = "covey replica promote web --dry-run\n"
              "covey replica promote web --target node2"},

@@ -238,8 +238,8 @@ static void describe_automatic_failover(struct protection_plan *plan, bool was_o
                      : "you run \"covey cluster restore\"");
     }
     ADD_TEXT(cluster->shown, effects, arena,
-             "Fencing: so that none runs twice, a member kills such instances when it has had no quorum, or no running "
-             "daemon, for up to %s. They start again automatically.",
+             "Fencing: to prevent two copies from running, a member kills such instances itself if it is cut off from "
+             "the cluster, or covey is not running, for up to %s. They start again automatically.",
              protection__duration_text(lease_length(after_s * MS_PER_S) / MS_PER_S, arena));
 }
 

@@ -175,12 +175,13 @@ static int choose_readable(struct rpc_call *call, const struct bucket *bucket, s
         }
         if (status == STATUS_FAILED_PRECONDITION) {
             error_prefix(err, "The configuration %s cannot be read", chosen->key);
-            return error_hint(err, "to use an earlier one, give --before %s",
-                              stored_time_text(chosen, rpc_arena(call)));
+            char before[40];
+            time_rfc3339_parts(chosen->name.created_ms / 1000, 0, before, sizeof before);
+            return error_hint(err, "to use an earlier one, give --before %s", before);
         }
         if (!chosen->is_whole || !str_empty(query->configuration)) {
             error_prefix(err, "The configuration %s cannot be read", chosen->key);
-            return error_hint(err, "\"covey backup recover\" restores single instances without it");
+            return error_hint(err, "\"covey backup restore\" restores single instances without it");
         }
         *err = (struct error)ERROR_INIT;
         chosen->verdict = (struct verdict){.kind = VERDICT_DAMAGED, .reason = "It cannot be read."};

@@ -17,7 +17,6 @@
 enum {
     SUFFIX_BYTES = 4, /* "-99" and the final NUL */
     SUFFIX_MAX = 99,
-    SECOND_NS = 1000000000,
 };
 
 static void add_note(struct recovery *recovery, Covey__V1__RecoveryNote *note)
@@ -455,8 +454,7 @@ static int decide_volume(struct sql *sql, struct recovery *recovery, struct reco
     }
     part->action = part->present != NULL ? RECOVERY_REPLACE : RECOVERY_CREATE;
     if (part->backup->name.created_ms != recovery->backup->name.created_ms) {
-        char time[40];
-        time_rfc3339(part->backup->name.created_ms / 1000 * SECOND_NS, time, sizeof time);
+        const char *time = stored_time_text(part->backup, recovery->arena);
         recovery__note(recovery, "Volume %s/%s %s %s", part->former_pool, part->former_name,
                        part->of_set ? "has lost the backup that was made with the instance's, and gets its data from"
                                     : "was backed up separately, at",

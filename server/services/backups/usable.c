@@ -98,7 +98,7 @@ static void add_reservations(struct usable_backup *out, struct recovery *recover
     if (catalog_choose(&recovery->catalog, &query, recovery->arena).last != recovery->backup) {
         catalog_note(notes, false, recovery->arena,
                      arena_printf(recovery->arena,
-                                  "\"covey backup recover\" uses the earlier backup only if you give its key, %s",
+                                  "\"covey backup restore\" uses the earlier backup only if you give its key, %s",
                                   recovery->backup->key));
     }
     out->reservations = arena_alloc(recovery->arena, (notes->count + 1) * sizeof *out->reservations);

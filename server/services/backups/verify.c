@@ -110,10 +110,11 @@ int verify_configurations(const struct maintenance *in, struct error *err)
         const bool needs_one = group->backup_count > 0 && (group->is_own || !in->scheduled) &&
                                group->backups[group->backup_count - 1].name.kind != STORED_DATABASE;
         if (needs_one && last_configuration(&in->survey, group->cluster) == NULL) {
-            return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "%s lacks the configuration of cluster %s, which \"covey backup restore\" needs. That "
-                             "cluster's next backup stores it again",
-                             in->bucket.label, group->cluster);
+            return error_set(
+                err, STATUS_FAILED_PRECONDITION,
+                "%s lacks the configuration of cluster %s, which a restore of the whole cluster needs. That "
+                "cluster's next backup stores it again",
+                in->bucket.label, group->cluster);
         }
     }
     return STATUS_OK;

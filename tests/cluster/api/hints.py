@@ -15,6 +15,13 @@ config set c1 limits.memroy=2GiB | Unknown configuration key: limits.memroy; did
 config set c1 usr.role=web | did you mean "user.role"?
 config set c1 colour=red | begin with "user."
 config set c1 limits.cpu=two | Invalid CPU limit syntax; use a number of CPUs such as 2
+config set c1 limits.cpu=0.5 | Invalid CPU limit syntax; | limits.cpu.allowance
+config set c1 memory=1G | did you mean "limits.memory"?
+config set c1 limits.disk=5GiB | covey config device override INSTANCE root size=SIZE
+config device set c1 root size=5GiB | cannot be modified | covey config device override c1 root
+config device override c1 v path=/w | The device already exists; | covey config device set c1 v
+init busybox z -e A=1 | Error: Invalid number of arguments | --env NAME=VALUE | Usage:
+init busybox -v a:/b | --volume VOLUME:/PATH
 config set c1 limits.kernel.files=1 | Unknown configuration key | nofile
 config set c1 security.nesting=maybe | Invalid value for a boolean "maybe"; use true or false
 config set c1 snapshots.expiry=1x | "1x"; use numbers with the units

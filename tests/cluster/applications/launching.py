@@ -26,7 +26,8 @@ def launch_with_variables_and_port():
     assert text == "flag|'a b'||it's\ntwo\n" == member.covey("exec", "web", "--", "sh", "-c", script).stdout, text
     assert fetch("http://127.0.0.1:18080/") == "page", "the client is not local"
     assert "169.254" not in member.covey("list").stdout
-    assert "need an OCI image" in failure(member, "init", "--empty", "bad", "--publish", "80:80")
+    assert "--publish needs an OCI image" in failure(member, "init", "--empty", "bad", "--publish", "80:80")
+    assert "variable PROXY, which is empty, needs" in failure(member, "init", "--empty", "bad", "--env", "PROXY=")
     for option in "--publish", "--volume":
         assert f"{option} must be" in failure(member, "launch", "app", "bad", option, "80")
 

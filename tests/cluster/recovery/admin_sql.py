@@ -77,7 +77,7 @@ def sql_forms():
     assert sql(cluster[1], "global", ".sync").stdout == ""
     assert os.path.exists(f"{cluster[1].dir}/database/global/db.bin")
     assert "Usage:" in sql(cluster[1]).stdout
-    for arguments, text, helped in ((("local",), "Missing required arguments", True), (("other", "SELECT 1"), "Invalid database type", True),
+    for arguments, text, helped in ((("local",), "Missing required arguments", True), (("other", "SELECT 1"), "Invalid database type", False),
                                     (("local", ""), "No query provided", False), (("local", ".tables"), "Failed to exec", False)):
         result = sql(cluster[1], *arguments, check=False)
         assert result.returncode == 1 and text in result.stderr, (arguments, result)

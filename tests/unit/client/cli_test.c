@@ -162,7 +162,8 @@ static void records(void **state)
     expect(run_input(NULL, "$C config device override c1 root size=1GiB"), 0, "Device root overridden for c1\n", "");
     logged("\"root\":{\"path\":\"/\",\"size\":\"1GiB\",\"type\":\"disk\"}");
     expect(run_input(NULL, "$C config device set c1 root size=1GiB"), 1, "",
-           "Error: Device from profile(s) cannot be modified for individual instance. Override device or modify profile instead\n");
+           "Error: Device from profile(s) cannot be modified for individual instance. Override device or modify profile instead; "
+           "use \"covey config device override c1 root KEY=VALUE\"\n");
     free(fake_log());
     expect(run_input(NULL, "$C profile add c1 more"), 0, "Profile more added to c1\n", "");
     logged("\"profiles\":[\"default\",\"more\"]");

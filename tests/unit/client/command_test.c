@@ -146,7 +146,14 @@ static void refuses(void **state)
         {"list -Z", "unknown shorthand flag: 'Z' in -Z", "list"},
         {"list --format", "flag needs an argument: --format", "list"},
         {"rename a", "Missing required arguments", "rename"},
-        {"rename a b c", "Invalid number of arguments", "rename"},
+        {"rename a b c", "Invalid number of arguments; \"c\" is not expected", "rename"},
+        {"cluster join", "unknown command \"join\" for \"covey cluster\"; did you mean \"cluster form --join\"?", "cluster"},
+        {"destroy web", "unknown command \"destroy\" for \"covey\"; did you mean \"delete\"?", ""},
+        {"vm list", "unknown command \"vm\" for \"covey\"; the commands for instances need no such word, as in \"covey list\"", ""},
+        {"launch bb --name web", "unknown flag: --name; the name is the argument after the image", "launch"},
+        {"exec -it web sh", "unknown flag: -it; covey allocates a terminal automatically, as in \"covey exec web -- sh\"", "exec"},
+        {"exec web grep -i x", "unknown flag: -i; put -- before a command that has flags of its own", "exec"},
+        {"list --formt csv", "unknown flag: --formt; did you mean --format?", "list"},
         {"delete a --force=maybe", "invalid argument \"maybe\" for \"--force\": expected true or false", "delete"},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {

@@ -1,5 +1,6 @@
 /* The help texts of the command table: every example is a valid command line, and every text is well formed. */
 #include "client/cli/core/command.h"
+#include "client/cli/core/habits.h"
 #include "client/cli/core/help.h"
 
 #include <ctype.h>
@@ -82,9 +83,76 @@ static void help_has_all_sections(void **state)
     free(text);
 }
 
+static char *help_of(const char *path)
+{
+    const struct cli cli = {.program = "covey"};
+    char *text = NULL;
+    size_t len = 0;
+    FILE *out = open_memstream(&text, &len);
+    command_help(&cli, path, out);
+    fclose(out);
+    return text;
+}
+
+static void sections_have_each_command_once(void **state)
+{
+    for (size_t g = 0; g < help_group_count; g++) {
+        const char *parent = help_groups[g].parent;
+        size_t named = 1, found = 0;
+        for (const char *c = help_groups[g].words; *c != '\0'; c++) {
+            named += *c == ',';
+        }
+        for (size_t i = 0; i < command_count; i++) {
+            const char *word = command_word_below(&command_table[i], parent);
+            size_t sections = 0;
+            for (size_t k = 0; k < help_group_count && word != NULL; k++) {
+                sections += str_eq(help_groups[k].parent, parent) && command_list_has(help_groups[k].words, word);
+            }
+            if (word != NULL && sections != 1) {
+                fail_msg("%s is in %zu sections of the help", command_table[i].path, sections);
+            }
+            found += word != NULL && command_list_has(help_groups[g].words, word);
+        }
+        assert_int_equal(found, named);
+    }
+    char *text = help_of("");
+    assert_non_null(strstr(text, "[flags]\n\nEveryday commands:\n  status "));
+    free(text);
+}
+
+static void shared_flags_say_what_they_do(void **state)
+{
+    for (size_t i = 0; i < flag_meaning_count; i++) {
+        char *paths = xstrdup(flag_meanings[i].paths), *rest = paths;
+        for (const char *path; (path = strsep(&rest, ",")) != NULL;) {
+            if (command_find(path) == NULL || !command_has_flag(command_find(path), flag_meanings[i].id)) {
+                fail_msg("%s has no flag %s", path, flag_meanings[i].id);
+            }
+        }
+        free(paths);
+    }
+    char *text = help_of("snapshot");
+    assert_null(strstr(text, "alias"));
+    free(text);
+}
+
+static void misread_flags_get_advice(void **state)
+{
+    char *variable[] = {"launch", "bb", "-e", "A=1"}, *ephemeral[] = {"launch", "-e", "bb"};
+    char *mount[] = {"launch", "bb", "-v", "a:/b"}, *named[] = {"snapshot", "web", "rollback", "x"};
+    assert_non_null(strstr(habit_misread_advice("launch", 4, variable), "--env"));
+    assert_non_null(strstr(habit_misread_advice("launch", 4, mount), "--volume"));
+    assert_null(habit_misread_advice("launch", 3, ephemeral));
+    assert_null(habit_misread_advice("snapshot", 4, named));
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(examples_parse), cmocka_unit_test(texts_are_well_formed),
-                                       cmocka_unit_test(help_has_all_sections)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(examples_parse),
+                                       cmocka_unit_test(texts_are_well_formed),
+                                       cmocka_unit_test(help_has_all_sections),
+                                       cmocka_unit_test(sections_have_each_command_once),
+                                       cmocka_unit_test(shared_flags_say_what_they_do),
+                                       cmocka_unit_test(misread_flags_get_advice)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,7 @@
 /* Terminal output: fitting tables, progress, aliases, filters and values. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/command.h"
 #include "client/cli/core/file_transfer.h"
 #include "client/cli/core/filter.h"
 #include "client/cli/core/output.h"
@@ -12,35 +13,72 @@
 /* cmocka wants those above first */
 #include <cmocka.h>
 
+static void expect_fitted(const struct table *table, size_t width, bool may_drop, const char *expected)
+{
+    struct buf out = {0};
+    table_render_fitted(table, width, may_drop, &out);
+    assert_string_equal(out.data, expected);
+    buf_free(&out);
+}
+
 static void narrow_terminal(void **state)
 {
-    static const char *const headers[] = {"NAME", "URL", "FAILURE DOMAIN", "DESCRIPTION"};
-    const char *expected = "+-------+----------+---------+\n"
-                           "| NAME  |   URL    | FAILURE |\n"
-                           "|       |          | DOMAIN  |\n"
-                           "+-------+----------+---------+\n"
-                           "| node1 | https:// | default |\n"
-                           "|       | 10.0.0.  |         |\n"
-                           "|       | 1:8443   |         |\n"
-                           "+-------+----------+---------+\n";
+    static const char *const headers[] = {"NAME", "URL", "MESSAGE", "DESCRIPTION"};
     struct table table;
-    struct buf out = {0};
     table_init(&table, headers, 4);
-    table_add(&table, "node1", "https://10.0.0.1:8443", "default", "");
-    assert_null(table_fit(&table, 0));
-    assert_null(table_fit(&table, 80));
-    struct table *fitting = table_fit(&table, 31);
-    assert_non_null(fitting);
-    table_render(fitting, &out);
-    assert_string_equal(out.data, expected);
-    table_fit_free(fitting);
-    buf_free(&out);
-    fitting = table_fit(&table, 5); /* impossible width: the table is as narrow as possible without losing text */
-    table_render(fitting, &out);
-    assert_non_null(strstr(out.data, "8443"));
-    table_fit_free(fitting);
-    buf_free(&out);
+    table_add(&table, "node-1", "https://10.0.0.1:8443", "Fully operational", "");
+    expect_fitted(&table, 48, true,
+                  "+--------+-----------------------+-------------+\n"
+                  "|  NAME  |          URL          |   MESSAGE   |\n"
+                  "+--------+-----------------------+-------------+\n"
+                  "| node-1 | https://10.0.0.1:8443 | Fully       |\n"
+                  "|        |                       | operational |\n"
+                  "+--------+-----------------------+-------------+\n");
+    expect_fitted(&table, 47, true, "NAME: node-1\nURL: https://10.0.0.1:8443\nMESSAGE: Fully operational\n");
     table_free(&table);
+}
+
+static void minor_columns_give_way(void **state)
+{
+    static const char *const headers[] = {"NAME", "IPV4", "IPV6", "SNAPSHOTS"};
+    struct table table;
+    table_init(&table, headers, 4);
+    table_add(&table, "web", "10.81.38.177 (eth0)", "fd42:3113:ff1e:dd8c:216:3eff:fe11:2233 (eth0)", "0");
+    expect_fitted(&table, 50, true,
+                  "+------+---------------------+-----------+\n"
+                  "| NAME |        IPV4         | SNAPSHOTS |\n"
+                  "+------+---------------------+-----------+\n"
+                  "| web  | 10.81.38.177 (eth0) | 0         |\n"
+                  "+------+---------------------+-----------+\n"
+                  "Too wide to show: IPV6. To see all, add \"-f compact\".\n");
+    for (size_t width = 0; width < 100; width++) {
+        struct buf out = {0};
+        table_render_fitted(&table, width, false, &out);
+        assert_non_null(strstr(out.data, "10.81.38.177"));
+        assert_non_null(strstr(out.data, "fd42:3113:ff1e:dd8c:216:3eff:fe11:2233"));
+        buf_free(&out);
+    }
+    table_free(&table);
+}
+
+static void times_for_people_and_programs(void **state)
+{
+    const char *when = "2026-11-21T14:15:09.5Z";
+    struct flag_value csv = {flag_find("format"), "csv"};
+    char text[CLI_SHORT_TIME_SIZE];
+    setenv("TZ", "CET-1", 1);
+    cli_choose_time_format(&(struct cli){.program = "covey"});
+    cli_short_time(when, text);
+    assert_string_equal(text, "2026/11/21 15:15 CET");
+    cli_minute_time(when, text);
+    assert_string_equal(text, "2026/11/21 15:15 CET");
+    assert_string_equal(cli_plain_time(when, text), "2026/11/21 15:15 CET");
+    cli_choose_time_format(&(struct cli){.program = "covey", .flags = &csv, .flag_count = 1});
+    cli_short_time(when, text);
+    assert_string_equal(text, "Nov 21, 2026 at 2:15pm (UTC)");
+    cli_minute_time(when, text);
+    assert_string_equal(text, "2026/11/21 14:15 UTC");
+    assert_string_equal(cli_plain_time(when, text), when);
 }
 
 static void how_far(void **state)
@@ -147,8 +185,12 @@ static void a_value_is_not_cut_at_a_null_byte(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(narrow_terminal), cmocka_unit_test(how_far),
-                                       cmocka_unit_test(aliases_expand), cmocka_unit_test(patterns_have_perl_syntax),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(narrow_terminal),
+                                       cmocka_unit_test(minor_columns_give_way),
+                                       cmocka_unit_test(times_for_people_and_programs),
+                                       cmocka_unit_test(how_far),
+                                       cmocka_unit_test(aliases_expand),
+                                       cmocka_unit_test(patterns_have_perl_syntax),
                                        cmocka_unit_test(a_value_is_not_cut_at_a_null_byte)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

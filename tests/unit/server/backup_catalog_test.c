@@ -490,7 +490,7 @@ static void the_last_rehearsed_set_stays_until_a_success(void **state)
     mark(failed, MARK_REHEARSAL_FAILED);
     assert_int_equal(entry(key_of(STORED_VOLUME, "wal", WAL, 0))->hold, HOLD_LAST_REHEARSED);
     catalog_explain_backup(&target.catalog, entry(failed), &notes, &target.arena);
-    assert_note(&notes, "has passed is of 2026-01-01T03:00:00Z", false);
+    assert_note(&notes, "has passed is of 2026/01/01 03:00 UTC", false);
     prune(web(2, failing), (struct retention){1});
     const char *repaired = web(3, failing);
     prune(repaired, (struct retention){1});

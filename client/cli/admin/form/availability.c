@@ -4,6 +4,8 @@
 #include "client/cli/core/questions.h"
 #include "server/model/protection_defaults.h"
 
+#include <stdlib.h>
+
 #define SHUTDOWN_ACTION_KEY "cluster.shutdown_action"
 
 static int ask(struct form *form, const char *question, bool *answer, struct error *err)
@@ -13,35 +15,66 @@ static int ask(struct form *form, const char *question, bool *answer, struct err
                : error_set(err, STATUS_CANCELLED, "The question was not answered, and nothing was changed; see --yes");
 }
 
-int availability_offer(struct form *form, const struct plan *plan, struct availability *out, struct error *err)
+static int read_settings(struct form *form, json_t **config, struct error *err)
 {
     json_t *server = NULL;
+    const int status = client_call(form->daemon, "Server/GetServer", NULL, &server, err);
+    *config = json_incref(json_object_get(server, "config"));
+    json_decref(server);
+    return status;
+}
+
+/* Whether the run brings the cluster to this size. */
+static bool reaches(const struct plan *plan, size_t size)
+{
+    const size_t before = json_object_size(plan->members) > 0 ? json_object_size(plan->members) : 1;
+    return before < size && before + plan->host_count - 1 >= size;
+}
+
+int availability_offer(struct form *form, const struct plan *plan, struct availability *out, struct error *err)
+{
+    json_t *config = NULL;
     *out = (struct availability){0};
-    if (form->confirmed || !cli_stdin_is_terminal(form->cli) || json_object_size(plan->members) > 0 ||
-        plan->host_count < 2) {
+    if (form->confirmed || !cli_stdin_is_terminal(form->cli)) {
         return STATUS_OK;
     }
-    if (client_call(form->daemon, "Server/GetServer", NULL, &server, err) != STATUS_OK) {
+    if (read_settings(form, &config, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool has_failover = *json_text(json_object_get(server, "config"), FAILOVER_THRESHOLD_KEY) != '\0',
-               has_action = *json_text(json_object_get(server, "config"), SHUTDOWN_ACTION_KEY) != '\0';
-    json_decref(server);
-    if (!has_failover && plan->host_count >= FAILOVER_MEMBERS_MIN) {
-        printf("\nWhen a host has been silent for %d s, its instances with replicas or on Ceph can\n"
-               "start elsewhere. So that none runs twice, a host then kills those instances if it\n"
-               "has no quorum, or no running daemon, for about as long.\n",
+    const bool has_failover = *json_text(config, FAILOVER_THRESHOLD_KEY) != '\0',
+               has_action = *json_text(config, SHUTDOWN_ACTION_KEY) != '\0';
+    json_decref(config);
+    if (!has_failover && reaches(plan, FAILOVER_MEMBERS_MIN)) {
+        printf("\nWhen a host has been offline for %d s, its instances with replicas or on Ceph can\n"
+               "start on another host. To prevent two copies from running, a host stops these\n"
+               "instances itself if it is cut off from the cluster, or covey is not running, for\n"
+               "about as long.\n",
                FAILOVER_THRESHOLD_DEFAULT_S);
         if (ask(form, "Fail over automatically? (yes/no) [default=yes]: ", &out->failover, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
-    if (has_action) {
+    if (has_action || !reaches(plan, 2)) {
         return STATUS_OK;
     }
     printf("\nA host that shuts down can move its instances to the others first, and take them\n"
            "back after its boot. Containers restart for each move.\n");
     return ask(form, "Evacuate hosts at shutdown? (yes/no) [default=yes]: ", &out->evacuation, err);
+}
+
+void availability_report(struct form *form, size_t members)
+{
+    json_t *config = NULL;
+    if (members < FAILOVER_MEMBERS_MIN) {
+        cli_say(form->cli,
+                "With fewer than %d members, the cluster cannot be managed while its first host is down,\n"
+                "and nothing fails over. To add a host, run the same commands again.\n",
+                FAILOVER_MEMBERS_MIN);
+    } else if (read_settings(form, &config, ERROR_IGNORED) == STATUS_OK && /* the cluster is ready anyway */
+               strtol(json_text(config, FAILOVER_THRESHOLD_KEY), NULL, 10) == 0) {
+        cli_say(form->cli, "Automatic failover is off. \"covey protect INSTANCE\" turns it on.\n");
+    }
+    json_decref(config);
 }
 
 int availability_apply(struct form *form, const struct availability *chosen, struct error *err)

@@ -54,8 +54,9 @@ static int print_records(struct cli *cli, const json_t *records, struct error *e
         const json_t *record = json_array_get(records, i);
         const char *name = json_text(record, "name");
         const char *user = *name != '\0' ? name : json_text(record, "identity");
-        table_add(&table, arena_printf(&arena, "%.19sZ", json_text(record, "time")), json_text(record, "location"),
-                  printable(*user != '\0' ? user : json_text(record, "address"), &arena),
+        char time[CLI_SHORT_TIME_SIZE];
+        table_add(&table, cli_plain_time(arena_printf(&arena, "%.19sZ", json_text(record, "time")), time),
+                  json_text(record, "location"), printable(*user != '\0' ? user : json_text(record, "address"), &arena),
                   printable(json_text(record, "project"), &arena), json_text(record, "method"),
                   printable(json_text(record, "object"), &arena), describe(record, &arena),
                   json_text(record, "result"));

@@ -129,11 +129,7 @@ static int confirm(struct cli *cli, const json_t *plan, struct error *err)
     for (size_t i = 0; i < json_array_size(steps) && (!agreed || !cli->quiet || cli_switch(cli, "dry-run")); i++) {
         print_step(json_array_get(steps, i));
     }
-    if (!agreed && cli_ask_bool(cli, "Continue? (yes/no) [default=no]: ", "no", &agreed, err) != STATUS_OK) {
-        printf("\n");
-        return error_set(err, STATUS_CANCELLED, "The question was not answered, and nothing was changed; see --yes");
-    }
-    return agreed ? STATUS_OK : error_set(err, STATUS_CANCELLED, "Cancelled; nothing was changed");
+    return agreed ? STATUS_OK : cli_confirm(cli, err);
 }
 
 /* The reports also follow a failure, to show what has been achieved. */

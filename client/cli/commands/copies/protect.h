@@ -1,11 +1,10 @@
-/* The commands that protect and publish a service. */
+/* `covey protect` and `covey unprotect`. */
 #ifndef COVEY_CLI_COMMANDS_COPIES_PROTECT_H
 #define COVEY_CLI_COMMANDS_COPIES_PROTECT_H
 
 #include "client/cli/commands/commands.h"
 
 command_function run_protect, run_unprotect; /* protect.c */
-command_function run_expose;                 /* expose.c */
 
 /* Prints the protection section of `info`, unless the server is too old for it. */
 void cli_show_protection(struct cli *cli, struct covey_client *client, const char *instance);

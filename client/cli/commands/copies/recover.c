@@ -1,4 +1,4 @@
-/* `covey backup recover` and `covey backup import`: one instance or volume from a backup target. */
+/* `covey backup restore` and `covey backup import`: one instance or volume from a backup target. */
 #include "client/cli/commands/copies/recover.h"
 
 #include "client/cli/commands/commands.h"
@@ -6,6 +6,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/file_transfer.h"
 #include "client/cli/core/output.h"
+#include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
 #include "covey/v1/backup_target.pb-c.h"
 #include "server/model/bucket_rules.h"
@@ -122,7 +123,30 @@ static int add_recover_flags(const struct cli *cli, json_t *request, struct erro
     return STATUS_OK;
 }
 
-int run_backup_recover(struct cli *cli, struct error *err)
+/* Shows the plan of a dry run, and asks if it replaces anything. */
+static int confirm_replacement(struct cli *cli, struct covey_client *client, const json_t *request, struct error *err)
+{
+    json_t *trial = json_deep_copy(request), *plan = NULL;
+    json_object_set_new(trial, "dry_run", json_true());
+    if (recover_run(cli, client, trial, &plan, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const json_t *objects = json_object_get(plan, "objects");
+    bool replaces = false;
+    for (size_t i = 0; i < json_array_size(objects); i++) {
+        replaces = replaces || str_eq(json_text(json_array_get(objects, i), "action"), "replace");
+    }
+    if (replaces) {
+        struct cli talkative = *cli; /* The question needs the plan, also with --quiet. */
+        talkative.quiet = false;
+        print_plan(&talkative, plan, false);
+        printf("All changes that were made after the backup will be lost.\n");
+    }
+    json_decref(plan);
+    return replaces ? cli_confirm(cli, err) : STATUS_OK;
+}
+
+int recover_one(struct cli *cli, bool ask, struct error *err)
 {
     const bool dry = cli_switch(cli, "dry-run");
     struct covey_client *client = NULL;
@@ -140,6 +164,11 @@ int run_backup_recover(struct cli *cli, struct error *err)
     if (is_key && cli_flag(cli, "project") != NULL && json_object_get(request, "to_project") == NULL) {
         json_object_set(request, "to_project", json_object_get(request, "project")); /* as for an import */
     }
+    if (ask && !dry && cli_switch(cli, "recover-in-place") &&
+        confirm_replacement(cli, client, request, err) != STATUS_OK) {
+        json_decref(request);
+        return (int)err->code;
+    }
     if (recover_run(cli, client, request, &plan, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -150,6 +179,11 @@ int run_backup_recover(struct cli *cli, struct error *err)
     }
     return complete ? STATUS_OK
                     : error_set(err, STATUS_FAILED_PRECONDITION, "The restore %s incomplete", dry ? "would be" : "is");
+}
+
+int run_backup_recover(struct cli *cli, struct error *err)
+{
+    return recover_one(cli, false, err);
 }
 
 /* ---- import ---- */
@@ -168,7 +202,7 @@ static void warn_of_attachments(struct covey_client *client, const char *project
         if (str_eq(json_text(device, "type"), "disk") && *pool != '\0' && *source != '\0') {
             fprintf(stderr,
                     "Warning: device %s attaches the existing volume %s/%s, with its present data. "
-                    "\"covey backup recover\" restores volumes too\n",
+                    "\"covey backup restore\" restores volumes too\n",
                     device_name, pool, source);
         }
     }

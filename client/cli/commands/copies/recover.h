@@ -1,4 +1,4 @@
-/* What `covey backup recover` and `covey backup restore` share. */
+/* What the restores of one instance and of a whole cluster share. */
 #ifndef COVEY_CLI_COMMANDS_COPIES_RECOVER_H
 #define COVEY_CLI_COMMANDS_COPIES_RECOVER_H
 
@@ -10,5 +10,7 @@ int recover_call(struct covey_client *client, const char *method, json_t *reques
 /* Calls RecoverBackup and waits for its operation. Consumes the request. The caller releases *plan, which is a
  * RecoveryPlan, or NULL after a failure. */
 int recover_run(struct cli *cli, struct covey_client *client, json_t *request, json_t **plan, struct error *err);
+/* Restores the instance or volume that the arguments name. With `ask`, replacing anything needs a confirmation. */
+int recover_one(struct cli *cli, bool ask, struct error *err);
 
 #endif

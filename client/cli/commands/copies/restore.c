@@ -1,8 +1,10 @@
-/* `covey backup restore`: the order of the work, and the instances and volumes. See restore.h. */
+/* `covey backup restore-cluster`: the order of the work, and the instances and volumes. See restore.h. */
 #include "client/cli/commands/copies/restore.h"
 
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/copies/recover.h"
+#include "client/cli/core/command.h"
+#include "client/cli/core/questions.h"
 #include <string.h>
 
 /* Whether the restore of a profile, network or volume of this name has failed in this run. */
@@ -266,7 +268,7 @@ static int check_server(struct restore *run, struct error *err)
                : STATUS_OK;
 }
 
-static int restore(struct restore *run, struct error *err)
+static int restore(struct restore *run, bool ask, struct error *err)
 {
     if (check_server(run, err) != STATUS_OK || restore_plan(run, err) != STATUS_OK) {
         return (int)err->code;
@@ -276,7 +278,10 @@ static int restore(struct restore *run, struct error *err)
     if (cli_switch(run->cli, "dry-run")) {
         return check_only(run, err);
     }
-    if (restore_all(run, err) != STATUS_OK) {
+    if (ask) {
+        printf("The backups will replace this cluster's settings, and its objects of the same names.\n");
+    }
+    if ((ask && cli_confirm(run->cli, err) != STATUS_OK) || restore_all(run, err) != STATUS_OK) {
         return (int)err->code;
     }
     const size_t omitted = print_omissions(run);
@@ -295,10 +300,39 @@ static int restore(struct restore *run, struct error *err)
                                               "The restore is incomplete, but has used all that the target has");
 }
 
-int run_backup_restore(struct cli *cli, struct error *err)
+static int restore_cluster(struct cli *cli, bool ask, struct error *err)
 {
     struct restore run;
-    const int status = restore_open(cli, &run, err) == STATUS_OK ? restore(&run, err) : (int)err->code;
+    const int status = restore_open(cli, &run, err) == STATUS_OK ? restore(&run, ask, err) : (int)err->code;
     restore_close(&run);
     return status;
+}
+
+static bool should_ask(const struct cli *cli)
+{
+    return cli_stdin_is_terminal(cli) && !cli_switch(cli, "yes");
+}
+
+int run_backup_restore_cluster(struct cli *cli, struct error *err)
+{
+    return restore_cluster(cli, should_ask(cli), err);
+}
+
+/* Without a name, this is the released spelling of restore-cluster, which asks nothing. */
+int run_backup_restore(struct cli *cli, struct error *err)
+{
+    const struct command *whole = command_find("backup restore-cluster");
+    if (cli->argc > 1) {
+        return cli_flag(cli, "backup-member") != NULL
+                   ? error_set(err, STATUS_INVALID_ARGUMENT,
+                               "--member is for a whole cluster; choose the member of one instance with --target")
+                   : recover_one(cli, should_ask(cli), err);
+    }
+    for (size_t i = 0; i < cli->flag_count; i++) {
+        if (!command_has_flag(whole, cli->flags[i].flag->id)) {
+            return error_because(err, CAUSE_TOO_FEW_ARGUMENTS, STATUS_INVALID_ARGUMENT,
+                                 "--%s needs the name of an instance or a volume", cli->flags[i].flag->name);
+        }
+    }
+    return restore_cluster(cli, false, err);
 }

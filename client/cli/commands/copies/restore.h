@@ -1,4 +1,4 @@
-/* `covey backup restore` and `covey backup confirm`: rebuild a cluster from a bucket, with ordinary requests.
+/* `covey backup restore-cluster` and `covey backup confirm`: rebuild a cluster from a bucket, with ordinary requests.
  *
  * The bucket's configuration (server/services/backups/configuration.c) says what the old cluster had. Each of its
  * records has "project", "parent" (its pool, network or zone) and "name" or "listen_address". Everything that a

@@ -1,4 +1,4 @@
-/* `covey backup restore --dry-run`: the restore records its requests instead of sending them, and the server rehearses
+/* The dry run of a cluster's restore: it records its requests instead of sending them, and the server rehearses
  * them all on a copy of its database. See restore.h. */
 #include "client/cli/commands/copies/restore.h"
 

@@ -105,7 +105,8 @@ static int confirm(struct restore *run, struct error *err)
     }
     if (!force && !json_is_true(json_object_get(run->state, "complete"))) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The restore is incomplete. Run \"covey backup restore\" again, or accept that with --force");
+                         "The restore is incomplete. Run \"covey backup restore-cluster\" again, or "
+                         "accept that with --force");
     }
     start_instances(run);
     json_array_foreach(json_object_get(run->state, "publish"), i, item)

@@ -62,7 +62,8 @@ static int check_empty(struct restore *run, struct error *err)
     return json_array_size(json_object_get(instances, "urls")) == 0
                ? STATUS_OK
                : error_set(err, STATUS_FAILED_PRECONDITION,
-                           "This cluster has instances. Restore into a new cluster, or use \"covey backup recover\"");
+                           "This cluster has instances. Restore into a new cluster, or restore one instance "
+                           "with \"covey backup restore TARGET NAME\"");
 }
 
 static int check_pools(struct restore *run, struct error *err)

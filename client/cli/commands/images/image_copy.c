@@ -59,15 +59,23 @@ int image_source(struct cli *cli, const char *arg, json_t **source, json_t **ima
     char *name = NULL;
     *source = *image = NULL;
     if (server) {
-        *source = json_pack("{s:s,s:s,s:s,s:s,s:s}", "type", "image", "mode", "pull", "server", server, "protocol",
-                            "simplestreams", "alias", strchr(arg, ':') + 1);
         const json_t *registry = registry_remote_find(cli, arg);
+        const char *alias = strchr(arg, ':') + 1;
+        if (*alias == '\0' && registry != NULL) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "A registry has no default image; write %sNAME", arg);
+        }
+        *source = json_pack("{s:s,s:s,s:s,s:s,s:s}", "type", "image", "mode", "pull", "server", server, "protocol",
+                            "simplestreams", "alias", *alias != '\0' ? alias : IMAGE_DEFAULT_ALIAS);
         json_object_set(*source, "protocol", json_object_get(registry, "protocol"));
         json_object_set(*source, "certificate", json_object_get(registry, "ca"));
         return STATUS_OK;
     }
     if (cli_resolve(cli, arg, &client, &name, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (*name == '\0' && *arg != '\0') {
+        free(name);
+        name = xstrdup(IMAGE_DEFAULT_ALIAS);
     }
     return describe_remote_image(cli, client, name, source, image, err);
 }

@@ -115,6 +115,7 @@ static int set_source(struct cli *cli, struct covey_client *client, const char *
         return STATUS_OK;
     }
     json_t *alias;
+    image = *image != '\0' ? image : IMAGE_DEFAULT_ALIAS;
     int status = cli_call(cli, client, "Images/GetImageAlias", json_pack("{s:s}", "name", image), &alias, err);
     if (!status) {
         json_object_set_new(request, "source", json_pack("{s:s,s:s}", "type", "image", "alias", image));
@@ -238,16 +239,18 @@ static int parse_new_instance(struct cli *cli, struct new_instance *new, struct 
 {
     const bool empty = cli_switch(cli, "empty");
     const int name_at = empty ? cli->argc - 1 : 1;
-    if (!empty && !cli->argc)
+    if (!empty && (!cli->argc || !*cli->argv[0]))
         return error_set(err, STATUS_INVALID_ARGUMENT, "Missing image name (or --empty)");
     if (empty && cli->argc > 1)
         return error_set(err, STATUS_INVALID_ARGUMENT, "--empty cannot be combined with an image name");
     struct covey_client *image_client = NULL;
     const char *name_arg = name_at >= 0 && cli->argc > name_at ? cli->argv[name_at] : NULL;
     const bool on_remote = !empty && remote_image_server(cli, cli->argv[0]) == NULL;
-    const char *target = name_arg || !on_remote || cli_is_stock(cli) ? name_arg : cli->argv[0];
-    if ((on_remote && cli_resolve(cli, cli->argv[0], &image_client, &new->image, err) != STATUS_OK) ||
-        cli_resolve(cli, target, &new->client, &new->name, err) != STATUS_OK) {
+    if (on_remote && cli_resolve(cli, cli->argv[0], &image_client, &new->image, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool beside_image = !name_arg && on_remote && !cli_is_stock(cli) && !remote_is_public(cli, image_client);
+    if (cli_resolve(cli, beside_image ? cli->argv[0] : name_arg, &new->client, &new->name, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!name_arg)
@@ -431,6 +434,9 @@ static int set_rebuild_source(struct cli *cli, struct covey_client *client, json
     struct covey_client *source_client = NULL;
     char *image = NULL;
     json_t *remote = NULL, *record = NULL;
+    if (*cli->argv[0] == '\0') { /* An unset shell variable must not select the default image. */
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Missing image name (or --empty)");
+    }
     const bool done =
         (remote_image_server(cli, cli->argv[0]) != NULL ||
          cli_resolve(cli, cli->argv[0], &source_client, &image, err) == STATUS_OK) &&

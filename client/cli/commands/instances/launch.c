@@ -51,7 +51,7 @@ static int patch_instance(const struct launch *launch, const char *name, const c
 /* ---- variables ---- */
 
 /* The keys environment.* cannot hold empty values or line breaks. */
-static void store_variables(json_t *variables, json_t *config, struct arena *arena)
+static void store_variables(struct launch *launch, json_t *variables, json_t *config, struct arena *arena)
 {
     json_t *words = json_array(), *value = NULL;
     const char *name = NULL;
@@ -62,6 +62,11 @@ static void store_variables(json_t *variables, json_t *config, struct arena *are
             json_object_set(config, arena_printf(arena, "environment.%s", name), value);
         } else {
             json_array_append_new(words, json_sprintf("%s=%s", name, text));
+            if (launch->special == NULL) {
+                const char *kind = strchr(text, '\n') != NULL ? "has several lines" : "has a control character";
+                launch->special =
+                    arena_printf(&launch->arena, "The variable %s, which %s,", name, *text == '\0' ? "is empty" : kind);
+            }
         }
     }
     if (json_array_size(words) > 0) {
@@ -74,19 +79,19 @@ static void store_variables(json_t *variables, json_t *config, struct arena *are
     json_decref(words);
 }
 
-static int add_environment(struct cli *cli, json_t *config, struct arena *arena, struct error *err)
+static int add_environment(struct launch *launch, json_t *config, struct arena *arena, struct error *err)
 {
     static const char *const flags[] = {"environment-file", "env-file", "env"};
     const char *values[CLI_FLAGS_MAX];
     json_t *variables = json_object();
     int status = STATUS_OK;
     for (size_t k = 0; k < sizeof flags / sizeof *flags; k++) {
-        const size_t count = cli_flag_list(cli, flags[k], values, CLI_FLAGS_MAX);
+        const size_t count = cli_flag_list(launch->cli, flags[k], values, CLI_FLAGS_MAX);
         for (size_t i = 0; i < count && status == STATUS_OK; i++) {
             status = (str_eq(flags[k], "env") ? variables_add : variables_read)(variables, values[i], err);
         }
     }
-    store_variables(variables, config, arena);
+    store_variables(launch, variables, config, arena);
     json_decref(variables);
     return status;
 }
@@ -215,7 +220,7 @@ int launch_extend_request(struct launch *launch, const char *pool, json_t *reque
         return (int)err->code;
     }
     arena_init(&arena);
-    int status = add_environment(launch->cli, json_object_get(request, "config"), &arena, err);
+    int status = add_environment(launch, json_object_get(request, "config"), &arena, err);
     size_t count = cli_flag_list(launch->cli, "launch-publish", values, CLI_FLAGS_MAX);
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         status = add_port(launch, json_object_get(request, "devices"), values[i], &arena, err);
@@ -224,8 +229,11 @@ int launch_extend_request(struct launch *launch, const char *pool, json_t *reque
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         status = add_volume(launch, request, pool, values[i], &arena, err);
     }
-    launch->needs_application = cli_flag(launch->cli, "launch-publish") != NULL ||
-                                *json_text(json_object_get(request, "config"), "oci.environment") != '\0';
+    if (cli_flag(launch->cli, "launch-publish") != NULL) {
+        launch->special = "--publish";
+    } else if (launch->special == NULL && *json_text(json_object_get(request, "config"), "oci.environment") != '\0') {
+        launch->special = "The key oci.environment";
+    }
     arena_clear(&arena);
     return status;
 }
@@ -330,7 +338,7 @@ static int complete_instance(struct launch *launch, const char *name, struct err
 {
     json_t *instance = NULL, *disk = NULL;
     const char *device = NULL;
-    if (json_object_size(launch->fillable) == 0 && !launch->needs_application) {
+    if (json_object_size(launch->fillable) == 0 && launch->special == NULL) {
         return STATUS_OK;
     }
     if (call_by_name(launch, "Instances/GetInstance", name, &instance, err) != STATUS_OK) {
@@ -339,10 +347,16 @@ static int complete_instance(struct launch *launch, const char *name, struct err
     const bool application = is_application(instance),
                has_streams = *json_text(json_object_get(instance, "expanded_config"), "oci.streams") != '\0';
     json_decref(instance);
-    if (launch->needs_application && (!application || !has_streams)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "--publish, and variables that are empty or have several lines, need an OCI image and "
-                         "version 0.3 on all members");
+    if (launch->special != NULL && !application) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "%s needs an OCI image", launch->special);
+        return error_hint(err, "%s",
+                          cli_flag(launch->cli, "launch-publish") != NULL
+                              ? "for other instances, use \"covey expose\" or a proxy device"
+                              : "other instances cannot have such a value, so leave it out");
+    }
+    if (launch->special != NULL && !has_streams) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "%s needs version 0.3 or later on all members",
+                         launch->special);
     }
     if (!application || json_object_size(launch->fillable) == 0) {
         return STATUS_OK;

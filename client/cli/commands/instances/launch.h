@@ -7,11 +7,11 @@
 struct launch {
     struct cli *cli;
     struct covey_client *client;
-    bool needs_application;
-    json_t *missing;    /* the disks whose volumes do not exist yet */
-    json_t *fillable;   /* the disks that get initial.copy if the instance is an application */
-    json_t *created;    /* requests that name the new volumes */
-    struct arena arena; /* of messages */
+    const char *special; /* names the first option that only an application can have, or is NULL */
+    json_t *missing;     /* the disks whose volumes do not exist yet */
+    json_t *fillable;    /* the disks that get initial.copy if the instance is an application */
+    json_t *created;     /* requests that name the new volumes */
+    struct arena arena;  /* of messages */
 };
 
 void launch_init(struct launch *launch, struct cli *cli, struct covey_client *client);

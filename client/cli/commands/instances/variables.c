@@ -41,6 +41,7 @@ static int convert_utf16(struct buf *text, const char *path, struct error *err)
 }
 
 struct lines {
+    const char *path;
     char *rest;      /* NULL after the last line */
     const char *end; /* of the file */
     size_t number;   /* of the line that was taken last */
@@ -84,6 +85,19 @@ static int add_quoted_lines(json_t *variables, struct lines *lines, const char *
     return status;
 }
 
+/* Docker keeps such quotes, but Incus and shells remove them. The warning leaves out the value, which may be secret. */
+static void warn_of_quotes(const struct lines *lines, const char *line, const char *equal)
+{
+    const char quote = equal[1];
+    const char *closing = quote == '"' || quote == '\'' ? strrchr(equal + 2, quote) : NULL;
+    if (closing != NULL && closing[1 + strspn(closing + 1, " \t")] == '\0') {
+        fprintf(stderr,
+                "Warning: %s:%zu: The quotes are part of the value of %.*s, as in Docker. Remove them if they are "
+                "not meant to be.\n",
+                lines->path, lines->number, (int)(equal - line), line);
+    }
+}
+
 static int add_next_entry(json_t *variables, struct lines *lines, struct error *err)
 {
     char *line = NULL;
@@ -96,9 +110,16 @@ static int add_next_entry(json_t *variables, struct lines *lines, struct error *
         return STATUS_OK;
     }
     const char *equal = strchr(line, '=');
-    return equal != NULL && (equal[1] == '"' || equal[1] == '\'') && strchr(equal + 2, equal[1]) == NULL
-               ? add_quoted_lines(variables, lines, line, equal + 1, err)
-               : variables_add(variables, line, err);
+    if (equal != NULL && (equal[1] == '"' || equal[1] == '\'') && strchr(equal + 2, equal[1]) == NULL) {
+        return add_quoted_lines(variables, lines, line, equal + 1, err);
+    }
+    if (variables_add(variables, line, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (equal != NULL) {
+        warn_of_quotes(lines, line, equal);
+    }
+    return STATUS_OK;
 }
 
 int variables_read(json_t *variables, const char *path, struct error *err)
@@ -108,7 +129,7 @@ int variables_read(json_t *variables, const char *path, struct error *err)
         buf_free(&text);
         return (int)err->code;
     }
-    struct lines lines = {.rest = text.data, .end = text.data + text.len};
+    struct lines lines = {.path = path, .rest = text.data, .end = text.data + text.len};
     int status = STATUS_OK;
     while (status == STATUS_OK && lines.rest != NULL) {
         const size_t number = lines.number + 1;

@@ -1,0 +1,31 @@
+/* `covey expose` and `covey unexpose`, and the exposed ports that other commands show. The rules are those of the
+ * server's service Exposures. */
+#ifndef COVEY_CLI_COMMANDS_NETWORKS_EXPOSE_H
+#define COVEY_CLI_COMMANDS_NETWORKS_EXPOSE_H
+
+#include "client/cli/commands/commands.h"
+
+command_function run_expose, run_unexpose; /* expose.c */
+
+/* ---- expose_list.c ---- */
+
+command_function run_expose_list;
+/* Formats the external end of an exposure, such as "192.0.2.50:80" or "[2001:db8::50]:53/udp". The caller frees it. */
+char *exposure_endpoint(const json_t *exposure);
+/* Returns the health of an exposure from the NetworkLoadBalancerState of its address. */
+const char *exposure_health(const json_t *exposure, const json_t *state);
+/* Prints the section of `info`, if the instance is exposed. */
+void cli_show_exposures(struct cli *cli, struct covey_client *client, const char *instance);
+/* Warns of the ports that still lead to the name of a deleted instance. `arg` is [REMOTE:]NAME. */
+void cli_warn_of_exposures(struct cli *cli, const char *arg);
+/* Gives each exposed instance of the array the key "exposed", with one endpoint on each line. */
+int cli_mark_exposed(struct cli *cli, struct covey_client *client, json_t *instances, bool *any, struct error *err);
+
+/* ---- expose_fallback.c ---- */
+
+/* Carries out an ExposeInstancesRequest on a server of version 0.3, which has only the methods of load balancers. The
+ * caller releases *change, an ExposureChange. */
+int expose__on_older_server(struct cli *cli, struct covey_client *client, const json_t *request, json_t **change,
+                            struct error *err);
+
+#endif

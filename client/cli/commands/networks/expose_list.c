@@ -1,0 +1,193 @@
+/* `covey expose list`, and the exposed ports in `info`, `list` and `delete`. See expose.h. */
+#include "client/cli/commands/networks/expose.h"
+
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
+#include "proto/core/hint.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+char *exposure_endpoint(const json_t *exposure)
+{
+    const char *address = json_text(exposure, "listen_address");
+    const bool is_ipv6 = strchr(address, ':') != NULL;
+    return xasprintf("%s%s%s:%s%s", is_ipv6 ? "[" : "", address, is_ipv6 ? "]" : "", json_text(exposure, "listen_port"),
+                     str_eq(json_text(exposure, "protocol"), "udp") ? "/udp" : "");
+}
+
+/* A backend has an entry for each port that it serves. The first port of a list stands for all. */
+const char *exposure_health(const json_t *exposure, const json_t *state)
+{
+    const json_t *backend = json_object_get(json_object_get(state, "backend_health"), json_text(exposure, "backend"));
+    const json_t *ports = json_object_get(backend, "ports");
+    const long number = strtol(json_text(exposure, "target_port"), NULL, 10);
+    for (size_t i = 0; i < json_array_size(ports); i++) {
+        const json_t *port = json_array_get(ports, i);
+        if (str_eq(json_text(port, "protocol"), json_text(exposure, "protocol")) &&
+            json_integer_value(json_object_get(port, "port")) == number) {
+            return json_text(port, "status");
+        }
+    }
+    return backend != NULL ? "offline" : "unknown";
+}
+
+/* `instance` is "" for all. The caller releases *exposures, an array. */
+static int read_exposures(struct cli *cli, struct covey_client *client, const char *instance, json_t **exposures,
+                          struct error *err)
+{
+    json_t *reply = NULL;
+    const int status =
+        cli_call(cli, client, "Exposures/ListExposures", json_pack("{s:s}", "instance", instance), &reply, err);
+    *exposures = json_array();
+    json_array_extend(*exposures, json_object_get(reply, "exposures"));
+    json_decref(reply);
+    if (status == STATUS_UNIMPLEMENTED) {
+        error_set(err, STATUS_UNIMPLEMENTED, "Listing exposed ports needs servers of version 0.4 or later");
+        return error_hint(err, "until then, use \"%s network load-balancer list\"", cli->program);
+    }
+    return status;
+}
+
+/* ---- expose list ---- */
+
+/* Returns the state of the exposure's address, which `states` keeps for the other exposures; JSON null if unknown. */
+static const json_t *state_of(struct covey_client *client, const json_t *exposure, json_t *states)
+{
+    const char *network = json_text(exposure, "network"), *address = json_text(exposure, "listen_address");
+    char *key = xasprintf("%s %s", network, address);
+    json_t *state = json_object_get(states, key);
+    if (state == NULL) {
+        struct error why = ERROR_INIT;
+        json_t *request = json_pack("{s:s, s:s, s:s}", "network", network, "listen_address", address, "project",
+                                    json_text(exposure, "project"));
+        if (client_call(client, "NetworkLoadBalancers/GetNetworkLoadBalancerState", request, &state, &why) !=
+            STATUS_OK) {
+            fprintf(stderr, "Warning: The health at %s is unknown: %s\n", address, why.text);
+            state = json_null();
+        }
+        json_object_set_new(states, key, state);
+    }
+    free(key);
+    return state;
+}
+
+static int print_exposures(struct cli *cli, struct covey_client *client, json_t *exposures, struct error *err)
+{
+    static const char *const headers[] = {"ADDRESS", "INSTANCE", "INSTANCE PORT", "NETWORK", "HEALTH", "PROJECT"};
+    json_t *states = json_object();
+    struct table table;
+    table_init(&table, headers, sizeof headers / sizeof *headers - !cli_switch(cli, "all-projects"));
+    for (size_t i = 0; i < json_array_size(exposures); i++) {
+        json_t *one = json_array_get(exposures, i);
+        const char *health = exposure_health(one, state_of(client, one, states));
+        char *endpoint = exposure_endpoint(one);
+        const char *const cells[] = {endpoint,
+                                     json_text(one, "instance"),
+                                     json_text(one, "target_port"),
+                                     json_text(one, "network"),
+                                     json_is_true(json_object_get(one, "instance_missing")) ? "instance deleted"
+                                                                                            : health,
+                                     json_text(one, "project")};
+        table_add_row(&table, cells);
+        json_object_set_new(one, "health", json_string(health));
+        free(endpoint);
+    }
+    json_decref(states);
+    return cli_list_end(cli, &table, exposures, err);
+}
+
+int run_expose_list(struct cli *cli, struct error *err)
+{
+    struct covey_client *client = NULL;
+    json_t *exposures = NULL;
+    char *name = NULL;
+    if (cli->argc > 1) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "\"expose list\" takes at most one instance");
+    }
+    const bool done = cli_check_format(cli, err) == STATUS_OK &&
+                      cli_resolve(cli, cli->argc > 0 ? cli->argv[0] : NULL, &client, &name, err) == STATUS_OK &&
+                      read_exposures(cli, client, name, &exposures, err) == STATUS_OK &&
+                      print_exposures(cli, client, exposures, err) == STATUS_OK;
+    json_decref(exposures);
+    free(name);
+    return done ? STATUS_OK : (int)err->code;
+}
+
+/* ---- other commands ---- */
+
+void cli_show_exposures(struct cli *cli, struct covey_client *client, const char *instance)
+{
+    struct error why = ERROR_INIT;
+    json_t *exposures = NULL;
+    if (cli_is_stock(cli)) {
+        return;
+    }
+    if (read_exposures(cli, client, instance, &exposures, &why) != STATUS_OK && why.code != STATUS_UNIMPLEMENTED) {
+        printf("\nExposed:\n  Unknown: %s\n", why.text);
+    }
+    for (size_t i = 0; i < json_array_size(exposures); i++) {
+        const json_t *one = json_array_get(exposures, i);
+        char *endpoint = exposure_endpoint(one);
+        printf("%s  %s leads to port %s\n", i == 0 ? "\nExposed:\n" : "", endpoint, json_text(one, "target_port"));
+        free(endpoint);
+    }
+    json_decref(exposures);
+}
+
+void cli_warn_of_exposures(struct cli *cli, const char *arg)
+{
+    struct covey_client *client = NULL;
+    struct buf endpoints = {0};
+    json_t *exposures = NULL;
+    char *name = NULL;
+    if (!cli_is_stock(cli) && strchr(arg, '/') == NULL &&
+        cli_resolve(cli, arg, &client, &name, ERROR_IGNORED) == STATUS_OK) {
+        read_exposures(cli, client, name, &exposures, ERROR_IGNORED); /* the deletion has succeeded anyway */
+    }
+    for (size_t i = 0; i < json_array_size(exposures); i++) {
+        char *endpoint = exposure_endpoint(json_array_get(exposures, i));
+        buf_printf(&endpoints, "%s%s", i > 0 ? ", " : "", endpoint);
+        free(endpoint);
+    }
+    if (endpoints.len > 0) {
+        const char *project = cli_flag(cli, "project");
+        fprintf(stderr,
+                "Warning: The next instance named %s will be exposed at %s. To prevent that, run "
+                "\"%s unexpose %s%s%s\".\n",
+                name, endpoints.data, cli->program, arg, project != NULL ? " --project " : "",
+                project != NULL ? project : "");
+    }
+    buf_free(&endpoints);
+    json_decref(exposures);
+    free(name);
+}
+
+int cli_mark_exposed(struct cli *cli, struct covey_client *client, json_t *instances, bool *any, struct error *err)
+{
+    json_t *exposures = NULL, *texts = json_object();
+    const int status = read_exposures(cli, client, "", &exposures, err);
+    for (size_t i = 0; i < json_array_size(exposures); i++) {
+        const json_t *one = json_array_get(exposures, i);
+        char *key = xasprintf("%s/%s", json_text(one, "project"), json_text(one, "instance"));
+        char *endpoint = exposure_endpoint(one);
+        const char *earlier = json_text(texts, key);
+        json_object_set_new(texts, key, json_sprintf("%s%s%s", earlier, *earlier != '\0' ? "\n" : "", endpoint));
+        free(endpoint);
+        free(key);
+    }
+    *any = false;
+    for (size_t i = 0; i < json_array_size(instances); i++) {
+        json_t *instance = json_array_get(instances, i);
+        char *key = xasprintf("%s/%s", json_text(instance, "project"), json_text(instance, "name"));
+        if (json_object_get(texts, key) != NULL) {
+            json_object_set(instance, "exposed", json_object_get(texts, key));
+            *any = true;
+        }
+        free(key);
+    }
+    json_decref(texts);
+    json_decref(exposures);
+    return status;
+}
