@@ -330,6 +330,16 @@ info rX
 
 VOLATILE = re.compile(r"(hwaddr|uuid|created_at|instance-id|line|space used|Bytes \w+|Packets \w+|PID|Memory \(\w+\)|Created|Last Used):? \S+( \d\d:\d\d)?")
 
+LXC_TIME, COVEY_TIME = r"\w{3} \d+, \d{4} at \d+:\d\d[ap]m \(UTC\)", r"\d{4}/\d\d/\d\d \d\d:\d\d \S+"
+
+
+def without_times(result, pattern):
+    """Under its own name, covey has one format for the times in tables, which also changes the columns' widths."""
+    code, text = result
+    if text.startswith("+-") and re.search(pattern, text):
+        text = re.sub(r"([ -])\1+", r"\1", re.sub(pattern, "TIME", text))
+    return code, text
+
 
 def result_of(run, line, name, names):
     """What a client makes of the line, without what differs by design."""
@@ -362,6 +372,8 @@ def compare(member, commands, in_turn=False, own=None, **names):
         results = zip(*[[result_of(run, line, name, names) for line in lines] for run, name in clients])
     else:
         results = ([result_of(run, line, name, names) for run, name in clients] for line in lines)
+    if own is None:
+        results = ((without_times(by_lxc, LXC_TIME), without_times(by_covey, COVEY_TIME)) for by_lxc, by_covey in results)
     return [f"{line}\n  lxc:   {by_lxc}\n  covey: {by_covey}"
             for line, (by_lxc, by_covey) in zip(lines, results) if by_lxc != by_covey]
 

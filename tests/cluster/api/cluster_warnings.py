@@ -187,8 +187,8 @@ def warnings_api():
     assert covey("warning", "list", "-f", "csv").stdout == ""
     assert covey("warning", "list", "--all", "-f", "csv").stdout.startswith(f"{uuid},{OFFLINE},ACKNOWLEDGED,LOW,1,,node3,")
     rest.put(path, {"status": "new"})
-    for form in ("csv", "table"):
-        assert covey("warning", "list", "-f", form).stdout == cluster[1].lxc("warning", "list", "--format", form).stdout != "", form
+    for words in (("--format", "csv"), ("-c", "utSscpL")):  # a table has covey's own format of times
+        assert covey("warning", "list", *words).stdout == cluster[1].lxc("warning", "list", *words).stdout != "", words
     assert f"uuid: {uuid}\n" in covey("warning", "show", uuid).stdout
     covey("warning", "ack", uuid)
     assert rest.get(path)["status"] == "acknowledged"

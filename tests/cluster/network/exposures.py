@@ -1,0 +1,100 @@
+"""What `covey expose` does can be listed, seen on the instance, and undone."""
+import json
+
+from harness import Member, main, needs_covey, refused, test, wait_until
+from overlay_cluster import NAME, PORT, SECONDS, OverlayCluster
+from published import answers, serve
+from replicated import fails
+
+ADDRESS, SECOND, OWN = "192.0.2.50", "192.0.2.51", "192.0.2.11"
+BALANCERS = f"/1.0/networks/{NAME}/load-balancers"
+
+
+def exposed(member: Member, query: str = "") -> set[str]:
+    return {f"{one['listen_address']}:{one['listen_port']} {one['instance']}"
+            for one in member.rest.get(f"/1.0/exposures?{query}")}
+
+
+def expose(member: Member, address: str, port: int, *instances: str, project: str = "default") -> None:
+    member.rest.post(f"/1.0/exposures?project={project}", {
+        "instances": instances, "listen_address": address, "ports": [{"listen_port": port, "target_port": PORT}]})
+
+
+def check_refusals(member: Member) -> None:
+    said = fails(member, "cannot be a failover address", "expose", "web", "--address", OWN, "--port", "80")
+    assert 'set "failover"' not in said, said
+    fails(member, 'Instance "wep" not found', "expose", "wep", "--address", ADDRESS, "--port", "80")
+    refused(400, "from 1 to 65535", expose, member, ADDRESS, 0, "web")
+    refused(400, "instance or a listen address", member.rest.post, "/1.0/exposures/undo", {})
+    assert member.rest.get(BALANCERS) == []
+
+
+def check_views(member: Member) -> None:
+    endpoint = f"{ADDRESS}:{PORT}"
+    assert f"Exposed:\n  {endpoint} leads to port {PORT}\n" in member.covey("info", "web").stdout
+    assert endpoint in member.covey("list").stdout and "EXPOSED" not in member.covey("list", "idle").stdout
+    assert member.covey("list", "-f", "csv", "-c", "nx").stdout == f"idle,\nweb,{endpoint}\n"
+    assert ADDRESS not in member.covey("list", "-f", "csv").stdout + member.covey("list", "-f", "json").stdout
+    row = f"{endpoint},web,{PORT},{NAME},online\n"
+    wait_until(lambda: member.covey("expose", "list", "-f", "csv").stdout == row, SECONDS, "a healthy port")
+    assert json.loads(member.covey("expose", "list", "idle", "-f", "json").stdout) == []
+
+
+def check_projects(member: Member) -> None:
+    """Another project has an instance of the same name, at the same address."""
+    member.rest.post("/1.0/projects", {"name": "team", "config": {"features.profiles": "false"}})
+    member.covey("init", "--empty", "web", "--project", "team")
+    expose(member, ADDRESS, 82, "web", project="team")
+    assert exposed(member, "project=team") == {f"{ADDRESS}:82 web"}
+    assert exposed(member, "all-projects=true") - exposed(member) == {f"{ADDRESS}:82 web"}
+    member.covey("unexpose", "--address", ADDRESS, "--project", "team")
+    assert exposed(member, "all-projects=true") == exposed(member) == {f"{ADDRESS}:{PORT} web"}
+
+
+def check_partial_undo(member: Member) -> None:
+    expose(member, ADDRESS, 81, "web", "idle")
+    expose(member, SECOND, 81, "idle")
+    before = exposed(member)
+    fails(member, '"wep" is not exposed', "unexpose", "idle", "wep")
+    fails(member, "Port 99 is not exposed", "unexpose", "idle", "--port", "81", "--port", "99")
+    assert exposed(member) == before
+    member.covey("unexpose", "web", "--port", "81")
+    assert before - exposed(member) == {f"{ADDRESS}:81 web"}
+
+    warning = member.covey("delete", "idle").stderr
+    assert f"{ADDRESS}:81, {SECOND}:81" in warning and '"covey unexpose idle"' in warning, warning
+    assert "instance deleted" in member.covey("expose", "list", "idle").stdout
+    said = member.covey("unexpose", "idle").stdout
+    assert f"{SECOND} is free" in said and f"{ADDRESS} is free" not in said, said
+    assert [one["name"] for one in member.rest.get(f"{BALANCERS}/{ADDRESS}")["backends"]] == [f"web:{PORT}"]
+
+
+@test(300)
+def exposures_are_shown_and_undone() -> None:
+    needs_covey("LXD has no exposures")
+    cluster = OverlayCluster(1)
+    member = cluster[1]
+    cluster.outside.run("ip", "addr", "add", "192.0.2.200/24", "dev", "bridge0")
+    member.shell("ip", "addr", "add", f"{OWN}/24", "dev", "eth0")
+    cluster.create_overlay()
+    web = cluster.launch("web", member)
+    serve(web)
+    member.covey("init", "--empty", "idle")
+    check_refusals(member)
+
+    member.covey("expose", "web", "--address", ADDRESS, "--port", str(PORT))
+    wait_until(lambda: answers(cluster.outside, ADDRESS), SECONDS, "the service")
+    check_views(member)
+    check_projects(member)
+    check_partial_undo(member)
+    wait_until(lambda: answers(cluster.outside, ADDRESS), SECONDS, "the remaining port")
+
+    member.rest.post(BALANCERS, {
+        "listen_address": SECOND, "backends": [{"name": "by-address", "target_address": web.ipv4}],
+        "ports": [{"protocol": "tcp", "listen_port": "80,90", "target_backend": ["by-address"]}]})
+    assert f"{SECOND}:80,90 web" in exposed(member, "instance=web")
+    member.covey("unexpose", "web")
+    assert member.rest.get(BALANCERS) == [] and not answers(cluster.outside, ADDRESS)
+
+
+main()
