@@ -8,7 +8,7 @@ import harness
 from harness import ROOT, main, test
 
 WORLDS = ("single", "timers", "names", "debian13", "asan", "tsan")
-MODULES = ("discovery", "fuse_connections", "leftovers", "lint_suites", "scheduler", "suites")
+MODULES = ("discovery", "fuse_connections", "host_addresses", "leftovers", "lint_suites", "scheduler", "suites")
 COPIED = (".ci/run", ".gitignore", "tests/run", "tests/release.py", "tests/runner.py",
           *(f"tests/lib/{name}.py" for name in MODULES))
 LONG = [f"long_{number}" for number in range(12)]

@@ -22,6 +22,7 @@ import tempfile
 import time
 import traceback
 
+import host_addresses
 import leftovers
 import user_host
 import worlds
@@ -187,6 +188,7 @@ class Member:
     """One daemon. `name` is its member name, `address` what members and clients use."""
 
     launcher = ()  # words before the daemon's command, e.g. those that enter a network namespace
+    has_addresses = True  # false from a power loss until the next start
 
     def __init__(self, index, host, name=None, core_host=None):
         self.test = CURRENT
@@ -217,6 +219,7 @@ class Member:
 
     def start(self, wait=True, extra=()):
         assert not self.alive(), f"{self.name} runs already"
+        host_addresses.give_back(self)
         worlds.CURRENT.starting(self)
         if peer_is_lxd():
             command = [shutil.which("lxd"), "--logfile", self.logfile, "--group", "root"]
@@ -382,7 +385,8 @@ class Member:
 
     def members(self):
         """Member records by name, as this member tells."""
-        return {one["server_name"]: one for one in self.rest.get("/1.0/cluster/members?recursion=1")}
+        return {one["server_name"]: one for one in self.rest.get("/1.0/cluster/members?recursion=1")
+                if one["server_name"] != worlds.CURRENT.hidden_member}
 
     def status(self, digest=True):
         """State of the replica (covey only)."""

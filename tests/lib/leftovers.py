@@ -12,6 +12,7 @@ import sys
 import time
 
 import fuse_connections
+import host_addresses
 
 GONE_SECONDS = 10  # how long a killed process may take to vanish
 KERNEL_THREAD = 0x00200000  # among the flags in /proc/PID/stat
@@ -79,8 +80,19 @@ def named(program, variable):
             and variable.encode() in _read(f"/proc/{pid}/environ").split(b"\0")]
 
 
-def power_off(member):
-    """Its daemon, its watchdog and its containers are gone at once."""
+def power_off(member, silently=False):
+    """The host's processes are gone at once, and so are its addresses, until the member is started again.
+
+    Its peers see their connections close and get "no route to host". With `silently`, they only get timeouts."""
+    if silently:
+        host_addresses.take_away(member, silently=True)
+    kill_host_processes(member)
+    if not silently:
+        host_addresses.take_away(member, silently=False)
+
+
+def kill_host_processes(member):
+    """The member's daemon, watchdog and containers are gone at once, but its host still answers a ping."""
     member.process.send_signal(signal.SIGSTOP)
     killed = set()
     while found := processes(member.dir) - {member.process.pid}:  # the watchdog puts another in the place of one that was killed
@@ -183,7 +195,7 @@ def _alive(pid):
 
 
 def clean(test_id, record=None, keep=False):
-    """Removes everything of the test; says what was left, one line each. `record` has lines "netns NAME", "link NAME", "dir PATH"."""
+    """Removes everything of the test; says what was left, one line each. `record` has lines "netns NAME", "link NAME", "nft TABLE", "dir PATH"."""
     said = []
     killed = kill_all(test_id)
     if killed:
@@ -202,6 +214,8 @@ def clean(test_id, record=None, keep=False):
         kind, _, name = line.partition(" ")
         if kind == "dir":
             folders.append(name)
+        elif kind == "nft":
+            subprocess.run(["nft", "delete", "table", "inet", name], stderr=subprocess.DEVNULL, check=False)
         elif kind in ("netns", "link"):
             command = ["ip", "netns", "del", name] if kind == "netns" else ["ip", "link", "del", name]
             if subprocess.run(command, stderr=subprocess.DEVNULL, check=False).returncode == 0:

@@ -16,6 +16,7 @@ import awkward_names
 class World:
     """The usual world, which changes nothing."""
     clustered = True
+    hidden_member = None  # the name of a member that the world has added, which Member.members() leaves out
     wait_factor = 1
 
     def entered(self):

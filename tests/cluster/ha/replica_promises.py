@@ -43,7 +43,10 @@ def stopped_instance_waits_unless_its_replicas_are_current() -> None:
     assert len(waiting) == 2 and all("covey replica promote" in str(one) for one in waiting), waiting
     first.covey("replica", "promote", "promoted", "--force", seconds=2 * SECONDS)
     assert locations(first)["promoted"] != home.name and locations(first)["behind"] == home.name
+    wait_until(lambda: first.members()[home.name]["status"] == "Evacuated", SECONDS, "the healing")
     home.start()
+    wait_until(lambda: first.rest.get("/1.0/instances/behind")["status"] == "Stopped", SECONDS, "the member's return")
+    first.covey("cluster", "restore", home.name, "--force", seconds=2 * SECONDS)
     cluster.wait_online()
     assert read(first, "behind") == "paid\n"
     assert not problems(first, "failover-suspended")

@@ -202,7 +202,7 @@ def replica_volumes():
     digest = run(leader, "cat /root/bulk /data/bulk | sha256sum")
     used = disk_usage(leader)
 
-    leftovers.power_off(home)
+    leftovers.kill_host_processes(home)
     found = wait_until(lambda: (now := rest.get("/1.0/instances/db"))["location"] != home.name
                        and now["status"] == "Running" and now, 90, "the failover")
     heir = next(one for one in cluster if one.name == found["location"])

@@ -232,10 +232,10 @@ def replicas_take_over():
     wait_until(lambda: rests(third, "c1-lost"), 30, "the former member's answer")
     wait_until(lambda: "replicas.lost instance=c1" in first.log_tail(1000), 30, "the loss in its log")
 
-    # The whole host fails.
+    # The instance dies together with the daemon and the watchdog.
     cluster.wait_online()
     replicate(third, "three")
-    fourth = lost(cluster, third, leftovers.power_off)
+    fourth = lost(cluster, third, leftovers.kill_host_processes)
     assert run(fourth, "c1", "cat /root/data") == "three\n"
     third.start()
     wait_until(lambda: rests(fourth, "c1-lost2"), 30, "the former member's answer")
