@@ -2,6 +2,7 @@
 import base64
 import json
 import os
+import shutil
 import sqlite3
 import time
 
@@ -234,6 +235,15 @@ def recovered_by_mistake():
     for member in majority:
         member.wait_ready()
         assert names(member) == kept, names(member)
+
+    # The manual's steps to keep the majority.
+    lone.stop()
+    majority[0].covey("cluster", "remove", "--force", "--yes", lone.name)
+    shutil.rmtree(lone.dir)
+    os.mkdir(lone.dir, 0o711)
+    lone.start().join(majority[0])
+    voters_again(cluster)
+    assert names(lone) == kept, names(lone)
 
 
 @test(240)
