@@ -190,7 +190,6 @@ int devices__apply(const struct host_job *job, const InstanceSpec *spec, struct 
         clear_removed_nics(&view, json_object_get(record, "now"));
         status = update_devices(&view, &owner, record, err);
         if (status == STATUS_OK) {
-            tpms__tidy(&view);
             device_record__watch(host, one->key, record);
             build_response(&view, out);
         }

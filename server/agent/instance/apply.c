@@ -148,7 +148,7 @@ static int check_limits(struct host *host, const InstanceSpec *spec, struct erro
 {
     char *key = instances__key(spec->project, spec->name);
     const struct runtime *runtime = instances__runtime(host, key);
-    int status = kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err);
+    int status = kernel_modules_need(config__get(spec, "linux.kernel_modules"), false, err);
     if (status == STATUS_OK && runtime->check_limits != NULL && !has_limits(host, spec)) {
         json_t *values = compute_limits(host, spec, err);
         status = values != NULL ? runtime->check_limits(host, key, values, err) : (int)err->code;
@@ -158,85 +158,78 @@ static int check_limits(struct host *host, const InstanceSpec *spec, struct erro
     return status != STATUS_OK ? explain_limits(spec, err) : STATUS_OK;
 }
 
-/* Changes nothing, and needs no job, so that a refusal takes precedence over a busy instance. */
-static int check_change(struct host *host, const InstanceSpec *spec, bool runs, struct error *err)
+int instances__check_change(struct host *host, const InstanceSpec *spec, bool runs, struct error *err)
 {
-    if (instances__validate(host, spec, err) != STATUS_OK || volumes__root_check_limit(host, spec, err) != STATUS_OK) {
+    if (instances__validate(host, spec, err) != STATUS_OK) {
         return (int)err->code;
     }
     return runs ? check_limits(host, spec, err) : STATUS_OK;
 }
 
-/* These settings need no job. */
 static int follow_settings(struct host *host, const InstanceSpec *spec, struct error *err)
 {
     health__follow(host, spec, false);
     return configure_capture(host, spec, err);
 }
 
-static bool is_running(const struct host_job *job)
-{
-    return job != NULL && instances__alive(instances__look(job->host, job->instance, NULL));
-}
-
-static int apply_limits(const struct host_job *job, const InstanceSpec *spec, struct error *err)
+int instances__apply_limits(const struct host_job *job, const InstanceSpec *spec, struct error *err)
 {
     atomic_fetch_add(&updates, 1);
-    const int status = is_running(job) ? update_limits(job, spec, err) : STATUS_OK;
+    const int status = update_limits(job, spec, err);
     atomic_fetch_sub(&updates, 1);
-    return status != STATUS_OK ? explain_limits(spec, err) : STATUS_OK;
+    return status == STATUS_OK ? follow_settings(job->host, spec, err) : explain_limits(spec, err);
 }
 
-static int begin_job(struct host *host, const InstanceSpec *spec, struct apply_options options, struct host_job **out,
-                     struct error *err)
+int instances__resize_root(const struct host_job *job, const InstanceSpec *spec, bool runs, struct error *err)
 {
-    const struct host_job_request request = {.spec = spec, .call = options.call, .until_ms = options.until_ms};
-    return host_job_begin_if_known(host, request, out, err);
+    if ((runs && disk_growth__check_root(job, spec, err) != STATUS_OK) ||
+        volumes__root_limit(job->host, spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return runs ? disk_growth__grow_root(job, spec, err) : STATUS_OK;
 }
 
-/* Changes on this member wait for the sweep, so the sweep must not wait for a busy container without need. */
-static int repair_running(struct host *host, const InstanceSpec *spec, struct apply_options options, struct error *err)
+/* ---- for leaders before version 0.4 ---- */
+
+/* Their changes wait for their sweep, so the sweep must not wait for a busy container without need. */
+static int confirm_limits(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    if (kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err) != STATUS_OK) {
+        return error_prefix(err, "Instance \"%s\"", spec->name);
+    }
+    return follow_settings(host, spec, err);
+}
+
+static int apply_with_job(struct host *host, const InstanceSpec *spec, struct apply_options options, bool resizes,
+                          struct error *err)
 {
     AUTO(host_job_end) struct host_job *job = NULL;
-    if (follow_settings(host, spec, err) != STATUS_OK) {
+    const struct host_job_request request = {
+        .kind = HOST_JOB_APPLY, .spec = spec, .call = options.call, .until_ms = options.until_ms};
+    if (host_job_begin(host, request, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (has_limits(host, spec)) {
-        return kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err) != STATUS_OK
-                   ? error_prefix(err, "Instance \"%s\"", spec->name)
-                   : STATUS_OK;
-    }
-    return begin_job(host, spec, options, &job, err) == STATUS_OK ? apply_limits(job, spec, err) : (int)err->code;
-}
-
-static int change_running(const struct host_job *job, const InstanceSpec *spec, bool keeps_root, struct error *err)
-{
-    if (disk_growth__check_root(job, spec, err) != STATUS_OK) {
+    const bool runs = instances__alive(instances__status(host, spec, NULL));
+    if (runs && (disk_growth__check_root(job, spec, err) != STATUS_OK ||
+                 instances__apply_limits(job, spec, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    if (!keeps_root && (volumes__root_limit(job->host, spec, err) != STATUS_OK ||
-                        disk_growth__grow_root(job, spec, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    return follow_settings(job->host, spec, err) == STATUS_OK ? apply_limits(job, spec, err) : (int)err->code;
+    return resizes ? instances__resize_root(job, spec, runs, err) : STATUS_OK;
 }
 
 int instances__apply(struct host *host, const InstanceSpec *spec, struct apply_options options, struct error *err)
 {
-    AUTO(host_job_end) struct host_job *job = NULL;
     if (instances__check_spec(spec, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool runs = instances__alive(instances__status(host, spec, NULL));
-    if (options.running_only) {
-        return runs ? repair_running(host, spec, options, err) : STATUS_OK;
+    const bool resizes = !options.running_only && !options.keeps_root && spec->pool != NULL;
+    if (options.running_only && runs && has_limits(host, spec)) {
+        return confirm_limits(host, spec, err);
     }
-    if (check_change(host, spec, runs, err) != STATUS_OK ||
-        (runs && begin_job(host, spec, options, &job, err) != STATUS_OK)) {
+    if (!options.running_only && (instances__check_change(host, spec, runs, err) != STATUS_OK ||
+                                  volumes__root_check_limit(host, spec, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    if (is_running(job)) {
-        return change_running(job, spec, options.keeps_root, err);
-    }
-    return options.keeps_root ? STATUS_OK : volumes__root_limit(host, spec, err);
+    return runs || resizes ? apply_with_job(host, spec, options, resizes, err) : STATUS_OK;
 }

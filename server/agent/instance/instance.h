@@ -11,6 +11,7 @@ struct runtime_arrival;
 struct volume_content;
 
 void instances__bind(struct host *host);
+void changes__bind(struct host *host);
 
 /* ---- lifecycle.c ---- */
 
@@ -49,13 +50,19 @@ int instances__freeze(const struct host_job *job, bool unfreeze, struct error *e
 
 /* Checks that this host can provide the limits, ID map, kernel modules, raw.lxc lines and devices. */
 int instances__validate(struct host *host, const InstanceSpec *spec, struct error *err);
+/* The same, and for a running instance what its runtime knows about the limits. Changes nothing, and needs no job. */
+int instances__check_change(struct host *host, const InstanceSpec *spec, bool runs, struct error *err);
+/* Gives a running instance all its limits or none, and its other live settings. */
+int instances__apply_limits(const struct host_job *job, const InstanceSpec *spec, struct error *err);
+int instances__resize_root(const struct host_job *job, const InstanceSpec *spec, bool runs, struct error *err);
+
 struct apply_options {
     bool running_only; /* skips stopped instances, the validation and the root's size */
     bool keeps_root;   /* only validates the root's size */
     struct rpc_call *call;
     int64_t until_ms; /* monotonic; an instance that is still busy then fails with CAUSE_BUSY */
 };
-/* Validates the configuration, resizes the root, and applies the limits of a running instance: all of them or none. */
+/* For leaders before version 0.4: checks the configuration, and applies the limits and the size. */
 int instances__apply(struct host *host, const InstanceSpec *spec, struct apply_options options, struct error *err);
 /* Records the limits with which a container starts. */
 int limits__remember(struct host *host, const InstanceSpec *spec, struct error *err);

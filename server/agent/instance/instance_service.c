@@ -6,7 +6,6 @@
 #include "logs.h"
 #include "saved_state.h"
 #include "server/agent/application/application.h"
-#include "server/agent/storage/idmaps.h"
 #include "status_streams.h"
 #include "templates.h"
 #include "usage.h"
@@ -72,31 +71,6 @@ static int freeze_instance(struct rpc_call *call, const Covey__Internal__V1__Fre
         return (int)err->code;
     }
     return instances__freeze(job, request->unfreeze, err);
-}
-
-/* A busy instance does not keep the others from getting their limits, nor does any failure with running_only. */
-static int apply_instances(struct rpc_call *call, const Covey__Internal__V1__ApplyInstancesRequest *request,
-                           Covey__Internal__V1__InstanceKeys **response, struct error *err, void *ud)
-{
-    int status = STATUS_OK;
-    const int64_t wait_ms = request->busy_wait_ms > 0 ? request->busy_wait_ms : HOST_BUSY_WAIT_MS;
-    const struct apply_options options = {.running_only = request->running_only,
-                                          .keeps_root = request->keeps_roots,
-                                          .call = call,
-                                          .until_ms = time_mono_ms() + wait_ms};
-    bool refused = false; /* a refusal of the change takes precedence over a busy instance */
-    for (size_t i = 0; i < request->n_specs && (!refused || request->running_only); i++) {
-        struct error one = ERROR_INIT;
-        if (instances__apply(ud, request->specs[i], options, &one) && !refused) {
-            refused = one.cause != CAUSE_BUSY;
-            *err = one;
-            status = (int)one.code;
-        }
-    }
-    if (!status && request->n_specs == 1 && !request->running_only) {
-        idmap__next(ud, request->specs[0], rpc_arena(call), response);
-    }
-    return status;
 }
 
 static int follow_guest_socket(struct rpc_call *call, const InstanceSpec *request, Covey__V1__Empty **response,
@@ -215,7 +189,6 @@ void instances__bind(struct host *host)
         RPC_METHOD(Internal_Agent, StartInstance, start_instance),
         RPC_METHOD(Internal_Agent, StopInstance, stop_instance),
         RPC_METHOD(Internal_Agent, FreezeInstance, freeze_instance),
-        RPC_METHOD(Internal_Agent, ApplyInstances, apply_instances),
         RPC_METHOD(Internal_Agent, FollowGuestSocket, follow_guest_socket),
         RPC_METHOD(Internal_Agent, GetInstanceState, get_instance_state),
         RPC_METHOD(Internal_Agent, ListInstances, list_instances),
@@ -236,4 +209,5 @@ void instances__bind(struct host *host)
         RPC_METHOD(Internal_Agent, DeleteTemplate, delete_template),
     };
     rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+    changes__bind(host);
 }

@@ -10,6 +10,7 @@ int container__configure(struct runtime_start *start, struct error *err);
 int container__start(struct runtime_start *start, struct error *err);
 int container__check_limits(const struct host *host, const InstanceSpec *spec, struct error *err);
 json_t *container__describe_limits(const struct host *host, const InstanceSpec *spec, struct error *err);
+int container__check_memory(struct host *host, const char *key, json_t *values, struct error *err);
 int container__kill(struct host *host, const char *key, struct error *err);
 void container__metrics(struct host *host, const InstanceStatus *instance, const struct mounts *mounts,
                         struct arena *arena, struct metrics *out);

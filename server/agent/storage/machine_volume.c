@@ -3,6 +3,7 @@
 
 #include "disk.h"
 #include "partition_table.h"
+#include "proto/core/cleanup.h"
 #include "server/agent/storage/drivers/raw_images.h"
 #include "server/model/file_flags.h"
 #include "server/model/instance_type.h"
@@ -122,16 +123,20 @@ int machine_volume__prepare(const struct pool *pool, const char *volume, struct 
 }
 
 /* The file system never shrinks, so it may be larger than the disk needs. */
-static int grow_file_system(const struct pool *pool, const char *volume, int64_t disk_bytes, struct error *err)
+/* A file system without a fixed size holds any disk. */
+static bool holds_disk(const struct pool *pool, const char *volume, int64_t disk_bytes)
 {
     struct statfs fs;
-    if (!pool->driver->sized) {
-        return STATUS_OK;
-    }
-    char *rootfs = xasprintf("%s/rootfs", volume);
-    const bool fits = statfs(rootfs, &fs) == 0 && (int64_t)fs.f_blocks * fs.f_bsize - STATE_BYTES >= disk_bytes;
-    free(rootfs);
-    return fits ? STATUS_OK : pool->driver->volume_resize(volume, machine_volume__capacity(pool, disk_bytes), err);
+    AUTO(free_memory) char *rootfs = xasprintf("%s/rootfs", volume);
+    return !pool->driver->sized ||
+           (statfs(rootfs, &fs) == 0 && (int64_t)fs.f_blocks * fs.f_bsize - STATE_BYTES >= disk_bytes);
+}
+
+static int grow_file_system(const struct pool *pool, const char *volume, int64_t disk_bytes, struct error *err)
+{
+    return holds_disk(pool, volume, disk_bytes)
+               ? STATUS_OK
+               : pool->driver->volume_resize(volume, machine_volume__capacity(pool, disk_bytes), err);
 }
 
 static int read_size(const char *volume, int64_t *bytes, struct error *err)
@@ -152,6 +157,40 @@ int machine_volume__check_size(const char *volume, int64_t size, struct error *e
                          (long long)current);
     }
     return STATUS_OK;
+}
+
+/* Seeking fails beyond the largest file that the file system supports, and writes nothing. */
+static int check_file_size(const char *volume, int64_t bytes, struct error *err)
+{
+    AUTO(close_descriptor) int fd = -1;
+    if (machine_volume__open_disk(volume, false, &fd, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return lseek(fd, bytes, SEEK_SET) < 0 && errno == EINVAL
+               ? error_errno(err, EFBIG, "This storage pool cannot hold a disk of %lld bytes", (long long)bytes)
+               : STATUS_OK;
+}
+
+int machine_volume__check_growth(const struct pool *pool, const char *volume, int64_t size, int64_t *taken,
+                                 struct error *err)
+{
+    const int64_t wanted = machine_volume__round(size);
+    if (size == 0) {
+        return STATUS_OK;
+    }
+    if (machine_volume__check_size(volume, size, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (raw_image__exists(volume) || wanted <= disk__size(volume)) {
+        return STATUS_OK;
+    }
+    if (check_file_size(volume, wanted, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return holds_disk(pool, volume, wanted) || pool->driver->volume_check_resize == NULL
+               ? STATUS_OK
+               : pool->driver->volume_check_resize(pool, volume, machine_volume__capacity(pool, wanted), true, taken,
+                                                   err);
 }
 
 int machine_volume__grow(const struct pool *pool, const char *volume, int64_t size, struct error *err)

@@ -31,6 +31,9 @@ int machine_volume__size_new(const struct pool *pool, const char *volume, int64_
 int machine_volume__grow(const struct pool *pool, const char *volume, int64_t size, struct error *err);
 /* Fails if that size would make the disk smaller. */
 int machine_volume__check_size(const char *volume, int64_t size, struct error *err);
+/* Also fails if the pool cannot hold that size. Sets *taken as the driver's `volume_check_resize` does. */
+int machine_volume__check_growth(const struct pool *pool, const char *volume, int64_t size, int64_t *taken,
+                                 struct error *err);
 /* Grows a file system of a fixed size, so that it holds so many bytes besides the disk. Uses only the pool's driver. */
 int machine_volume__make_space(const struct pool *pool, const char *volume, int64_t bytes, struct error *err);
 

@@ -244,6 +244,13 @@ static int change_rows(struct restore *in, struct error *err)
     char *due = ask_text(in->db, "SELECT name FROM sqlite_master WHERE name = 'instances_due_starts'", NULL);
     status = status == STATUS_OK && due != NULL ? run(in->db, err, "DELETE FROM instances_due_starts", NULL, NULL, NULL) : status;
     free(due);
+    /* Instances that keep running may have the limits of a later configuration. */
+    char *changes = ask_text(in->db, "SELECT name FROM sqlite_master WHERE name = 'instances_changes'", NULL);
+    if (status == STATUS_OK && changes != NULL) {
+        status = run(in->db, err, "INSERT INTO instances_changes (instance_id, generation, parts) SELECT id, 1, 1 FROM instances WHERE power = 'running'"
+                                  " ON CONFLICT (instance_id) DO UPDATE SET generation = generation + 1, parts = parts | 1", NULL, NULL, NULL);
+    }
+    free(changes);
     if (status == STATUS_OK && in->standalone) {
         return run(in->db, err, "UPDATE nodes SET fingerprint = ?1", own->fingerprint, NULL, NULL);
     }

@@ -6,7 +6,6 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/admission/nics.h"
-#include "server/services/instances/change/apply_order.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/halted.h"
@@ -347,10 +346,7 @@ static int store_with_volumes_locked(struct run *run, struct error *err)
     if (hold_replaced(recovery, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    apply_order_begin_change(recovery->member); /* the backup has its own limits */
-    const int status = write_step(run, write_objects, recovery, err);
-    apply_order_end_change(recovery->member);
-    return status;
+    return write_step(run, write_objects, recovery, err);
 }
 
 static int write_restarts(struct sql *sql, void *ud, struct buf *result, struct error *err)

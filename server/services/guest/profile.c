@@ -1,10 +1,13 @@
-/* Applies a profile's change to the guests of its instances: renews cloud-init's instance ID, changes devices, emits
+/* Applies a profile's change to its instances: renews cloud-init's instance ID, requests their passes, emits
  * events, and opens or closes the socket. Runs on the leader and may block. */
 #include "guest.h"
 
 #include "deferred_events.h"
 #include "server/cluster/members.h"
-#include "server/services/instances/change/apply.h"
+#include "server/services/instances/admission/nics.h"
+#include "server/services/instances/apply/host_spec.h"
+#include "server/services/instances/apply/pass.h"
+#include "server/services/instances/apply/pending.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/run/power.h"
@@ -103,6 +106,11 @@ static size_t join_audience(struct profile_change *change, size_t index, bool sh
     return (found->count == 1 ? bytes : 0) + (strlen(instance->name) + 1) * (own.before.count + own.after.count);
 }
 
+static unsigned parts_of(const struct profile_change *change, size_t index)
+{
+    return change_parts(&change->before[index].expanded, &change->after[index].expanded);
+}
+
 /* Loads the instances, and decides whether their events fit into the log entry of the change. */
 static int plan_events(struct sql *sql, void *ud, struct error *err)
 {
@@ -114,7 +122,7 @@ static int plan_events(struct sql *sql, void *ud, struct error *err)
     }
     for (size_t i = 0; i < change->count && bytes <= GUEST_WRITE_BYTES_MAX; i++) {
         bytes += join_audience(change, i, shares);
-        if (apply_follows(&change->before[i].expanded, &change->after[i].expanded)) {
+        if ((parts_of(change, i) & CHANGE_DEVICES) != 0) {
             bytes += device_bytes(&change->before[i].expanded.devices);
         }
     }
@@ -134,17 +142,35 @@ static void emit_to_audiences(const struct profile_change *change)
     }
 }
 
-/* A running instance stays marked until it has its devices, so the sweep finishes a change that was interrupted. */
-static int store_effects(struct sql *sql, const struct instance *before, const struct instance *after, bool emits,
-                         struct arena *arena, struct error *err)
+/* A start changes the power state before it reads the configuration, so an instance at rest needs only its size. */
+static int mark_pending(struct sql *sql, const struct instance *before, const struct instance *after, bool emits,
+                        struct arena *arena, struct error *err)
 {
     struct power power;
+    struct pending pending;
+    unsigned parts = change_parts(&before->expanded, &after->expanded);
+    if (parts == 0) {
+        return STATUS_OK;
+    }
     if (power_read(sql, after->id, arena, &power, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool may_run = power_should_run(power.state) || power_awaits_exit(power.state);
-    if (may_run && apply_follows(&before->expanded, &after->expanded) &&
-        guest_devices_mark(sql, after->id, emits ? &before->expanded.devices : NULL, err) != STATUS_OK) {
+    if (power.state == POWER_OFF || power.state == POWER_STOPPED) {
+        parts = change_parts_when_stopped(&before->expanded, &after->expanded);
+    }
+    if (parts == 0) {
+        return STATUS_OK;
+    }
+    if (pending_read(sql, after->id, arena, &pending, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return pending_raise(sql, &pending, parts, emits ? &before->expanded.devices : NULL, arena, err);
+}
+
+static int store_effects(struct sql *sql, const struct instance *before, const struct instance *after, bool emits,
+                         struct arena *arena, struct error *err)
+{
+    if (mark_pending(sql, before, after, emits, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!guest_begins_anew(&before->expanded, &after->expanded)) {
@@ -174,14 +200,34 @@ int guest_profile_stored(struct sql *sql, int64_t profile, const struct spec *fo
     return status;
 }
 
+static void publish_nics(void *ud, size_t index, struct arena *arena)
+{
+    const struct profile_change *change = ud;
+    if ((parts_of(change, index) & CHANGE_DEVICES) != 0) {
+        instance_nics_publish(change->after[index].id);
+    }
+}
+
+/* A repeated call does not know which instances its change has affected. */
+static int wait_for_hosts(struct rpc_call *call, const struct profile_change *change, struct error *err)
+{
+    const struct instance **awaited =
+        (const struct instance **)arena_alloc(change->arena, (change->count + 1) * sizeof(void *));
+    size_t count = 0;
+    for (size_t i = 0; i < change->count; i++) {
+        const struct instance *instance = &change->after[i];
+        if (instance->pending != 0 && (change->former == NULL || parts_of(change, i) != 0)) {
+            awaited[count++] = instance;
+        }
+    }
+    return apply_wait(call, awaited, count, err);
+}
+
 static void notify_guest(void *ud, size_t index, struct arena *arena)
 {
     const struct profile_change *change = ud;
     const struct instance *before = &change->before[index], *after = &change->after[index];
     static const char key[] = "security.devlxd";
-    if (apply_follows(&before->expanded, &after->expanded)) {
-        instance_follow_profiles(after, arena);
-    }
     if (!code_alive(instance_status(the_daemon, after->member, after->project, after->name, NULL))) {
         return;
     }
@@ -194,20 +240,23 @@ static void notify_guest(void *ud, size_t index, struct arena *arena)
     }
 }
 
-void guest_profile_changed(struct rpc_call *call, int64_t profile, const struct spec *former)
+int guest_profile_changed(struct rpc_call *call, int64_t profile, const struct spec *former, struct error *err)
 {
-    struct error err = ERROR_INIT;
+    struct error why = ERROR_INIT;
     struct profile_change change = {.arena = rpc_arena(call), .profile = profile, .former = former};
+    int status = STATUS_OK;
     deferred_events_hold(true);
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, plan_events, &change, NULL, &err);
-    if (status == STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, plan_events, &change, NULL, &why) == STATUS_OK) {
+        members_each(change.count, publish_nics, &change);
+        status = wait_for_hosts(call, &change, err);
         members_each(change.count, notify_guest, &change);
-        status = deferred_events_emit(&err);
+        deferred_events_emit(&why);
     }
     deferred_events_hold(false);
-    if (status != STATUS_OK) { /* the change itself has been committed, and periodic jobs do the rest */
-        log_warn("guest.profile", "profile=%lld error=\"%s\"", (long long)profile, err.text);
+    if (why.code != STATUS_OK) { /* the change itself has been committed, and periodic jobs do the rest */
+        log_warn("guest.profile", "profile=%lld error=\"%s\"", (long long)profile, why.text);
     }
+    return status;
 }
 
 /* The keys that a guest can notice. */
@@ -228,6 +277,6 @@ static bool keys_differ(const struct settings *a, const struct settings *b)
 
 bool guest_concerns(const struct spec *before, const struct spec *after)
 {
-    return !devices_same(&before->devices, &after->devices) || keys_differ(&before->config, &after->config) ||
+    return change_parts(before, after) != 0 || keys_differ(&before->config, &after->config) ||
            keys_differ(&after->config, &before->config);
 }

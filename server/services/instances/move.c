@@ -8,7 +8,6 @@
  * Thread: an operation's. */
 #include "server/services/instances/move/cargo.h"
 #include "server/services/instances/admission/nics.h"
-#include "server/services/instances/change/apply.h"
 #include "server/services/instances/move/live.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/move/shared_root.h"
@@ -437,9 +436,6 @@ static int run_live_move(struct move *move, struct error *err)
     }
     finish_move(move);
     instance_nics_publish(move->instance->id);
-    if (apply_needed(&move->instance->expanded, &move->there.expanded)) { /* a profile has reached only the source */
-        apply_later();
-    }
     if (unsettled.code != STATUS_OK) {
         *err = unsettled;
         return error_prefix(err, "The machine has moved to %s, and is paused until that member answers",

@@ -2,7 +2,7 @@
 #include "server/core/scheduler/reconcile.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/services/instances/admission/admission_audit.h"
-#include "server/services/instances/change/apply.h"
+#include "server/services/instances/apply/pass.h"
 #include "server/services/instances/change/cleanup_step.h"
 #include "server/services/instances/machines/state_files.h"
 #include "server/services/instances/run/checks.h"
@@ -24,21 +24,13 @@ static void run_sweep(void)
     admission_audit_sweep();
 }
 
-static void run_limits(void)
-{
-    apply_sweep();
-    instances_settle_devices();
-}
-
 void instances_sweep_register(void)
 {
     static const struct scheduler_job sweep = {
         .name = "sweep", .interval_ms = INSTANCE_SWEEP_MS, .run = run_sweep, .settles = true, .while_blocked = true};
-    static const struct scheduler_job limits = {
-        .name = "limits", .interval_ms = INSTANCE_SWEEP_MS, .run = run_limits, .settles = true, .while_blocked = true};
-    scheduler_add(&limits);
     scheduler_add(&sweep);
     reconcile_add(&exit_step);
+    reconcile_add(&apply_step);
     reconcile_add(&due_start_step);
     reconcile_add(&due_stop_step);
     reconcile_add(&cleanup_step);

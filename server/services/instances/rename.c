@@ -7,7 +7,10 @@
 #include "server/services/instances/run/lifecycle.h"
 
 #include "server/services/instances/admission/admission.h"
-#include "server/services/instances/change/apply.h"
+#include "server/core/operations/warn.h"
+#include "server/services/instances/apply/check.h"
+#include "server/services/instances/apply/own_change.h"
+#include "server/services/instances/apply/pass.h"
 #include "server/services/instances/move/live_rows.h"
 #include "server/services/instances/move/destination.h"
 #include "server/services/instances/export/migration.h"
@@ -95,7 +98,10 @@ static int write_there(struct sql *sql, void *ud, struct buf *result, struct err
         snapshots_drop(sql, &(struct snapshot_filter){.instance = run->instance->id}, NULL, err) != STATUS_OK) {
         return err->code;
     }
-    if (destination_store(sql, run->instance, &run->there, op_arena(run->op), err) != STATUS_OK) {
+    struct own_change change;
+    if (own_change_begin(sql, &change, run->instance, op_arena(run->op), err) != STATUS_OK ||
+        destination_store(sql, run->instance, &run->there, op_arena(run->op), err) != STATUS_OK ||
+        own_change_end(sql, &change, &run->there.expanded, false, op_arena(run->op), err) != STATUS_OK) {
         return err->code;
     }
     return run->request.override_snapshot_profiles ? snapshots_adopt_profiles(sql, run->instance->id, op_arena(run->op), err) : STATUS_OK;
@@ -122,13 +128,10 @@ int rename__apply(struct rename_run *run, struct error *err)
     if (!leaves && rename__has_settings(run)) {
         return STATUS_OK;
     }
-    if (apply_needed(&run->instance->expanded, &run->there.expanded)) {
-        struct instance asked = *run->instance;
-        asked.project_id = run->there.project_id; /* whose volumes its devices name */
-        if (apply_instance(&asked, &run->there.expanded, &run->decided, op_arena(run->op), err) != STATUS_OK ||
-            apply_growth(&asked, &run->there.expanded, op_arena(run->op), err) != STATUS_OK) {
-            return err->code;
-        }
+    struct instance asked = *run->instance;
+    asked.project_id = run->there.project_id; /* whose volumes its devices name */
+    if (change_check_instance(&asked, &run->there.expanded, op_arena(run->op), err) != STATUS_OK) {
+        return err->code;
     }
     /* A move does not depend on outside systems; they follow it later. */
     if (!move_request_moves(&run->request) &&
@@ -145,6 +148,11 @@ int rename__apply(struct rename_run *run, struct error *err)
     }
     crash_point("rename:written");
     instance_names_follow(run->request.instance);
+    struct apply_pass pass = {.instance = run->request.instance, .parts = CHANGE_ALL, .chooses_id_map = true};
+    struct error pending = ERROR_INIT;
+    if (apply_now(&pass, op_arena(run->op), &pending) != STATUS_OK) {
+        op_warn(run->op, "The new configuration is saved, but is not in effect yet: %s.", pending.text);
+    }
     copies_remove_later(instance_uuid(run->instance)); /* snapshots that were left out */
     if (renamed) {
         instance_event_renamed(&run->there, former, op_requestor(run->op));

@@ -1,18 +1,18 @@
-/* Changing configuration, devices, profiles and description. The whole change is one transaction: for a full update (PUT) the one that inserts its
- * operation, so that refusals come at once; for a merge (PATCH) a plain one. Before it, the instance's host judges the change, puts limits in force and
- * gives a running instance its devices (apply.h), all or nothing; the rest is read by the next start. */
+/* Changing configuration, devices, profiles and description. The whole change is one transaction: for a full update (PUT) usually the one that inserts
+ * its operation, so that refusals come at once; otherwise a plain one. The instance's host checks the change before it, and applies limits, devices and
+ * the size after it (apply/own_change.h). The next start reads the rest. */
 #include "handlers.h"
-#include "server/core/scheduler/scheduler.h"
 #include "server/services/instances/admission/admission.h"
-#include "server/services/instances/change/apply.h"
-#include "server/services/instances/change/apply_order.h"
+#include "server/services/instances/apply/check.h"
+#include "server/services/instances/apply/host_spec.h"
+#include "server/services/instances/apply/own_change.h"
+#include "server/services/instances/apply/pass.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/policy/protection_record.h"
 #include "proto/core/hint.h"
 #include "server/core/base/change.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
-#include "server/core/base/repair_round.h"
 #include "server/services/networks/read/ovn_wait.h"
 #include "server/services/instances/read/snapshots.h"
 
@@ -22,18 +22,17 @@
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/machines/new_hardware.h"
-#include <stdatomic.h>
 #include <string.h>
+
+#define UPDATE_STEP "update"
 
 struct work {
     struct arena *arena;
     const Covey__V1__UpdateInstanceRequest *request;
     const char *project;
     bool admin, running;
-    uint64_t changing; /* the member on which the change has begun (apply_order.h), or 0 */
-    struct settings decided;           /* by its host */
     struct settings hwaddrs;           /* of new NICs, as outside systems were told */
-    bool followed;                     /* it has the new devices already */
+    struct own_change change;
     const struct spec *before, *after; /* expanded, of a change that was made */
     const struct instance *instance;
 };
@@ -195,25 +194,21 @@ static int update(struct sql *sql, struct work *work, struct error *err)
         return err->code;
     }
     changes_apply(&plan->next.config, &work->hwaddrs, work->arena);
-    changes_apply(&plan->next.config, &work->decided, work->arena);
     forget_devices(&plan->instance->expanded.devices, &plan->expanded.devices, &plan->next.config, work->arena);
     if (guest_begins_anew(&plan->instance->expanded, &plan->expanded)) {
         guest_renew_id(&plan->next.config, work->arena);
     }
-    const char *follows = NULL; /* spec_store() deletes the key */
-    if ((plan->instance->pending && (work->followed ? guest_devices_followed(sql, plan->instance, work->arena, err)
-                                                    : guest_devices_read_mark(sql, plan->instance->id, work->arena, &follows, err)) != STATUS_OK) ||
+    if (own_change_begin(sql, &work->change, plan->instance, work->arena, err) != STATUS_OK ||
         instance_fill_volatile(sql, &plan->next, &plan->expanded.devices, work->arena, err) != STATUS_OK ||
         store_row(sql, work, plan->instance, err) != STATUS_OK ||
         instance_store_profiles(sql, plan->instance, plan->profiles, plan->profile_count, err) != STATUS_OK ||
         spec_store(sql, "instance", plan->instance->id, &plan->next, work->arena, err) != STATUS_OK ||
-        (follows != NULL && config_put(sql, plan->instance->id, FOLLOWS_KEY, follows, err) != STATUS_OK) ||
-        instance_nics_hook(sql, NIC_CHANGE, plan->instance->id, err) != STATUS_OK) {
+        instance_nics_hook(sql, NIC_CHANGE, plan->instance->id, err) != STATUS_OK ||
+        own_change_end(sql, &work->change, &plan->expanded, work->running, work->arena, err) != STATUS_OK) {
         return err->code;
     }
     if (work->running) {
         guest_emit_keys(work->project, plan->instance->name, &plan->instance->expanded.config, &plan->expanded.config);
-        guest_emit_devices(work->project, plan->instance->name, &plan->instance->expanded.devices, &plan->expanded.devices);
     }
     work->before = &plan->instance->expanded;
     work->after = &plan->expanded;
@@ -223,7 +218,7 @@ static int update(struct sql *sql, struct work *work, struct error *err)
 struct planning {
     const struct work *work;
     struct plan plan;
-    Covey__Internal__V1__InstanceSpec *spec; /* as it will be, for its host */
+    Covey__Internal__V1__InstanceSpec *spec;
 };
 
 static int read_plan(struct sql *sql, void *ud, struct error *err)
@@ -232,77 +227,37 @@ static int read_plan(struct sql *sql, void *ud, struct error *err)
     if (make_plan(sql, in->work, &in->plan, err) != STATUS_OK) {
         return err->code;
     }
-    struct instance next = *in->plan.instance;
-    next.expanded = (struct spec){0};
-    spec_overlay(&next.expanded, &in->plan.expanded, in->work->arena);
-    changes_apply(&next.expanded.config, &in->work->hwaddrs, in->work->arena);
-    return instance_agent_spec(sql, &next, in->work->arena, &in->spec, err);
+    return instance_agent_spec(sql, in->plan.instance, in->work->arena, &in->spec, err);
 }
 
-/* Until the devices are stored, or taken back. */
-static int note_follows(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    return guest_devices_mark(sql, *(const int64_t *)ud, NULL, err);
-}
-
-/* Outside systems get a new NIC before a running guest can ask them for its address. */
-static int propose_nics(struct work *work, struct planning *in, struct error *err)
-{
-    struct instance next = *in->plan.instance;
-    next.own = in->plan.next;
-    next.expanded = in->plan.expanded;
-    const int status = instance_nics_propose(in->plan.instance, &next, &work->hwaddrs, work->arena, err);
-    if (status != STATUS_OK || work->hwaddrs.count == 0) {
-        return status;
-    }
-    return daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, in, NULL, err);
-}
-
-/* The host agrees, and a running instance has its new limits and devices; *held: the instance that *job has claimed. A plan that fails is for the transaction
- * to refuse, which knows whether this request was done already. */
-static int ask_host(struct work *work, int64_t *held, struct job **job, struct error *err)
+/* The host agrees; *job claims the instance if the change concerns its host. A plan that fails is for the transaction to refuse, which knows whether
+ * this request was done already. */
+static int ask_host(struct work *work, struct job **job, struct error *err)
 {
     struct planning in = {.work = work};
-    *held = 0;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, &in, NULL, ERROR_IGNORED) != STATUS_OK ||
-        (!apply_needed(&in.plan.instance->expanded, &in.plan.expanded) &&
-         !apply_follows(&in.plan.instance->expanded, &in.plan.expanded))) {
+        change_parts(&in.plan.instance->expanded, &in.plan.expanded) == 0) {
         return STATUS_OK;
     }
-    int64_t id = in.plan.instance->id;
-    if (job_begin_one(JOB_UPDATE, id, JOB_WAIT_USER, job, err) != STATUS_OK) {
+    if (job_begin_one(JOB_UPDATE, in.plan.instance->id, JOB_WAIT_USER, job, err) != STATUS_OK) {
         return err->code;
     }
-    *held = id;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, &in, NULL, ERROR_IGNORED) !=
         STATUS_OK) { /* whoever held it may have changed it */
         return STATUS_OK;
     }
-    const struct spec *before = &in.plan.instance->expanded, *next = &in.plan.expanded;
+    struct instance next = *in.plan.instance;
+    next.own = in.plan.next;
+    next.expanded = in.plan.expanded;
     /* The operation that held it may have started or stopped it. */
     work->running = code_alive(instance_live_status(in.plan.instance, in.spec, work->arena));
-    if (work->running && check_live(before, next, work->arena, err) != STATUS_OK) {
+    if ((work->running && check_live(&in.plan.instance->expanded, &next.expanded, work->arena, err) != STATUS_OK) ||
+        change_check_instance(in.plan.instance, &next.expanded, work->arena, err) != STATUS_OK) {
         return err->code;
     }
-    work->changing = in.plan.instance->member;
-    apply_order_begin_change(work->changing);
-    if (apply_needed(before, next) &&
-        apply_instance(in.plan.instance, next, &work->decided, work->arena, err) != STATUS_OK) {
-        return err->code;
-    }
-    if (propose_nics(work, &in, err) != STATUS_OK) {
-        return err->code;
-    }
-    if (!work->running || !apply_follows(before, next)) {
-        return apply_growth(in.plan.instance, next, work->arena, err);
-    }
-    if (daemon_write(the_daemon, NULL, note_follows, &id, NULL, NULL, NULL, err) != STATUS_OK) {
-        return err->code;
-    }
-    work->followed = true; /* also when its answer does not come */
-    const int status = apply_devices(in.plan.instance, in.spec, &work->decided, work->arena, err);
-    crash_point("update:followed");
-    return status == STATUS_OK ? apply_growth(in.plan.instance, next, work->arena, err) : status;
+    crash_point("change:checked");
+    /* Outside systems get a new NIC before a running guest can ask them for its address. */
+    return instance_nics_propose(in.plan.instance, &next, &work->hwaddrs, work->arena, err);
 }
 
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -318,143 +273,6 @@ static void updated(struct rpc_call *call, const void *work, const struct buf *r
 static int update_prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     return update(sql, ud, err);
-}
-
-struct decision {
-    int64_t instance;
-    struct settings keys;
-    const struct spec *applied;
-    struct arena *arena;
-};
-
-static int store_decision(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    const struct decision *in = ud;
-    struct instance *now = NULL;
-    (void)result;
-    /* If a profile has changed the devices again meanwhile, the instance stays marked. */
-    if (instance_load_id(sql, in->instance, in->arena, &now, err) != STATUS_OK ||
-        (!apply_follows(in->applied, &now->expanded) && guest_devices_followed(sql, now, in->arena, err) != STATUS_OK)) {
-        return err->code;
-    }
-    for (size_t i = 0; i < in->keys.count; i++) {
-        if (config_put(sql, in->instance, in->keys.items[i].key, in->keys.items[i].value, err) != STATUS_OK) {
-            return err->code;
-        }
-    }
-    return STATUS_OK;
-}
-
-int instance_follow_devices(const char *project, const char *name, struct arena *arena, struct error *err)
-{
-    struct instance *instance = NULL;
-    Covey__Internal__V1__InstanceSpec *spec = NULL;
-    struct settings keys = {0};
-    int status = instance_find(project, name, arena, &instance, &spec, err);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    if (code_alive(instance_live_status(instance, spec, arena)) &&
-        apply_devices(instance, spec, &keys, arena, err) != STATUS_OK) {
-        return err->code;
-    }
-    struct decision in = {.instance = instance->id, .keys = keys, .applied = &instance->expanded, .arena = arena};
-    return changes_apply(&instance->own.config, &keys, arena) || instance->pending
-               ? daemon_write(the_daemon, NULL, store_decision, &in, NULL, NULL, NULL, err)
-               : STATUS_OK;
-}
-
-/* ---- devices that were left for later: by a former leader, or because the instance was busy ---- */
-
-static atomic_bool follows_noted;
-
-void instance_follow_profiles(const struct instance *instance, struct arena *arena)
-{
-    instance_nics_publish(instance->id);
-    /* A start that has not begun yet reads the changed profile, and one that has ended shows as running. */
-    AUTO(job_end) struct job *job = job_try(JOB_INSPECT, instance->id);
-    const int64_t code = instance_status(the_daemon, instance->member, instance->project, instance->name, NULL);
-    if (job != NULL && !code_alive(code) && code != CODE_ERROR) {
-        return;
-    }
-    job_end(&job);
-    struct error err = ERROR_INIT;
-    int64_t id = instance->id;
-    int status = STATUS_UNAVAILABLE;
-    if (code != CODE_ERROR && job_begin_one(JOB_UPDATE, id, JOB_WAIT_USER, &job, ERROR_IGNORED) == STATUS_OK) {
-        status = instance_follow_devices(instance->project, instance->name, arena, &err);
-        job_end(&job);
-    }
-    /* The instance is busy or its member is unreachable, so the sweep gives it the devices later. */
-    if ((status == STATUS_UNAVAILABLE || status == STATUS_DEADLINE_EXCEEDED) &&
-        (status = daemon_write(the_daemon, NULL, note_follows, &id, NULL, NULL, NULL, &err)) == STATUS_OK) {
-        atomic_store(&follows_noted, true);
-    }
-    if (status != STATUS_OK) {
-        log_warn("profile.devices", "instance=%s project=%s error=\"%s\"", instance->name, instance->project, err.text);
-    }
-}
-
-struct unsettled {
-    struct arena arena;
-    struct unsettled_one {
-        int64_t id;
-        uint64_t member;
-        const char *project, *name;
-    } * items;
-    size_t count;
-};
-
-static int read_unsettled(struct sql *sql, void *ud, struct error *err)
-{
-    struct unsettled *in = ud;
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT i.id, i.node_id, p.name, i.name FROM instances_config c JOIN instances i"
-                                   " ON i.id = c.instance_id JOIN projects p ON p.id = i.project_id"
-                                   " WHERE c.key = '" FOLLOWS_KEY "'",
-                                   "");
-    while (sql_next(s)) {
-        in->items = arena_grow(&in->arena, in->items, in->count, sizeof *in->items);
-        in->items[in->count++] =
-            (struct unsettled_one){sql_int(s, 0), (uint64_t)sql_int(s, 1), arena_strdup(&in->arena, sql_text(s, 2)),
-                                   arena_strdup(&in->arena, sql_text(s, 3))};
-    }
-    return sql_done(s, err);
-}
-
-static bool settle(const struct unsettled_one *one, struct arena *arena)
-{
-    struct error err = ERROR_INIT;
-    AUTO(job_end) struct job *job = member_online(the_daemon, one->member) ? job_try(JOB_UPDATE, one->id) : NULL;
-    if (job == NULL) {
-        return false;
-    }
-    const int status = instance_follow_devices(one->project, one->name, arena, &err);
-    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
-        log_info("instance.devices", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
-        scheduler_fail_instance(one->project, one->name, &err);
-    }
-    return status == STATUS_OK || status == STATUS_NOT_FOUND;
-}
-
-void instances_settle_devices(void)
-{
-    static uint64_t settled; /* the repair round in which all was done; of the sweep's thread */
-    const uint64_t repair = repair_round(the_daemon);
-    struct unsettled in = {0};
-    if (atomic_exchange(&follows_noted, false)) {
-        settled = 0;
-    }
-    if (repair == 0 || repair == settled) {
-        return;
-    }
-    arena_init(&in.arena);
-    bool done = scheduler_read(DB_LINEARIZABLE, read_unsettled, &in) == STATUS_OK;
-    for (size_t i = 0; i < in.count; i++) {
-        done = settle(&in.items[i], &in.arena) && done;
-    }
-    settled = done ? repair : settled;
-    arena_clear(&in.arena);
 }
 
 static int update_run(struct op *op, struct error *err)
@@ -476,34 +294,62 @@ static int update_run(struct op *op, struct error *err)
 static const struct op_kind update_kind = {
     .type = KIND_UPDATE, .description = "Updating instance", .class = OP_TASK, .run = update_run};
 
-/* A merge is done with the answer, a full update by an operation. */
-static int store_change(struct rpc_call *call, struct work *work, const struct instance *instance,
-                        Covey__V1__UpdateInstanceResponse *out, struct error *err)
+static int create_operation(struct rpc_call *call, struct work *work, bool stores, Covey__V1__UpdateInstanceResponse *out, struct error *err)
 {
-    const Covey__V1__UpdateInstanceRequest *request = work->request;
-    if (request->update_mask != NULL) {
-        static const struct change_kind merge = {.step = "update", .write = update_write, .tell = updated};
-        work->instance = instance;
-        if (change_write(call, &merge, work, NULL, NULL, err) != STATUS_OK) {
-            return err->code;
-        }
-        guest_follow_socket(work->project, request->name);
-        return STATUS_OK;
-    }
     Covey__V1__UpdateInstanceRequest stored = COVEY__V1__UPDATE_INSTANCE_REQUEST__INIT;
-    stored.name = request->name;
+    stored.name = work->request->name;
     stored.project = (char *)work->project;
     struct op_spec op = {.kind = &update_kind,
                          .project = work->project,
-                         .member = instance->member,
-                         .resources_json = instance_resources(work->arena, work->project, request->name),
+                         .member = work->instance->member,
+                         .resources_json = instance_resources(work->arena, work->project, stored.name),
                          .request = &stored.base,
-                         .prepare = update_prepare,
+                         .prepare = stores ? update_prepare : NULL,
                          .ud = work};
-    if (op_create(call, &op, &out->operation, err) != STATUS_OK) {
+    return op_create(call, &op, &out->operation, err);
+}
+
+/* The reconciler finishes what this leaves pending. */
+static int store_and_apply(struct rpc_call *call, struct work *work, struct job **job, struct error *err)
+{
+    const struct change_kind kind = {.step = UPDATE_STEP, .write = update_write, .tell = work->request->update_mask != NULL ? updated : NULL};
+    bool replayed = false;
+    if (change_write(call, &kind, work, NULL, &replayed, err) != STATUS_OK) {
+        return err->code;
+    }
+    if (replayed) {
+        job_end(job);
+        return own_change_resume(call, work->instance, err);
+    }
+    if (*job == NULL) { /* a concurrent request has made the change one that concerns the host */
+        return work->change.after != NULL ? apply_wait(call, &work->change.after, 1, err) : STATUS_OK;
+    }
+    if (own_change_apply(call, &work->change, err) != STATUS_OK) { /* readers may have seen the change */
+        updated(call, work, NULL);
         return err->code;
     }
     return STATUS_OK;
+}
+
+/* A merge is done with the answer, a full update by an operation. If the host may fail, that operation begins only after the change is in effect. */
+static int store_change(struct rpc_call *call, struct work *work, struct job **job, Covey__V1__UpdateInstanceResponse *out, struct error *err)
+{
+    const bool merges = work->request->update_mask != NULL;
+    if (!merges && *job == NULL && work->instance->pending == 0) {
+        const int status = create_operation(call, work, true, out, err);
+        if (status == STATUS_OK || err->cause != CAUSE_ETAG || !own_change_was_written(call, UPDATE_STEP, NULL)) {
+            return status;
+        }
+        *err = (struct error)ERROR_INIT; /* an earlier attempt of this call has changed the ETag */
+    }
+    if (store_and_apply(call, work, job, err) != STATUS_OK) {
+        return err->code;
+    }
+    if (merges) {
+        guest_follow_socket(work->project, work->request->name);
+        return STATUS_OK;
+    }
+    return create_operation(call, work, false, out, err) == STATUS_OK ? STATUS_OK : error_prefix(err, "The change is saved, but has no operation");
 }
 
 int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceRequest *request,
@@ -514,7 +360,6 @@ int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceReques
                         .admin = !rpc_caller(call)->restricted};
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    int64_t held = 0;
     AUTO(job_end) struct job *job = NULL;
     Covey__V1__UpdateInstanceResponse *out = arena_alloc(arena, sizeof *out);
     covey__v1__update_instance_response__init(out);
@@ -527,27 +372,15 @@ int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceReques
         instance_reachable(instance, err) != STATUS_OK) {
         return err->code;
     }
+    work.instance = instance;
     work.running = code_alive(instance_live_status(instance, spec, arena));
-    int status = ask_host(&work, &held, &job, err);
-    bool may_be_stored = false; /* if it is not, the next leader finds FOLLOWS_KEY and takes the devices back */
+    int status = ask_host(&work, &job, err);
+    const bool held = job != NULL;
     if (status == STATUS_OK) {
-        status = store_change(call, &work, instance, out, err);
-        may_be_stored = status == STATUS_OK || status == STATUS_UNKNOWN;
+        status = store_change(call, &work, &job, out, err);
     }
-    if (work.changing != 0) {
-        apply_order_end_change(work.changing);
-    }
-    if (status != STATUS_OK && held != 0) {
-        apply_later(); /* the host may have what was not stored, also when its answer did not come in time */
-    }
-    if (!may_be_stored && work.followed) {
-        struct error undone = ERROR_INIT;
-        if (instance_follow_devices(work.project, request->name, arena, &undone) != STATUS_OK) {
-            log_warn("instance.devices", "instance=%s error=\"%s\"", request->name, undone.text);
-        }
-    }
-    if (held != 0) {
-        instance_nics_publish(held);
+    if (held) {
+        instance_nics_publish(instance->id);
         job_end(&job);
     }
     return status == STATUS_OK ? ovn_wait_for_instance(instance->id, work.before, work.after, err) : status;

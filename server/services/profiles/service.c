@@ -11,7 +11,8 @@
 #include "server/core/events/events.h"
 #include "server/services/guest/guest.h"
 #include "server/services/instances/admission/admission.h"
-#include "server/services/instances/change/apply.h"
+#include "server/services/instances/apply/check.h"
+#include "server/services/instances/apply/host_spec.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/rules.h"
 #include "server/core/base/settings.h"
@@ -248,7 +249,7 @@ static int create_profile(struct rpc_call *call, const Covey__V1__CreateProfileR
 static bool concerns_hosts(const struct spec *now, const struct spec *next, bool used)
 {
     return !str_eq(settings_get(&now->config, "raw.lxc"), settings_get(&next->config, "raw.lxc")) ||
-           (used && (apply_needed(now, next) || guest_concerns(now, next)));
+           (used && guest_concerns(now, next));
 }
 
 static int check_match(struct sql *sql, const struct work *work, struct error *err)
@@ -308,8 +309,8 @@ struct planning {
     struct work *work;
     int64_t id;
     struct spec now, next;
-    bool told; /* guests can see the difference */
-    struct held_instances held;
+    bool told; /* hosts or guests can see the difference */
+    struct job *job;
 };
 
 static int read_next(struct sql *sql, void *ud, struct error *err)
@@ -327,13 +328,12 @@ static int read_next(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
-/* Hosts of its instances agree and have the new limits. What cannot be read is for the transaction to refuse. */
-static int ask_hosts(struct planning *in, bool *asked, struct error *err)
+/* Hosts of its instances agree. What cannot be read is for the transaction to refuse. */
+static int ask_hosts(struct planning *in, struct error *err)
 {
     bool known = daemon_read(the_daemon, DB_LINEARIZABLE, read_next, in, NULL, ERROR_IGNORED) == STATUS_OK;
-    *asked = known && apply_needed(&in->now, &in->next);
     in->told = known && guest_concerns(&in->now, &in->next);
-    if (!*asked) {
+    if (!known || !change_needs_check(&in->now, &in->next)) {
         return STATUS_OK;
     }
     const struct device_set changed = devices_changed(&in->now.devices, &in->next.devices, in->work->arena);
@@ -344,7 +344,7 @@ static int ask_hosts(struct planning *in, bool *asked, struct error *err)
     if (!str_eq(raw, settings_get(&in->now.config, "raw.lxc")) && runtime_default(the_daemon->host)->validate_raw(the_daemon->host, raw, err) != STATUS_OK) {
         return err->code;
     }
-    return apply_profile(in->id, &in->now, &in->next, &in->held, err);
+    return change_check_profile(in->id, &in->now, &in->next, &in->job, err);
 }
 
 static void updated(struct rpc_call *call, const void *ud, const struct buf *result)
@@ -358,19 +358,19 @@ static const struct change_kind agreed_update = {.step = "update", .write = upda
 static int update_with_hosts(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err)
 {
     struct work *work = ud;
-    bool asked;
     struct planning planning = {.work = work};
-    int status = ask_hosts(&planning, &asked, err);
+    int status = ask_hosts(&planning, err);
+    crash_point("change:checked");
     work->hosts_agree = true;
     status = status == STATUS_OK ? change_write(call, &agreed_update, work, NULL, NULL, err) : status;
-    apply_release(&planning.held);
-    if (asked) {
-        apply_later(); /* for members that were away, and back to what is stored when this was refused */
-    }
+    job_end(&planning.job);
     if (status != STATUS_OK || !planning.told) {
         return status;
     }
-    guest_profile_changed(call, planning.id, &planning.now);
+    crash_point("change:stored");
+    if (guest_profile_changed(call, planning.id, &planning.now, err) != STATUS_OK) {
+        return err->code;
+    }
     return ovn_wait_for_profile(planning.id, &planning.now, &planning.next, err);
 }
 
@@ -380,10 +380,13 @@ static int wait_for_nics(struct rpc_call *call, void *ud, ProtobufCMessage **res
     if (daemon_read(the_daemon, DB_LOCAL, read_next, &planning, NULL, ERROR_IGNORED) != STATUS_OK) {
         return STATUS_OK; /* The profile was deleted or renamed after the update. */
     }
+    if (guest_profile_changed(call, planning.id, NULL, err) != STATUS_OK) {
+        return err->code;
+    }
     return ovn_wait_for_profile(planning.id, NULL, NULL, err);
 }
 
-/* A former leader may have stored the update, and died before OVN had it. */
+/* A former leader may have stored the update, and died before the hosts and OVN had it. */
 static int finish_update(struct rpc_call *call, void *work, const struct db_written *written, ProtobufCMessage **response,
                          struct error *err)
 {

@@ -501,6 +501,11 @@ static int remount_volume(const char *volume, const struct own_mount *mount, str
     return status;
 }
 
+static int64_t round_to_objects(int64_t bytes)
+{
+    return (bytes + OBJECT_BYTES - 1) / OBJECT_BYTES * OBJECT_BYTES;
+}
+
 static int resize_volume_locked(const char *path, int64_t bytes, struct error *err)
 {
     static const struct own_device device = {resize_image, remount_volume};
@@ -509,8 +514,7 @@ static int resize_volume_locked(const char *path, int64_t bytes, struct error *e
         return (int)err->code;
     int status = ceph__find_mounted_device(path, &disk, err);
     if (!status)
-        status =
-            own_mount__fit(path, &disk.mount, (bytes + OBJECT_BYTES - 1) / OBJECT_BYTES * OBJECT_BYTES, &device, err);
+        status = own_mount__fit(path, &disk.mount, round_to_objects(bytes), &device, err);
     own_mount__free(&disk.mount);
     return status;
 }
@@ -523,6 +527,23 @@ static int resize_volume(const char *path, int64_t bytes, struct error *err)
     path_lock__take(&own, path);
     const int status = resize_volume_locked(path, bytes, err);
     path_lock__release(&own);
+    return status;
+}
+
+/* An image takes space only when it is written to. */
+static int check_resize(const struct pool *pool, const char *path, int64_t bytes, bool in_use, int64_t *taken,
+                        struct error *err)
+{
+    struct ceph_disk disk;
+    *taken = 0;
+    if (ceph__read_mark(path, &disk, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = ceph__find_mounted_device(path, &disk, err);
+    if (status == STATUS_OK) {
+        status = own_mount__check_fit(&disk.mount, round_to_objects(bytes), in_use, err);
+    }
+    own_mount__free(&disk.mount);
     return status;
 }
 
@@ -544,6 +565,7 @@ const struct storage_driver driver_ceph = {
     .volume_mount = repair_mount,
     .volume_remove = remove_volume,
     .volume_resize = resize_volume,
+    .volume_check_resize = check_resize,
     .volume_used = own_mount__used,
     .volume_open_disk = disk_file__open,
     .volume_share = share_volume,

@@ -82,6 +82,8 @@ struct own_device {
     int (*begin)(const char *volume, const struct own_mount *mount,
                  struct error *err); /* own_mount__begin or a replacement */
 };
+/* Fails if the file system cannot shrink to that size, or cannot while it is in use. Changes nothing. */
+int own_mount__check_fit(const struct own_mount *mount, int64_t bytes, bool in_use, struct error *err);
 /* Resizes both the file system and the device. */
 int own_mount__fit(const char *volume, const struct own_mount *mount, int64_t bytes, const struct own_device *device,
                    struct error *err);

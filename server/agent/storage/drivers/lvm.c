@@ -4,6 +4,7 @@
 #include "lvm.h"
 
 #include "path_lock.h"
+#include "proto/core/cleanup.h"
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/tools.h"
@@ -185,6 +186,19 @@ static int resize_volume(const char *path, int64_t bytes, struct error *err)
     return status;
 }
 
+/* A thin volume takes space only when it is written to. */
+static int check_resize(const struct pool *pool, const char *path, int64_t bytes, bool in_use, int64_t *taken,
+                        struct error *err)
+{
+    AUTO(own_mount__free) struct own_mount mount = {0};
+    if (own_mount__read(path, &mount, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int64_t wanted = lvm__round_size_for(mount.device, bytes), now = own_mount__device_bytes(mount.device);
+    *taken = !has_thin_pool(pool) && now > 0 && wanted > now ? wanted - now : 0;
+    return own_mount__check_fit(&mount, wanted, in_use, err);
+}
+
 const struct storage_driver driver_lvm = {
     .name = "lvm",
     .cheap_snapshots = true,
@@ -202,6 +216,7 @@ const struct storage_driver driver_lvm = {
     .volume_mount = ensure_mounted,
     .volume_remove = remove_volume,
     .volume_resize = resize_volume,
+    .volume_check_resize = check_resize,
     .volume_used = own_mount__used,
     .volume_open_disk = disk_file__open,
 };

@@ -121,16 +121,29 @@ static int shrink_volume(const char *volume, const struct own_mount *mount, int6
     snprintf(blocks, sizeof(blocks), "%lldK", (long long)(bytes >> 10));
     if (str_eq(mount->type, "ext4"))
         return shrink_ext4(volume, mount, blocks, bytes, device, err);
-    if (str_eq(mount->type, "btrfs"))
-        return shrink_btrfs(volume, mount, blocks, bytes, device, err);
-    return error_set(err, STATUS_FAILED_PRECONDITION, "A volume with the file system %s cannot be made smaller",
-                     mount->type);
+    return shrink_btrfs(volume, mount, blocks, bytes, device, err);
+}
+
+int own_mount__check_fit(const struct own_mount *mount, int64_t bytes, bool in_use, struct error *err)
+{
+    if (bytes >= own_mount__device_bytes(mount->device) || str_eq(mount->type, "btrfs")) {
+        return STATUS_OK;
+    }
+    if (!str_eq(mount->type, "ext4")) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "A volume with the file system %s cannot be made smaller",
+                         mount->type);
+    }
+    return in_use ? error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
+                                  "A volume with the file system ext4 cannot be made smaller while it is in use")
+                  : STATUS_OK;
 }
 
 int own_mount__fit(const char *volume, const struct own_mount *mount, int64_t bytes, const struct own_device *device,
                    struct error *err)
 {
     const int64_t now = own_mount__device_bytes(mount->device);
+    if (own_mount__check_fit(mount, bytes, false, err) != STATUS_OK)
+        return (int)err->code;
     if (bytes < now)
         return shrink_volume(volume, mount, bytes, device, err);
     if (bytes > now && device->resize(volume, mount, bytes, false, err))

@@ -4,6 +4,7 @@
 #include "zfs.h"
 
 #include "layout.h"
+#include "proto/core/cleanup.h"
 #include "proto/core/size.h"
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/limits.h"
@@ -300,6 +301,31 @@ static int resize_volume(const char *path, int64_t bytes, struct error *err)
     return status;
 }
 
+static int64_t bytes_of(const char *property, const char *dataset)
+{
+    AUTO(free_memory) char *text = zfs__property(property, dataset);
+    int64_t bytes = 0;
+    return parse_i64(text, 0, INT64_MAX, &bytes) == 0 ? bytes : 0;
+}
+
+/* Only a reservation takes space, and only as far as the volume does not have it yet. */
+static int check_resize(const struct pool *pool, const char *path, int64_t bytes, bool in_use, int64_t *taken,
+                        struct error *err)
+{
+    AUTO(own_mount__free) struct own_mount mount = {0};
+    if (own_mount__read(path, &mount, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    AUTO(free_memory) char *reserves = zfs__property(RESERVES, mount.device);
+    *taken = 0;
+    if (str_eq(reserves, "on")) {
+        const int64_t reserved = bytes_of("refreservation", mount.device), used = bytes_of("referenced", mount.device);
+        const int64_t held = reserved > used ? reserved : used;
+        *taken = bytes > held ? bytes - held : 0;
+    }
+    return STATUS_OK;
+}
+
 const struct storage_driver driver_zfs = {
     .name = "zfs",
     .cheap_snapshots = true,
@@ -319,6 +345,7 @@ const struct storage_driver driver_zfs = {
     .volume_equals_clone = zfs__equals_clone,
     .volume_remove = remove_volume,
     .volume_resize = resize_volume,
+    .volume_check_resize = check_resize,
     .volume_used = own_mount__used,
     .volume_open_disk = disk_file__open,
     .stream_snapshot = zfs__snapshot_to_send,

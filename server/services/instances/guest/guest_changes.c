@@ -6,7 +6,6 @@
 #include "server/core/events/events.h"
 #include "server/services/instances/instance.h"
 #include <jansson.h>
-#include <stdlib.h>
 #include <string.h>
 
 static void emit_key_change(const char *project, const char *instance, const char *key, const char *before,
@@ -118,52 +117,6 @@ static size_t count_differences(const struct spec *listed, const struct spec *ot
 size_t guest_events_bytes(const struct spec *before, const struct spec *after)
 {
     return count_differences(before, after) + count_differences(after, before);
-}
-
-/* ---- FOLLOWS_KEY is "true", or a JSON object with the devices that the guest knows ---- */
-
-int guest_devices_mark(struct sql *sql, int64_t id, const struct device_set *known, struct error *err)
-{
-    json_t *devices = json_object();
-    for (size_t i = 0; known != NULL && i < known->count; i++) {
-        json_object_set_new(devices, known->items[i].name, guest_device_to_json(&known->items[i]));
-    }
-    char *text = json_dumps(devices, JSON_COMPACT);
-    json_decref(devices);
-    if (text == NULL) {
-        core_oom();
-    }
-    const int status =
-        sql_exec(sql, err,
-                 "INSERT INTO instances_config (instance_id, key, value) SELECT id, ?2, ?3 FROM instances"
-                 " WHERE id = ?1 ON CONFLICT (instance_id, key) DO UPDATE SET value = ?3 WHERE value = 'true'",
-                 "iss", id, FOLLOWS_KEY, known != NULL ? text : "true");
-    free(text);
-    return status;
-}
-
-int guest_devices_read_mark(struct sql *sql, int64_t id, struct arena *arena, const char **out, struct error *err)
-{
-    struct sql_stmt *s =
-        sql_query(sql, "SELECT value FROM instances_config WHERE instance_id = ?1 AND key = ?2", "is", id, FOLLOWS_KEY);
-    *out = sql_next(s) ? arena_strdup(arena, sql_text(s, 0)) : NULL;
-    return sql_done(s, err);
-}
-
-int guest_devices_followed(struct sql *sql, const struct instance *instance, struct arena *arena, struct error *err)
-{
-    const char *mark = NULL;
-    if (guest_devices_read_mark(sql, instance->id, arena, &mark, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    json_t *devices = mark != NULL ? json_loads(mark, 0, NULL) : NULL;
-    struct device_set known = {0};
-    guest_devices_from_json(&known, devices, arena);
-    if (devices != NULL) {
-        guest_emit_devices(instance->project, instance->name, &known, &instance->expanded.devices);
-    }
-    json_decref(devices);
-    return config_put(sql, instance->id, FOLLOWS_KEY, NULL, err);
 }
 
 void guest_follow_socket(const char *project, const char *instance)

@@ -5,10 +5,6 @@
 #include "server/core/base/settings.h"
 #include <jansson.h>
 
-#define FOLLOWS_KEY "volatile.devices.follow"
-
-struct instance;
-
 /* These emit the differences between two expanded configurations: of the `user.*` keys; the removed, updated and added
  * devices. Call them in the transaction of the change, so that the events are delivered whenever it is committed. */
 void guest_emit_keys(const char *project, const char *instance, const struct settings *old, const struct settings *now);
@@ -24,14 +20,6 @@ size_t guest_events_bytes(const struct spec *before, const struct spec *after);
 json_t *guest_device_to_json(const struct device_settings *device);
 /* Adds the devices of an object that has such values, by their names. Skips null values. */
 void guest_devices_from_json(struct device_set *out, json_t *devices, struct arena *arena);
-
-/* Inside a transaction: marks an instance whose host may not have the stored devices. If the guest's events must wait
- * for the host, `known` has the devices that the guest knows; otherwise it is NULL. An earlier `known` stays. */
-int guest_devices_mark(struct sql *sql, int64_t id, const struct device_set *known, struct error *err);
-/* The value of that mark, or NULL. */
-int guest_devices_read_mark(struct sql *sql, int64_t id, struct arena *arena, const char **out, struct error *err);
-/* The host has the instance's devices: removes the mark, and emits the events that have waited. */
-int guest_devices_followed(struct sql *sql, const struct instance *instance, struct arena *arena, struct error *err);
 
 /* Adds or removes the guest socket of a running container to match its configuration. A failure is logged, and the next
  * start repairs it. */

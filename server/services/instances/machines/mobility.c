@@ -5,7 +5,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/restrictions.h"
 #include "server/model/machine_hardware.h"
-#include "server/services/instances/change/apply.h"
+#include "server/services/instances/apply/pass.h"
 #include "server/services/placement/machine_hosts.h"
 #include <stdlib.h>
 
@@ -69,9 +69,16 @@ int machine_prepare_start(const struct instance *instance, Covey__Internal__V1__
 
 int machine_follow_devices(const struct instance *instance, struct arena *arena, struct error *err)
 {
-    if (!instance->pending || instance_follow_devices(instance->project, instance->name, arena, err) == STATUS_OK) {
+    struct apply_pass pass = {.instance = instance->id, .parts = CHANGE_LIMITS | CHANGE_DEVICES};
+    struct error why = ERROR_INIT;
+    if (instance->pending == 0 || apply_now(&pass, arena, &why) == STATUS_OK) {
         return STATUS_OK;
     }
+    const bool has_only_failed_limits = (instance->pending & CHANGE_DEVICES) == 0 || pass.applied == CHANGE_DEVICES;
+    if (has_only_failed_limits && !why.not_leader && why.code != STATUS_UNKNOWN) {
+        return STATUS_OK;
+    }
+    *err = why;
     if (!err->not_leader && err->code != STATUS_UNKNOWN && err->code != STATUS_UNAVAILABLE) {
         err->code = STATUS_FAILED_PRECONDITION;
     }

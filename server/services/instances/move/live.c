@@ -50,7 +50,7 @@ static int check_changes(const struct instance *instance, const struct destinati
 static int follow_devices(const struct live_move *live, const struct instance *now, struct error *err)
 {
     struct op *op = live->root->op;
-    if (!now->pending) {
+    if (now->pending == 0) {
         return STATUS_OK;
     }
     cargo_unlock(live->cargo);

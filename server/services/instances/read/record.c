@@ -1,6 +1,8 @@
-/* See record.h. The result has the same bytes as protobuf-c would pack, except that the enums precede `full`. */
+/* See record.h. The result has the same bytes as protobuf-c would pack, except that the enums precede `full`, and
+ * that pending changes precede the name. */
 #include "record.h"
 
+#include "pending_mark.h"
 #include "proto/core/cleanup.h"
 #include "proto/rpc/codec.h"
 #include <string.h>
@@ -25,6 +27,8 @@ enum {
     FIELD_TYPE = 16,
     FIELD_PROJECT = 17,
     FIELD_FULL = 18,
+    FIELD_PENDING_CHANGES = 40,
+    FIELD_PENDING_ERROR = 41,
     FIELD_STATUS_ENUM = 90,
     FIELD_TYPE_ENUM = 91,
 };
@@ -226,6 +230,12 @@ void record_add_settings(struct buf *out, const struct instance *instance)
     }
     add_expanded_config(out, instance, config_offset);
     add_devices(out, FIELD_EXPANDED_DEVICES, &instance->expanded.devices);
+    const char *pending[PENDING_NAMES_MAX];
+    const size_t count = pending_names(instance->pending, pending);
+    for (size_t i = 0; i < count; i++) {
+        add_text(out, FIELD_PENDING_CHANGES, pending[i]);
+    }
+    add_text(out, FIELD_PENDING_ERROR, instance->pending_error);
 }
 
 void record_add_summary(struct buf *out, const struct instance_summary *summary)
@@ -280,7 +290,10 @@ Covey__V1__Instance *record_unpack(const struct buf *record, struct arena *arena
 Covey__V1__Instance *instance_show(const struct instance *instance, struct arena *arena)
 {
     struct buf record = {0};
-    record_add_settings(&record, instance);
+    struct instance settled = *instance; /* backups and ETags do not depend on what the host has applied */
+    settled.pending = 0;
+    settled.pending_error = NULL;
+    record_add_settings(&record, &settled);
     record_add_summary(&record, &(struct instance_summary){.name = instance->name,
                                                            .project = instance->project,
                                                            .location = instance->member_name,

@@ -13,7 +13,7 @@ struct instance_summary {
     bool unreachable;
 };
 
-/* The fields from `architecture` to `expanded_devices`. */
+/* The fields from `architecture` to `expanded_devices`, and the pending changes. */
 void record_add_settings(struct buf *out, const struct instance *instance);
 /* The fields from `name` to `project`. */
 void record_add_summary(struct buf *out, const struct instance_summary *summary);

@@ -2,6 +2,7 @@
  * with them, so the cost depends on the selected instances and not on the others. */
 #include "scan.h"
 
+#include "pending_mark.h"
 #include "server/model/oci_rules.h"
 
 #include <stdlib.h>
@@ -194,7 +195,7 @@ struct cursor {
     int64_t id; /* of the current row; INT64_MAX after the last row or an error */
 };
 
-enum table { TABLE_INSTANCES, TABLE_CONFIG, TABLE_DEVICES, TABLE_PROFILES, TABLES };
+enum table { TABLE_INSTANCES, TABLE_CONFIG, TABLE_DEVICES, TABLE_PROFILES, TABLE_CHANGES, TABLES };
 
 struct reading {
     struct sql *sql;
@@ -285,11 +286,23 @@ static void read_config(struct reading *in, struct instance *one)
 {
     for (struct cursor *row = cursor_seek(in, TABLE_CONFIG, one->id); row->id == one->id; cursor_step(row)) {
         const struct setting setting = {copy_text(in, row, 1), copy_text(in, row, 2)};
-        if (strcmp(setting.key, "volatile.devices.follow") == 0) {
-            one->pending = true; /* internal: not part of the configuration */
+        if (strcmp(setting.key, PENDING_MARK_KEY) == 0) { /* not part of the configuration */
+            one->pending = in->cursors[TABLE_CHANGES].query == NULL ? pending_mark_parts(setting.value) : 0;
         } else if (setting.value[0] != '\0') {
             append_setting(&one->own.config, setting, in->arena); /* the rows are sorted by key */
         }
+    }
+}
+
+static void read_pending(struct reading *in, struct instance *one)
+{
+    if (in->cursors[TABLE_CHANGES].query == NULL) {
+        return;
+    }
+    const struct cursor *row = cursor_seek(in, TABLE_CHANGES, one->id);
+    if (row->id == one->id) {
+        one->pending = (unsigned)sql_int(row->stmt, 1);
+        one->pending_error = str_empty(sql_text(row->stmt, 2)) ? NULL : copy_text(in, row, 2);
     }
 }
 
@@ -352,6 +365,7 @@ static int visit_instance(struct reading *in, const struct instance_scan *scan, 
     struct instance one = read_row(in, row);
     if (scan->specs) {
         read_config(in, &one);
+        read_pending(in, &one);
         read_devices(in, &one);
         if (read_profiles(in, &one, err) != STATUS_OK) {
             return (int)err->code;
@@ -427,8 +441,9 @@ int instances_select(struct sql *sql, const struct instance_scan *scan, struct i
 static int run_scan(struct sql *sql, const struct instance_scan *scan, struct instance_selection *selection,
                     struct arena *kept, struct arena *each, struct error *err)
 {
-    bool has_volumes = false;
-    if (volume_ids(sql, &has_volumes, err) != STATUS_OK) {
+    bool has_changes = false, has_volumes = true; /* the volumes' schema step is the earlier one */
+    if (pending_has_table(sql, &has_changes, err) != STATUS_OK ||
+        (!has_changes && volume_ids(sql, &has_volumes, err) != STATUS_OK)) {
         return (int)err->code;
     }
     struct reading in = {.sql = sql, .arena = each, .profiles = {.sql = sql, .arena = kept, .filter = &scan->filter}};
@@ -440,6 +455,11 @@ static int run_scan(struct sql *sql, const struct instance_scan *scan, struct in
                                       " WHERE instance_id >= ?1 ORDER BY instance_id";
     in.cursors[TABLE_PROFILES].query = "SELECT instance_id, profile_id, apply_order, id FROM instances_profiles"
                                        " WHERE instance_id >= ?1 ORDER BY instance_id";
+    if (has_changes) {
+        in.cursors[TABLE_CHANGES].query =
+            "SELECT instance_id, parts, error FROM instances_changes INDEXED BY instances_changes_pending"
+            " WHERE parts <> 0 AND instance_id >= ?1 ORDER BY instance_id";
+    }
     int status = STATUS_OK;
     size_t next = 0;
     while (status == STATUS_OK && (next = atomic_fetch_add(&selection->taken, TAKEN_AT_ONCE)) < selection->count) {

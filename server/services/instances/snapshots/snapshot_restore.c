@@ -5,7 +5,6 @@
 #include "attached_volumes.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
-#include "server/services/instances/change/apply_order.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/machines/state_files.h"
@@ -227,10 +226,7 @@ static int restore_root(struct restoring *in, struct error *err)
     if (snapshot_restore_content(&instance_snapshot_owner, &in->target, err) != STATUS_OK) {
         return err->code;
     }
-    const uint64_t member = in->instance->member;
-    apply_order_begin_change(member); /* the snapshot has its own limits */
     const int status = op_write(in->op, "restored", write_restored, in, NULL, err);
-    apply_order_end_change(member);
     if (status == STATUS_OK && in->next.kept != NULL) {
         op_warn(in->op, "%s.", in->next.kept);
     }

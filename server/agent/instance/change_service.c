@@ -1,0 +1,263 @@
+/* The handlers that check and apply changes of an instance's configuration. They run on the agent's worker threads and
+ * may block. */
+#include "covey/internal/v1/agent.rpc.h"
+#include "covey/internal/v1/change.rpc.h"
+#include "instance.h"
+#include "server/agent/devices/devices.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/idmaps.h"
+#include "server/agent/storage/root_check.h"
+#include "server/model/change_parts.h"
+
+typedef Covey__Internal__V1__ApplyChangeRequest ApplyChangeRequest;
+typedef Covey__Internal__V1__ApplyChangeResponse ApplyChangeResponse;
+typedef Covey__Internal__V1__CheckChangesResponse CheckChangesResponse;
+typedef Covey__Internal__V1__InstanceKeys InstanceKeys;
+typedef Covey__Internal__V1__PoolGrowth PoolGrowth;
+
+/* ---- checks ---- */
+
+static int64_t *growth_of(CheckChangesResponse *out, const char *pool, struct arena *arena)
+{
+    for (size_t i = 0; i < out->n_growth; i++) {
+        if (str_eq(out->growth[i]->pool, pool)) {
+            return &out->growth[i]->bytes;
+        }
+    }
+    PoolGrowth *added = arena_alloc(arena, sizeof *added);
+    covey__internal__v1__pool_growth__init(added);
+    added->pool = arena_strdup(arena, pool);
+    out->growth = (PoolGrowth **)arena_grow(arena, (void *)out->growth, out->n_growth, sizeof(void *));
+    out->growth[out->n_growth++] = added;
+    return &added->bytes;
+}
+
+static int check_change(struct host *host, const Covey__Internal__V1__CheckedChange *change, CheckChangesResponse *out,
+                        struct arena *arena, struct error *err)
+{
+    const InstanceSpec *spec = change->spec;
+    if (instances__check_spec(spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool runs = instances__alive(instances__status(host, spec, NULL));
+    if (instances__check_change(host, spec, runs, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return change->resizes && spec->pool != NULL
+               ? root_check__size(host, spec, runs, growth_of(out, spec->pool->name, arena), err)
+               : STATUS_OK;
+}
+
+static int check_changes(struct rpc_call *call, const Covey__Internal__V1__CheckChangesRequest *request,
+                         CheckChangesResponse **response, struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    CheckChangesResponse *out = arena_alloc(arena, sizeof *out);
+    covey__internal__v1__check_changes_response__init(out);
+    for (size_t i = 0; i < request->n_growth; i++) {
+        *growth_of(out, request->growth[i]->pool, arena) =
+            request->growth[i]->bytes > 0 ? request->growth[i]->bytes : 0;
+    }
+    for (size_t i = 0; i < request->n_changes; i++) {
+        if (check_change(ud, request->changes[i], out, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    *response = out;
+    return STATUS_OK;
+}
+
+/* ---- applying ---- */
+
+struct change {
+    const ApplyChangeRequest *request;
+    const struct host_job *job;
+    bool is_running;
+    struct arena *arena;
+    ApplyChangeResponse *out;
+};
+
+static void add_keys(const struct change *change, const InstanceKeys *keys)
+{
+    ApplyChangeResponse *out = change->out;
+    for (size_t i = 0; keys != NULL && i < keys->n_volatile_; i++) {
+        Covey__Internal__V1__ApplyChangeResponse__VolatileEntry *entry = arena_alloc(change->arena, sizeof *entry);
+        covey__internal__v1__apply_change_response__volatile_entry__init(entry);
+        entry->key = keys->volatile_[i]->key;
+        entry->value = keys->volatile_[i]->value;
+        out->volatile_ = (Covey__Internal__V1__ApplyChangeResponse__VolatileEntry **)arena_grow(
+            change->arena, (void *)out->volatile_, out->n_volatile_, sizeof(void *));
+        out->volatile_[out->n_volatile_++] = entry;
+    }
+}
+
+static int apply_part(const struct change *change, enum change_part part, struct error *err)
+{
+    const InstanceSpec *spec = change->request->spec;
+    InstanceKeys *keys = NULL;
+    int status = STATUS_OK;
+    if (part == CHANGE_SIZE) {
+        crash_point("change:size");
+        status = instances__resize_root(change->job, spec, change->is_running, err);
+    } else if (part == CHANGE_DEVICES && change->is_running) {
+        crash_point("change:devices");
+        status = devices__apply(change->job, spec, change->arena, &keys, err);
+    } else if (part == CHANGE_LIMITS && change->is_running) {
+        crash_point("change:limits");
+        status = instances__apply_limits(change->job, spec, err);
+    }
+    if (status == STATUS_OK && part == CHANGE_LIMITS && change->request->chooses_id_map) {
+        idmap__next(change->job->host, spec, change->arena, &keys);
+    }
+    add_keys(change, keys);
+    return status;
+}
+
+static void note_failure(const struct change *change, enum change_part part, const struct error *why)
+{
+    Covey__Internal__V1__ChangeFailure *failure = arena_alloc(change->arena, sizeof *failure);
+    covey__internal__v1__change_failure__init(failure);
+    failure->part = part;
+    failure->code = why->code;
+    failure->cause = why->cause;
+    failure->text = arena_strdup(change->arena, why->text);
+    change->out->failure = failure;
+}
+
+/* This cannot be undone, so it follows everything that may fail. */
+static void remove_unused_tpms(const struct host_job *job, const InstanceSpec *spec, struct arena *arena)
+{
+    struct device_view view = {
+        .host = job->host, .runtime = job->instance->runtime, .spec = spec, .key = job->instance->key, .arena = arena};
+    view.devices = config__devices(spec, arena, &view.count);
+    tpms__tidy(&view);
+}
+
+static void apply_parts(const struct change *change)
+{
+    const ApplyChangeRequest *request = change->request;
+    ApplyChangeResponse *out = change->out;
+    for (unsigned part = CHANGE_LIMITS; part <= CHANGE_SIZE; part <<= 1) {
+        struct error why = ERROR_INIT;
+        if ((request->parts & part) == 0) {
+            continue;
+        }
+        if (apply_part(change, (enum change_part)part, &why) == STATUS_OK) {
+            out->applied_parts |= part;
+        } else if (out->failure == NULL) {
+            note_failure(change, (enum change_part)part, &why);
+        }
+        if (out->failure != NULL && request->may_be_withdrawn) {
+            return;
+        }
+    }
+    if (change->is_running && (out->applied_parts & CHANGE_DEVICES) != 0) {
+        remove_unused_tpms(change->job, request->spec, change->arena);
+    }
+    crash_point("change:done");
+}
+
+/* A running instance may need its member's lease for new devices, as for a start. */
+static int admit_devices(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    if (instances__check_spec(spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instances__alive(instances__status(host, spec, NULL)) && host->config.before_start != NULL
+               ? host->config.before_start(host->config.ud, spec, err)
+               : STATUS_OK;
+}
+
+static int apply_change(struct rpc_call *call, const ApplyChangeRequest *request, ApplyChangeResponse **response,
+                        struct error *err, void *ud)
+{
+    AUTO(host_job_end) struct host_job *job = NULL;
+    const struct host_job_request wanted = {.kind = HOST_JOB_APPLY,
+                                            .spec = request->spec,
+                                            .call = call,
+                                            .until_ms = time_mono_ms() + request->busy_wait_ms};
+    if (((request->parts & CHANGE_DEVICES) != 0 && admit_devices(ud, request->spec, err) != STATUS_OK) ||
+        host_job_begin(ud, wanted, &job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = instances__status(ud, request->spec, NULL);
+    if (!instances__alive(status) && status != INSTANCE_STOPPED) {
+        return error_because(err, CAUSE_BUSY, STATUS_UNAVAILABLE, "The instance's state is unknown");
+    }
+    struct change change = {request, job, instances__alive(status), rpc_arena(call), NULL};
+    *response = change.out = arena_alloc(change.arena, sizeof *change.out);
+    covey__internal__v1__apply_change_response__init(change.out);
+    if (request->generation != 0 && request->generation < job->instance->change_generation) {
+        change.out->newer_generation = job->instance->change_generation;
+        return STATUS_OK;
+    }
+    if (request->generation != 0) {
+        job->instance->change_generation = request->generation;
+    }
+    apply_parts(&change);
+    return STATUS_OK;
+}
+
+/* ---- for leaders before version 0.4, which apply a change before they store it ---- */
+
+/* A busy instance does not keep the others from getting their limits, nor does any failure with running_only. */
+static int apply_instances(struct rpc_call *call, const Covey__Internal__V1__ApplyInstancesRequest *request,
+                           Covey__Internal__V1__InstanceKeys **response, struct error *err, void *ud)
+{
+    int status = STATUS_OK;
+    const int64_t wait_ms = request->busy_wait_ms > 0 ? request->busy_wait_ms : HOST_BUSY_WAIT_MS;
+    const struct apply_options options = {.running_only = request->running_only,
+                                          .keeps_root = request->keeps_roots,
+                                          .call = call,
+                                          .until_ms = time_mono_ms() + wait_ms};
+    bool refused = false; /* a refusal of the change takes precedence over a busy instance */
+    for (size_t i = 0; i < request->n_specs && (!refused || request->running_only); i++) {
+        struct error one = ERROR_INIT;
+        if (instances__apply(ud, request->specs[i], options, &one) && !refused) {
+            refused = one.cause != CAUSE_BUSY;
+            *err = one;
+            status = (int)one.code;
+        }
+    }
+    if (!status && request->n_specs == 1 && !request->running_only) {
+        idmap__next(ud, request->specs[0], rpc_arena(call), response);
+    }
+    return status;
+}
+
+static int follow_devices(struct rpc_call *call, const InstanceSpec *request, InstanceKeys **response,
+                          struct error *err, void *ud)
+{
+    AUTO(host_job_end) struct host_job *job = NULL;
+    if (admit_devices(ud, request, err) != STATUS_OK ||
+        host_job_begin_if_known(ud, (struct host_job_request){.spec = request, .call = call}, &job, err) != STATUS_OK ||
+        (job != NULL && devices__apply(job, request, rpc_arena(call), response, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (job != NULL && *response != NULL) { /* the instance is running */
+        remove_unused_tpms(job, request, rpc_arena(call));
+    }
+    return STATUS_OK;
+}
+
+static int follow_disks(struct rpc_call *call, const InstanceSpec *request, Covey__V1__Empty **response,
+                        struct error *err, void *ud)
+{
+    InstanceKeys *keys = NULL; /* this older method returns no keys */
+    return follow_devices(call, request, &keys, err, ud);
+}
+
+void changes__bind(struct host *host)
+{
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Internal_ChangeAgent, CheckChanges, check_changes),
+        RPC_METHOD(Internal_ChangeAgent, ApplyChange, apply_change),
+    };
+    static const struct rpc_binding earlier[] = {
+        RPC_METHOD(Internal_Agent, ApplyInstances, apply_instances),
+        RPC_METHOD(Internal_Agent, FollowDevices, follow_devices),
+        RPC_METHOD(Internal_Agent, FollowDisks, follow_disks),
+    };
+    rpc_bind("covey.internal.v1.ChangeAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.Agent", earlier, sizeof earlier / sizeof *earlier, host);
+}

@@ -1,0 +1,289 @@
+/* See check.h. */
+#include "check.h"
+
+#include "covey/internal/v1/change.call.h"
+#include "host_spec.h"
+#include "server/cluster/agents.h"
+#include "server/cluster/members.h"
+#include "server/services/instances/read/ovn_nics.h"
+#include "server/services/volumes/backup_rows.h"
+#include "server/services/volumes/devices.h"
+#include <stdlib.h>
+
+enum { CHECK_BATCH = 200 }; /* instances in one request */
+
+typedef Covey__Internal__V1__CheckedChange CheckedChange;
+
+struct subject {
+    const struct instance *instance; /* as it is stored */
+    const struct spec *expanded;     /* as it will be */
+    CheckedChange change;
+};
+
+struct member_check {
+    struct subject *subjects;
+    size_t count;
+    struct error err;
+};
+
+struct check {
+    struct arena *arena;
+    struct subject *subjects;
+    size_t count;
+    struct member_check *members;
+    size_t member_count;
+};
+
+int change_check_shrink(struct sql *sql, const struct instance *instance, struct error *err)
+{
+    int64_t running = 0;
+    bool known = false;
+    if (backups_known(sql, &known, err) != STATUS_OK ||
+        (known &&
+         sql_get_int(sql, &running, err, "SELECT count(*) FROM backups WHERE instance_id = ?1 AND operation <> ''", "i",
+                     instance->id) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (running > 0) {
+        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
+                             "The root disk of instance \"%s\" cannot shrink while a backup of it is being made",
+                             instance->name);
+    }
+    return STATUS_OK;
+}
+
+/* ---- what the hosts receive ---- */
+
+/* A host needs the pools for root disks, volumes and TPMs, and the OVN networks for NICs. */
+static bool needs_pools(const struct device_set *devices)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        const struct settings *options = &devices->items[i].options;
+        if (settings_get(options, "pool") != NULL || settings_get(options, "network") != NULL ||
+            str_eq(settings_get(options, "type"), "tpm")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Only the devices that change are checked, so that a source that has disappeared blocks no other change. Version 0.2
+ * would resize the root disk, and therefore does not get it. */
+static int describe_change(struct sql *sql, struct subject *one, struct arena *arena, struct error *err)
+{
+    const struct instance *instance = one->instance;
+    const struct device_set *all = &one->expanded->devices;
+    const struct device_settings *root = root_device(all);
+    const unsigned parts = change_parts_when_stopped(&instance->expanded, one->expanded);
+    struct device_set devices = devices_changed(&instance->expanded.devices, all, arena);
+    if (root != NULL && host_api_level(instance->member) < COVEY_API_0_3) {
+        devices_remove(&devices, root->name);
+    }
+    Covey__Internal__V1__InstanceSpec *spec = host_spec_create(instance, &one->expanded->config, &devices, arena);
+    covey__internal__v1__checked_change__init(&one->change);
+    one->change.spec = spec;
+    one->change.resizes = parts != 0;
+    if ((parts & CHANGE_SHRINK) != 0 && change_check_shrink(sql, instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!needs_pools(&devices)) {
+        return STATUS_OK;
+    }
+    if (instance_pool(sql, instance, arena, &spec->pool, err) != STATUS_OK ||
+        instance_describe_ovn_nics(sql, instance->project_id, all, spec, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volumes_of_devices(sql, instance->project_id, instance->member, all, arena, &spec->volumes, &spec->n_volumes,
+                              err);
+}
+
+/* ---- one member ---- */
+
+/* Before version 0.4, the check gives a running instance its limits at once. Such an instance is therefore validated
+ * only after the commit, by its pass. */
+static int check_on_earlier_version(const struct subject *subjects, size_t count, struct arena *arena,
+                                    struct error *err)
+{
+    Covey__Internal__V1__ApplyInstancesRequest request = COVEY__INTERNAL__V1__APPLY_INSTANCES_REQUEST__INIT;
+    request.specs = (Covey__Internal__V1__InstanceSpec **)arena_alloc(arena, count * sizeof(void *));
+    request.keeps_roots = true;
+    for (size_t i = 0; i < count; i++) {
+        const struct instance *instance = subjects[i].instance;
+        if (instance_status(the_daemon, instance->member, instance->project, instance->name, NULL) == CODE_STOPPED) {
+            request.specs[request.n_specs++] = subjects[i].change.spec;
+        }
+    }
+    struct error why = ERROR_INIT;
+    if (request.n_specs == 0 || agent_apply_instances(to_agent(subjects->instance->member, arena, APPLY_CALL_MS),
+                                                      &request, NULL, &why) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (why.code == STATUS_UNIMPLEMENTED) { /* the next start validates them */
+        return STATUS_OK;
+    }
+    *err = why;
+    return (int)err->code;
+}
+
+static int check_on_member(struct subject *subjects, size_t count, struct arena *arena, struct error *err)
+{
+    const uint64_t member = subjects->instance->member;
+    const bool is_earlier = host_api_level(member) < COVEY_API_0_4;
+    CheckedChange *changes[CHECK_BATCH];
+    Covey__Internal__V1__CheckChangesRequest request = COVEY__INTERNAL__V1__CHECK_CHANGES_REQUEST__INIT;
+    request.changes = changes;
+    for (size_t done = 0; done < count; done += request.n_changes) {
+        Covey__Internal__V1__CheckChangesResponse *response = NULL;
+        request.n_changes = count - done < CHECK_BATCH ? count - done : CHECK_BATCH;
+        for (size_t i = 0; i < request.n_changes; i++) {
+            changes[i] = &subjects[done + i].change;
+        }
+        const int status =
+            is_earlier ? check_on_earlier_version(subjects + done, request.n_changes, arena, err)
+                       : change_agent_check_changes(to_agent(member, arena, APPLY_CALL_MS), &request, &response, err);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        if (response != NULL) {
+            request.growth = response->growth;
+            request.n_growth = response->n_growth;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* ---- one instance ---- */
+
+static int read_changes(struct sql *sql, void *ud, struct error *err)
+{
+    const struct check *check = ud;
+    for (size_t i = 0; i < check->count; i++) {
+        if (describe_change(sql, &check->subjects[i], check->arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+int change_check_instance(const struct instance *instance, const struct spec *expanded, struct arena *arena,
+                          struct error *err)
+{
+    struct subject subject = {.instance = instance, .expanded = expanded};
+    struct check check = {.arena = arena, .subjects = &subject, .count = 1};
+    if (!change_needs_check(&instance->expanded, expanded)) {
+        return STATUS_OK;
+    }
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_changes, &check, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return check_on_member(&subject, 1, arena, err);
+}
+
+/* ---- a profile ---- */
+
+struct profile_check {
+    struct check check;
+    int64_t profile;
+    const struct spec *next;
+};
+
+static int by_member(const void *a, const void *b)
+{
+    const struct instance *x = ((const struct subject *)a)->instance, *y = ((const struct subject *)b)->instance;
+    if (x->member != y->member) {
+        return x->member < y->member ? -1 : 1;
+    }
+    return (x->id > y->id) - (x->id < y->id);
+}
+
+/* Lists the users whose hosts must check the change, by member. */
+static int read_subjects(struct sql *sql, void *ud, struct error *err)
+{
+    struct profile_check *in = ud;
+    struct check *check = &in->check;
+    const struct instance_filter stored = {.profile = in->profile},
+                                 changed = {.profile = in->profile, .profile_as = in->next};
+    struct instance *before = NULL, *after = NULL;
+    size_t count = 0;
+    if (instances_load(sql, &stored, true, check->arena, &before, &count, err) != STATUS_OK ||
+        instances_load(sql, &changed, true, check->arena, &after, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    check->subjects = arena_alloc(check->arena, (count + 1) * sizeof *check->subjects);
+    check->count = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (before[i].phase == PHASE_CREATED && change_needs_check(&before[i].expanded, &after[i].expanded)) {
+            check->subjects[check->count++] = (struct subject){.instance = &before[i], .expanded = &after[i].expanded};
+        }
+    }
+    qsort(check->subjects, check->count, sizeof *check->subjects, by_member);
+    return STATUS_OK;
+}
+
+static int read_subjects_and_changes(struct sql *sql, void *ud, struct error *err)
+{
+    struct profile_check *in = ud;
+    return read_subjects(sql, in, err) == STATUS_OK ? read_changes(sql, &in->check, err) : (int)err->code;
+}
+
+static int claim_resized(struct profile_check *in, struct job **job, struct error *err)
+{
+    const struct check *check = &in->check;
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_subjects, in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct job_request request = {.wait = JOB_WAIT_USER};
+    const char **names = (const char **)arena_alloc(check->arena, (check->count + 1) * sizeof *names);
+    for (size_t i = 0; i < check->count; i++) {
+        const struct instance *instance = check->subjects[i].instance;
+        if (change_parts_when_stopped(&instance->expanded, check->subjects[i].expanded) != 0) {
+            names[request.count] = instance->name;
+            job_request_add(&request, (struct job_claim){.kind = JOB_UPDATE, .id = instance->id}, check->arena);
+        }
+    }
+    if (job_begin(&request, job, err) != STATUS_OK) {
+        return error_prefix(err, "Instance \"%s\" uses this profile", names[request.refused]);
+    }
+    return STATUS_OK;
+}
+
+static void group_by_member(struct check *check)
+{
+    check->members = arena_alloc(check->arena, (check->count + 1) * sizeof *check->members);
+    for (size_t i = 0; i < check->count; i++) {
+        if (i == 0 || check->subjects[i].instance->member != check->subjects[i - 1].instance->member) {
+            check->members[check->member_count++] =
+                (struct member_check){.subjects = &check->subjects[i], .err = ERROR_INIT};
+        }
+        check->members[check->member_count - 1].count++;
+    }
+}
+
+static void check_member(void *ud, size_t index, struct arena *arena)
+{
+    struct member_check *one = &((struct check *)ud)->members[index];
+    check_on_member(one->subjects, one->count, arena, &one->err);
+}
+
+int change_check_profile(int64_t profile, const struct spec *now, const struct spec *next, struct job **job,
+                         struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    struct profile_check in = {.check.arena = &arena, .profile = profile, .next = next};
+    if ((!devices_same(&now->devices, &next->devices) && claim_resized(&in, job, err) != STATUS_OK) ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_subjects_and_changes, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    group_by_member(&in.check);
+    members_each(in.check.member_count, check_member, &in.check);
+    for (size_t i = 0; i < in.check.member_count; i++) {
+        const struct error *answer = &in.check.members[i].err;
+        if (answer->code != STATUS_OK && answer->code != STATUS_UNAVAILABLE &&
+            answer->code != STATUS_DEADLINE_EXCEEDED) {
+            *err = *answer;
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}

@@ -1,0 +1,291 @@
+/* See pass.h. */
+#include "pass.h"
+
+#include "check.h"
+#include "delivery.h"
+#include "host_spec.h"
+#include "pending.h"
+#include "proto/rpc/response_warnings.h"
+#include "report.h"
+#include "server/cluster/members.h"
+
+enum {
+    PASSES_PER_MEMBER = 4,
+    NAMED_MAX = 3, /* instances in the answer to a request */
+};
+
+struct run {
+    struct apply_pass *pass;
+    struct arena *arena;
+    struct instance *instance;
+    struct pending pending;
+    struct delivery delivery;
+    const char *error; /* to be stored, as in struct pending_result */
+};
+
+/* Such a failure ends without anybody's help. */
+static bool is_temporary(const struct error *err)
+{
+    return err->code == STATUS_UNAVAILABLE || err->code == STATUS_DEADLINE_EXCEEDED || err->code == STATUS_UNKNOWN ||
+           err->code == STATUS_CANCELLED || err->cause == CAUSE_BUSY || err->cause == CAUSE_IN_PROGRESS;
+}
+
+/* ---- one pass ---- */
+
+static int read_run(struct sql *sql, void *ud, struct error *err)
+{
+    struct run *run = ud;
+    struct delivery *delivery = &run->delivery;
+    *delivery = (struct delivery){.arena = run->arena,
+                                  .may_be_withdrawn = run->pass->may_be_withdrawn,
+                                  .chooses_id_map = run->pass->chooses_id_map};
+    if (instance_load_id(sql, run->pass->instance, run->arena, &run->instance, err) != STATUS_OK ||
+        pending_read(sql, run->pass->instance, run->arena, &run->pending, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    delivery->instance = run->instance;
+    delivery->generation = run->pending.has_table ? run->pending.generation : 0;
+    delivery->parts = run->instance->phase == PHASE_CREATED ? run->pending.parts & run->pass->parts & CHANGE_ALL : 0;
+    if (delivery->parts == 0) {
+        return STATUS_OK;
+    }
+    if ((delivery->parts & CHANGE_SIZE) != 0 && (run->pending.parts & CHANGE_SHRINK) != 0 &&
+        change_check_shrink(sql, run->instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instance_agent_spec(sql, run->instance, run->arena, &delivery->spec, err);
+}
+
+/* A host can be ahead of a database that was restored. A deposed leader cannot make this write. */
+static int write_overtaking(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct run *run = ud;
+    struct pending now;
+    if (pending_read(sql, run->pass->instance, run->arena, &now, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (now.generation < run->delivery.newer_generation) {
+        now.generation = run->delivery.newer_generation;
+    }
+    return pending_raise(sql, &now, 0, NULL, run->arena, err);
+}
+
+static int write_result(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct run *run = ud;
+    const struct settings *keys = &run->delivery.keys;
+    for (size_t i = 0; i < keys->count; i++) {
+        const struct setting *key = &keys->items[i];
+        if (!str_eq(key->value, settings_get(&run->instance->own.config, key->key)) &&
+            config_put(sql, run->instance->id, key->key, key->value, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    const struct pending_result done = {run->pending.generation, run->delivery.applied, run->error};
+    return pending_record(sql, run->instance, &done, run->arena, err);
+}
+
+static int deliver(struct run *run, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_run, run, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (run->delivery.parts == 0) {
+        return STATUS_OK;
+    }
+    if (instance_reachable(run->instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("change:applying");
+    return delivery__send(&run->delivery, err);
+}
+
+static int deliver_current_generation(struct run *run, struct error *err)
+{
+    const int status = deliver(run, err);
+    if (run->delivery.newer_generation == 0) {
+        return status;
+    }
+    *err = (struct error)ERROR_INIT;
+    if (daemon_write(the_daemon, NULL, write_overtaking, run, NULL, NULL, NULL, err) != STATUS_OK ||
+        deliver(run, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return run->delivery.newer_generation == 0
+               ? STATUS_OK
+               : error_because(err, CAUSE_BUSY, STATUS_UNAVAILABLE, "A later change has replaced this one");
+}
+
+/* A failure that has been recorded already costs no write. */
+static int record(struct run *run, const struct error *failure, struct error *err)
+{
+    if (failure->code == STATUS_OK) {
+        run->error = NULL;
+    } else if (run->pass->may_be_withdrawn || run->delivery.parts == 0) {
+        return STATUS_OK;
+    } else if (run->pending.has_table && !is_temporary(failure) && !str_eq(failure->text, run->pending.error)) {
+        run->error = failure->text;
+    }
+    if (run->delivery.applied == 0 && run->error == NULL) {
+        return STATUS_OK;
+    }
+    crash_point("change:applied");
+    return daemon_write(the_daemon, NULL, write_result, run, NULL, NULL, NULL, err);
+}
+
+int apply_now(struct apply_pass *pass, struct arena *arena, struct error *err)
+{
+    struct run run = {.pass = pass, .arena = arena};
+    struct error failure = ERROR_INIT;
+    const int status = deliver_current_generation(&run, &failure);
+    pass->applied = run.delivery.applied;
+    pass->touched = run.delivery.touched;
+    pass->is_unanswered = run.delivery.is_unanswered;
+    if (status == STATUS_OK) {
+        return record(&run, &(struct error)ERROR_INIT, err);
+    }
+    if (record(&run, &failure, err) != STATUS_OK) {
+        log_info("instance.apply", "instance=%s error=\"%s\"", run.instance->name, err->text);
+    }
+    *err = failure;
+    return status;
+}
+
+/* ---- the reconciler's step ---- */
+
+static int run_step(struct pass *step, struct error *err)
+{
+    struct apply_pass pass = {.instance = step->item.id, .parts = CHANGE_ALL};
+    struct error why = ERROR_INIT;
+    if (apply_now(&pass, step->arena, &why) == STATUS_OK || why.cause == CAUSE_NO_INSTANCE) {
+        return STATUS_OK;
+    }
+    if (why.cause == CAUSE_BUSY || why.cause == CAUSE_IN_PROGRESS) {
+        step->outcome = PASS_BUSY;
+        return STATUS_OK;
+    }
+    if (delivery__member_is_absent(&why)) {
+        step->outcome = PASS_AWAITS_MEMBER;
+        return STATUS_OK;
+    }
+    *err = why;
+    if (err->code == STATUS_NOT_FOUND) { /* of something that a device needs; the reconciler would take it for done */
+        err->code = STATUS_FAILED_PRECONDITION;
+    }
+    return (int)err->code;
+}
+
+const struct reconcile_step apply_step = {.name = "apply",
+                                          .job = JOB_APPLY,
+                                          .member_limit = PASSES_PER_MEMBER,
+                                          .has_conditions = true,
+                                          .find = apply__find_and_report,
+                                          .run = run_step};
+
+static struct reconcile_item item_of(const struct instance *instance)
+{
+    return (struct reconcile_item){.id = instance->id, .member = instance->member};
+}
+
+/* ---- waiting ---- */
+
+struct outcome_list {
+    struct buf text;
+    size_t count, named;
+};
+
+static void outcome_list_free(struct outcome_list *list)
+{
+    buf_free(&list->text);
+}
+
+struct waiting {
+    struct rpc_call *call;
+    const struct instance **left;
+    size_t count;
+    struct outcome_list *refused, *deferred;
+};
+
+/* A profile's users may be in projects that the caller must not see. */
+static void note_outcome(struct waiting *waiting, const struct instance *instance, const struct error *result)
+{
+    struct outcome_list *list = is_temporary(result) ? waiting->deferred : waiting->refused;
+    list->count++;
+    if (list->named == NAMED_MAX || !rpc_sees(rpc_caller(waiting->call), instance->project)) {
+        return;
+    }
+    if (list == waiting->refused) {
+        buf_printf(&list->text, "\n - Project: %s, Instance: %s: %s", instance->project, instance->name, result->text);
+    } else {
+        buf_printf(&list->text, "%s%s on %s", list->named > 0 ? ", " : "", instance->name, instance->member_name);
+    }
+    list->named++;
+}
+
+/* Leaves those whose pass has not ended. A busy instance gets only this one wait. */
+static void wait_once(struct waiting *waiting)
+{
+    AUTO(free_memory) struct reconcile_item *items = xcalloc(waiting->count, sizeof *items);
+    AUTO(free_memory) struct error *results = xcalloc(waiting->count, sizeof *results);
+    const size_t count = waiting->count;
+    for (size_t i = 0; i < count; i++) {
+        items[i] = item_of(waiting->left[i]);
+    }
+    reconcile_wait(&apply_step, items, count, JOB_WAIT_USER_MS, results);
+    waiting->count = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (results[i].code == STATUS_DEADLINE_EXCEEDED) {
+            waiting->left[waiting->count++] = waiting->left[i];
+        } else if (results[i].code != STATUS_OK) {
+            note_outcome(waiting, waiting->left[i], &results[i]);
+        }
+    }
+}
+
+/* Gives up when no pass has ended for as long as one call to a host may take. */
+static void wait_for_all(struct waiting *waiting)
+{
+    int64_t until_ms = time_mono_ms() + APPLY_CALL_MS;
+    while (waiting->count > 0 && time_mono_ms() < until_ms && !rpc_call_cancelled(waiting->call)) {
+        const size_t before = waiting->count;
+        wait_once(waiting);
+        if (waiting->count < before) {
+            until_ms = time_mono_ms() + APPLY_CALL_MS;
+        }
+    }
+    const struct error late = {.code = STATUS_DEADLINE_EXCEEDED};
+    for (size_t i = 0; i < waiting->count; i++) {
+        note_outcome(waiting, waiting->left[i], &late);
+    }
+}
+
+int apply_wait(struct rpc_call *call, const struct instance *const *instances, size_t count, struct error *err)
+{
+    AUTO(outcome_list_free) struct outcome_list refused = {0};
+    AUTO(outcome_list_free) struct outcome_list deferred = {0};
+    if (count == 0) {
+        return STATUS_OK;
+    }
+    struct waiting waiting = {.call = call, .count = count, .refused = &refused, .deferred = &deferred};
+    waiting.left =
+        (const struct instance **)arena_memdup(rpc_arena(call), (const void *)instances, count * sizeof(void *));
+    wait_for_all(&waiting);
+    if (refused.count > refused.named) {
+        buf_printf(&refused.text, "\n - %zu not shown; see \"covey admin doctor\"", refused.count - refused.named);
+    }
+    if (refused.count > 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The following instances failed to update (the change is still saved):%s", refused.text.data);
+    }
+    if (deferred.count > deferred.named) {
+        buf_printf(&deferred.text, "%s%zu not shown", deferred.named > 0 ? ", and " : "",
+                   deferred.count - deferred.named);
+    }
+    if (deferred.count > 0) {
+        rpc_warn(call,
+                 "The change is saved, but is not in effect yet for instances that are busy or whose member is "
+                 "unreachable: %s. It will be applied automatically.",
+                 deferred.text.data);
+    }
+    return STATUS_OK;
+}

@@ -1,0 +1,134 @@
+/* See pending.h. Without the table, the generation is the row ID of PENDING_MARK_KEY, which never repeats. */
+#include "pending.h"
+
+#include "server/services/instances/guest/guest_changes.h"
+#include <stdlib.h>
+
+int pending_read(struct sql *sql, int64_t instance, struct arena *arena, struct pending *out, struct error *err)
+{
+    *out = (struct pending){.instance = instance, .known_devices = "", .error = ""};
+    if (pending_has_table(sql, &out->has_table, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *row = sql_query(
+        sql,
+        out->has_table ? "SELECT generation, known_devices, error, parts FROM instances_changes WHERE instance_id = ?1"
+                       : "SELECT id, value, '' FROM instances_config WHERE instance_id = ?1"
+                         " AND key = '" PENDING_MARK_KEY "'",
+        "i", instance);
+    if (sql_next(row)) {
+        const char *text = sql_text(row, 1);
+        out->generation = sql_int(row, 0);
+        out->known_devices = text[0] == '{' ? arena_strdup(arena, text) : "";
+        out->error = arena_strdup(arena, sql_text(row, 2));
+        out->parts = out->has_table ? (unsigned)sql_int(row, 3) : pending_mark_parts(text);
+    }
+    return sql_done(row, err);
+}
+
+static const char *dump_json(const json_t *value, struct arena *arena)
+{
+    AUTO(free_memory) char *text = json_dumps(value, JSON_COMPACT);
+    if (text == NULL) {
+        core_oom();
+    }
+    return arena_strdup(arena, text);
+}
+
+static int store_mark(struct sql *sql, struct pending *pending, struct arena *arena, struct error *err)
+{
+    if (pending->parts == 0) {
+        return config_put(sql, pending->instance, PENDING_MARK_KEY, NULL, err);
+    }
+    json_auto_t *devices = json_loads(pending->known_devices, 0, NULL);
+    json_object_set_new(devices, "", json_integer(pending->parts));
+    const char *value = devices != NULL ? dump_json(devices, arena) : arena_printf(arena, "%u", pending->parts);
+    if (sql_exec(sql, err, "INSERT OR REPLACE INTO instances_config (instance_id, key, value) VALUES (?1, ?2, ?3)",
+                 "iss", pending->instance, PENDING_MARK_KEY, value) != STATUS_OK) {
+        return (int)err->code;
+    }
+    pending->generation = sql_last_id(sql);
+    return STATUS_OK;
+}
+
+static int store(struct sql *sql, struct pending *pending, struct arena *arena, struct error *err)
+{
+    if ((pending->parts & CHANGE_SIZE) == 0) {
+        pending->parts &= ~(unsigned)CHANGE_SHRINK;
+    }
+    if ((pending->parts & CHANGE_DEVICES) == 0) {
+        pending->known_devices = "";
+    }
+    if (!pending->has_table) {
+        return store_mark(sql, pending, arena, err);
+    }
+    return sql_exec(sql, err,
+                    "INSERT INTO instances_changes (instance_id, generation, parts, known_devices, error)"
+                    " VALUES (?1, ?2, ?3, ?4, ?5) ON CONFLICT (instance_id) DO UPDATE SET generation = ?2, parts = ?3,"
+                    " known_devices = ?4, error = ?5, applied_generation = iif(?3 = 0, ?2, applied_generation)",
+                    "iiiss", pending->instance, pending->generation, (int64_t)pending->parts, pending->known_devices,
+                    pending->parts != 0 ? pending->error : "");
+}
+
+int pending_raise(struct sql *sql, struct pending *pending, unsigned parts, const struct device_set *known,
+                  struct arena *arena, struct error *err)
+{
+    if (known != NULL && (parts & CHANGE_DEVICES) != 0 && str_empty(pending->known_devices)) {
+        json_auto_t *devices = json_object();
+        for (size_t i = 0; i < known->count; i++) {
+            json_object_set_new(devices, known->items[i].name, guest_device_to_json(&known->items[i]));
+        }
+        pending->known_devices = dump_json(devices, arena);
+    }
+    pending->generation++;
+    pending->parts |= parts;
+    return store(sql, pending, arena, err);
+}
+
+int pending_keep(struct sql *sql, struct pending *pending, struct arena *arena, struct error *err)
+{
+    return pending->has_table || pending->parts == 0 ? STATUS_OK : store_mark(sql, pending, arena, err);
+}
+
+static void emit_device_events(const struct instance *instance, const char *known_devices, struct arena *arena)
+{
+    json_auto_t *devices = json_loads(known_devices, 0, NULL);
+    struct device_set known = {0};
+    if (devices != NULL) {
+        guest_devices_from_json(&known, devices, arena);
+        guest_emit_devices(instance->project, instance->name, &known, &instance->expanded.devices);
+    }
+}
+
+int pending_record(struct sql *sql, const struct instance *instance, const struct pending_result *result,
+                   struct arena *arena, struct error *err)
+{
+    struct pending now;
+    if (pending_read(sql, instance->id, arena, &now, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (now.generation != result->generation) {
+        return STATUS_OK;
+    }
+    if ((result->parts & CHANGE_DEVICES) != 0) {
+        emit_device_events(instance, now.known_devices, arena);
+    }
+    now.parts &= ~result->parts;
+    now.error = result->error != NULL ? result->error : now.error;
+    return store(sql, &now, arena, err);
+}
+
+struct sql_stmt *pending_query_all(struct sql *sql, bool has_table)
+{
+    return sql_query(sql,
+                     has_table ? "SELECT i.id, i.node_id, c.generation, c.parts, c.error, p.name, i.name"
+                                 " FROM instances_changes c INDEXED BY instances_changes_pending"
+                                 " CROSS JOIN instances i ON i.id = c.instance_id"
+                                 " CROSS JOIN projects p ON p.id = i.project_id"
+                                 " WHERE c.parts <> 0 AND i.phase = ?1 ORDER BY c.instance_id"
+                               : "SELECT i.id, i.node_id, c.id, c.value, '', p.name, i.name FROM instances i"
+                                 " CROSS JOIN instances_config c ON c.instance_id = i.id"
+                                 " CROSS JOIN projects p ON p.id = i.project_id"
+                                 " WHERE c.key = '" PENDING_MARK_KEY "' AND i.phase = ?1 ORDER BY i.id",
+                     "i", (int64_t)PHASE_CREATED);
+}

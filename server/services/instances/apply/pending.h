@@ -1,0 +1,38 @@
+/* What a host may still lack of an instance's stored configuration. Each change raises the generation, so a pass can
+ * tell whether the configuration that it has applied is still the current one. All functions run in a transaction. */
+#ifndef COVEY_SERVER_SERVICES_INSTANCES_APPLY_PENDING_H
+#define COVEY_SERVER_SERVICES_INSTANCES_APPLY_PENDING_H
+
+#include "server/services/instances/instance.h"
+#include "server/services/instances/read/pending_mark.h"
+
+struct pending {
+    int64_t instance;
+    bool has_table; /* otherwise hosts get no generation, and `error` is not stored */
+    int64_t generation;
+    unsigned parts;            /* enum change_part */
+    const char *known_devices; /* JSON, or "" unless the guest's events are waiting for the host */
+    const char *error;         /* of the last pass, or "" */
+};
+
+int pending_read(struct sql *sql, int64_t instance, struct arena *arena, struct pending *out, struct error *err);
+/* Adds parts to what pending_read() has returned in this transaction, and stores that with a new generation. `known`
+ * has the devices before the change, or is NULL if the caller emits the guest's events itself. */
+int pending_raise(struct sql *sql, struct pending *pending, unsigned parts, const struct device_set *known,
+                  struct arena *arena, struct error *err);
+/* Call this after spec_store(), which deletes PENDING_MARK_KEY. */
+int pending_keep(struct sql *sql, struct pending *pending, struct arena *arena, struct error *err);
+
+struct pending_result {
+    int64_t generation; /* that the pass has applied */
+    unsigned parts;     /* that the host now has of it */
+    const char *error;  /* NULL keeps the stored one while any part is left */
+};
+/* Records a pass, and emits the guest's events if it has its devices. A newer generation stays pending. */
+int pending_record(struct sql *sql, const struct instance *instance, const struct pending_result *result,
+                   struct arena *arena, struct error *err);
+
+/* The columns are the ID, the member, the generation, the parts, the error, the project and the name. */
+struct sql_stmt *pending_query_all(struct sql *sql, bool has_table);
+
+#endif
