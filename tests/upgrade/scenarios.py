@@ -11,9 +11,11 @@ import subprocess
 from unittest import mock
 
 import machines
+from applied import MIB, Applied, in_effect, wait_until_applied
 from crashes import allow_crashes, crash_during
 from frozen_guests import freeze_problems, take_snapshot
 from harness import Cluster, Member, Skip, execute, main, refused, test, wait_until
+from moving import create_pool
 from restic_program import use_restic
 from restic_targets import back_up, directory_config
 
@@ -108,6 +110,44 @@ class Fencing:
         self.host.kill()
         wait_until(lambda: is_killed(self.guarded), SECONDS, "the kill at the end of the lease")
         assert not is_killed(self.other), "a container without replicas was killed"
+
+
+def numbered_change(number):
+    root = {"type": "disk", "path": "/", "pool": "limited", "size": str((100 + number) * MIB)}
+    return {"config": {"limits.processes": str(100 + number)},
+            "devices": {"root": root, "mount": {"type": "disk", "source": "/usr", "path": f"/mnt/m{number}"}}}
+
+
+def change_after_an_upgrade_of(number):
+    """Changes a profile and the container c1 on the second member. Returns both members and the container's PID."""
+    if BEFORE_0_2:
+        raise Skip("the earlier version may not change running containers")
+    leader, host = cluster = Hosts(2)
+    cluster.import_image()
+    create_pool(cluster, "limited", "btrfs")
+    leader.rest.patch("/1.0/profiles/default", numbered_change(0))
+    pid = launch(host, "c1")
+    cluster[number].upgrade()
+    cluster.wait_online(SECONDS)
+    wait_until(lambda: leader.rest.get("/1.0/instances/c1")["status"] == "Running", SECONDS, "the host's report")
+    for step, url in enumerate(("/1.0/profiles/default", "/1.0/instances/c1"), 1):
+        leader.rest.patch(url, numbered_change(step))
+        assert in_effect(pid) == Applied(str(100 + step), [f"m{step}"], (100 + step) * MIB)
+    return leader, host, pid
+
+
+@test(300)
+def earlier_leader_changes_a_container():
+    change_after_an_upgrade_of(2)
+
+
+@test(300)
+def earlier_host_changes_a_container():
+    leader, host, pid = change_after_an_upgrade_of(1)
+    before, change = in_effect(pid), numbered_change(3)
+    change["devices"]["web"] = {"type": "proxy", "listen": f"tcp:{host.address}", "connect": "tcp:127.0.0.1:80"}
+    refused((400, 500), "already in use", leader.rest.patch, "/1.0/instances/c1", change)
+    assert wait_until_applied(leader, "c1", pid) == before
 
 
 @test()

@@ -309,6 +309,12 @@ static void print_instance(const json_t *instance, const json_t *state)
            str_eq(json_text(json_object_get(instance, "config"), "volatile.container.oci"), "true") ? " (application)" : "",
            json_is_true(json_object_get(instance, "ephemeral")) ? " (ephemeral)" : "", json_text(instance, "architecture"));
     free(status);
+    const json_t *pending = json_object_get(instance, "pending_changes");
+    for (size_t i = 0; i < json_array_size(pending); i++)
+        printf("%s%s%s", i == 0 ? "Not in effect yet: " : ", ", json_string_value(json_array_get(pending, i)),
+               i + 1 == json_array_size(pending) ? "\n" : "");
+    if (*json_text(instance, "pending_error"))
+        printf("Last attempt: %s\n", json_text(instance, "pending_error"));
     if (*json_text(state, "health"))
         printf("Health: %s\n", json_text(state, "health"));
     if (*json_text(state, "health_detail"))

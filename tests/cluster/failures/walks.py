@@ -6,12 +6,13 @@ from harness import ROOT, main, test
 
 STEPS = 40
 FAULTS = "kill_daemon reset_host restart_all_hosts fill_pool lose_power partition shut_down promote_replica".split()
+CHANGES = "refused_change", "concurrent_requests"
 
 
-def walk(seed, *then):
+def walk(seed, *then, steps=STEPS):
     sys.path.insert(0, os.path.join(ROOT, "tests", "soak"))
     from data_walk import driver
-    taken = driver.run(seed, STEPS, weights=dict.fromkeys(FAULTS, 0), then=then)
+    taken = driver.run(seed, steps, weights=dict.fromkeys([*FAULTS, *CHANGES], 0), then=then)
     assert set(then) <= set(taken), taken
 
 
@@ -23,6 +24,11 @@ def data_walk_with_power_loss():
 @test(900)
 def data_walk_with_shutdown():
     walk(2, "shut_down", "promote_replica")
+
+
+@test(900)
+def data_walk_with_changes():
+    walk(3, "attach_volume", *CHANGES * 4, steps=0)
 
 
 main()

@@ -215,13 +215,13 @@ def evacuate_survives_leaders():
     assert dead is source and failure is not None, failure
     wait_until(lambda: status(refuge, source)[0] == "Online" and where(refuge) == home, 60, "everything as before")
 
-    # A leader dies between a device's change on the host and its record: the container has what the record says.
+    # A leader dies between a device's record and its change on the host: the container has what the record says.
     lead(leader)
     disk = {"host": {"type": "disk", "source": "/usr", "path": "/host"}}
-    dead, _ = dies_at("update:followed", lambda: leader.rest.patch("/1.0/instances/c1", {"devices": disk}, timeout=10))
+    dead, _ = dies_at("change:stored", lambda: leader.rest.patch("/1.0/instances/c1", {"devices": disk}, timeout=10))
     assert dead is leader, dead.name
-    wait_until(lambda: execute(refuge.rest, "c1", ["test", "-e", "/host/bin"])[0] == 1, 30, "the device that nobody stored is gone")
-    assert "host" not in refuge.rest.get("/1.0/instances/c1")["devices"]
+    wait_until(lambda: execute(refuge.rest, "c1", ["test", "-e", "/host/bin"])[0] == 0, 60, "the stored device")
+    refuge.lxc("config", "device", "remove", "c1", "host")  # it would keep c1 from moving
 
     # The new member dies between the move and the start: it starts what has come, whatever boot.autostart says.
     dead, _ = dies_at("start:begun", lambda: change(leader, source, "evacuate"))

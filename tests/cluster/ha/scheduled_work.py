@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 
+from applied import change_conditions
 from background import speed_up
 from clock import Clock
 from exact_copies import sql
@@ -12,6 +13,7 @@ from s3_server import S3Server
 
 SECONDS = 90
 INSTANCE, VOLUME = "/1.0/instances/c1", "/1.0/storage-pools/default/volumes/custom/data"
+LIMITS, DEVICES = 1, 2  # enum change_part
 KEYS = ("snapshots.schedule", "backups.schedule")
 
 
@@ -85,6 +87,11 @@ def failing_cleanup_is_a_condition():
     assert not [one for one in server.rest.get("/1.0/cluster/problems") if one["check"] == "schedule"]
 
 
+def mark_pending(server, part):
+    sql(server, f"INSERT INTO instances_changes (instance_id, generation, parts) SELECT id, 1, {part} FROM instances"
+                " WHERE name = 'web'")
+
+
 @test(300)
 def failing_retry_for_an_instance_is_a_condition():
     """A profile's device has not reached a running instance, and its source has vanished since."""
@@ -97,13 +104,10 @@ def failing_retry_for_an_instance_is_a_condition():
     for key, value in (("type", "disk"), ("source", source), ("path", "/share")):
         sql(server, "INSERT INTO instances_devices_config (instance_device_id, key, value)"
                     f" SELECT id, '{key}', '{value}' FROM instances_devices WHERE name = 'share'")
-    sql(server, "INSERT INTO instances_config (instance_id, key, value) SELECT id, 'volatile.devices.follow', 'true'"
-                " FROM instances WHERE name = 'web'")
-    server.restart()
+    mark_pending(server, DEVICES)
 
     def reported():
-        return any(one["check"] == "schedule" and 'Instance "web"' in one["description"]
-                   for one in server.rest.get("/1.0/cluster/problems"))
+        return any(source in text for text in change_conditions(server, "web"))
     wait_until(reported, SECONDS, "the condition", every=2)
     os.mkdir(source)
     wait_until(lambda: not reported(), SECONDS, "the retry to succeed", every=1)
@@ -118,11 +122,10 @@ def failing_sweep_of_limits_is_a_condition():
     server.covey("launch", "busybox", "web", "-s", "default")
     sql(server, "INSERT INTO instances_config (instance_id, key, value) SELECT id, 'linux.kernel_modules',"
                 " 'covey_absent' FROM instances WHERE name = 'web'")
-    server.restart()
+    mark_pending(server, LIMITS)
 
     def reported():
-        return any(one["check"] == "schedule" and '"web"' in one["description"] and "covey_absent" in one["description"]
-                   for one in server.rest.get("/1.0/cluster/problems"))
+        return any("covey_absent" in text for text in change_conditions(server, "web"))
     wait_until(reported, SECONDS, "the condition", every=2)
     sql(server, "DELETE FROM instances_config WHERE key = 'linux.kernel_modules'")
     wait_until(lambda: not reported(), SECONDS, "the retry to succeed", every=1)

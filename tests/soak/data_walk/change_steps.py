@@ -1,0 +1,106 @@
+"""Steps that send requests at the same time, or requests that are refused. They leave the configuration as it was."""
+import concurrent.futures
+
+from harness import RestError
+from random_session import COMMAND_SECONDS
+
+from . import actions, checks, guests
+from .session import require, step
+
+SCRATCH = {"type": "disk", "source": "tmpfs:", "path": "/scratch"}
+IS_MOUNTED = "grep -q ' /scratch ' /proc/mounts"
+PROFILE = "/1.0/profiles/default"
+# With a limit of one process, the shell could not start these.
+IS_UNLIMITED = "head -c 12000000 /dev/urandom >/spare; sync -f /spare; rm /spare; sync -f /"
+
+
+def settings(walk, instance):
+    """The volatile keys change in the background."""
+    record, profile = walk.rest.get(instance.url()), walk.rest.get(PROFILE)
+    config = {key: value for key, value in record["config"].items() if not key.startswith("volatile.")}
+    return config, record["devices"], record["description"], profile["config"], profile["devices"]
+
+
+def wait_until_applied(walk, instance):
+    checks.eventually(walk, f"the pending changes of {instance.name}",
+                      lambda: walk.rest.get(instance.url()).get("pending_changes"))
+
+
+@step(2, ceph=False)
+def refused_change(walk, instance):
+    """A valid limit, device and size come with one thing that the check, or only the host's attempt, refuses."""
+    require(instance.kind != guests.MACHINE)
+    actions.start(walk, instance)
+    before = settings(walk, instance)
+    root = walk.rest.get(instance.url())["expanded_devices"]["root"]
+    change = {"description": "refused", "config": {"limits.processes": "1"}, "devices": {"scratch": SCRATCH}}
+    url, fault = walk.dice.choice([
+        (PROFILE, {"config": {"limits.cpu": "0,900"}}),
+        (instance.url(), {"config": {"limits.cpu": "0,900"}}),
+        (instance.url(), {"devices": {"lost": {"type": "disk", "source": "/no/such/directory", "path": "/lost"}}}),
+        (instance.url(), {"devices": {"taken": {"type": "proxy", "connect": "tcp:127.0.0.1:80",
+                                                "listen": f"tcp:{walk.hosts.named(instance.member).address}"}}})])
+    if url != PROFILE:
+        change["devices"]["root"] = root | {"size": "10MiB"}
+    if "taken" in fault.get("devices", ()):  # this limit is in effect until the change is withdrawn
+        change["config"] = {"limits.processes": "500"}
+    for field, value in fault.items():
+        change[field] = change[field] | value
+    try:
+        walk.request("PATCH", url, change)
+    except RestError as error:
+        walk.note(f"    {error.text}")
+    else:
+        raise AssertionError("the change was accepted")
+    assert settings(walk, instance) == before, (settings(walk, instance), before)
+    actions.run_script(walk, instance, f"if {IS_MOUNTED}; then exit 1; fi; {IS_UNLIMITED}")
+
+
+def send_together(walk, requests):
+    """Returns the names of those that have succeeded. A request may only fail because its object stayed busy."""
+    members = {name: walk.hosts.named(walk.dice.choice(walk.members)) for name in requests}
+    walk.note(f"  together: {', '.join(f'{name} on {member.name}' for name, member in members.items())}")
+    with concurrent.futures.ThreadPoolExecutor(len(requests)) as pool:
+        results = {name: pool.submit(members[name].rest.call, *request, timeout=COMMAND_SECONDS)
+                   for name, request in requests.items()}
+    errors = {name: result.exception() for name, result in results.items() if result.exception()}
+    for name, error in errors.items():
+        assert isinstance(error, RestError) and "busy" in error.text, f"{name}: {error!r}"
+    return set(requests) - set(errors)
+
+
+@step(2, ceph=False)
+def concurrent_requests(walk, instance):
+    """Each request that succeeds has its whole effect, and each other one has none."""
+    require(instance.kind != guests.MACHINE)
+    actions.start(walk, instance)
+    before, volume, snapshot = settings(walk, instance), walk.model.volume(instance.attached), walk.new_name("s")
+    requests = {"limit": ("PATCH", instance.url(), {"config": {"limits.processes": "500"}}),
+                "device": ("PATCH", instance.url(), {"devices": {"scratch": SCRATCH}}),
+                "note": ("PATCH", instance.url(), {"config": {"user.note": snapshot}}),
+                "profile": ("PATCH", PROFILE, {"config": {"limits.cpu.priority": "9"}}),
+                "restart": ("PUT", instance.url("/state"), {"action": "restart", "force": True}),
+                "snapshot": ("POST", instance.url("/snapshots"), {"name": snapshot})}
+    if volume:
+        requests |= {"volume note": ("PATCH", volume.url(), {"config": {"user.note": snapshot}}),
+                     "volume snapshot": ("POST", volume.url("/snapshots"), {"name": snapshot})}
+    done = send_together(walk, dict(walk.dice.sample(list(requests.items()), len(requests) - 2)))
+
+    wait_until_applied(walk, instance)
+    config, devices, *_ = settings(walk, instance)
+    found = {"limit": "limits.processes" in config, "device": "scratch" in devices, "note": "user.note" in config,
+             "snapshot": snapshot in checks.list_names(walk, instance, "snapshots")}
+    if volume:
+        found |= {"volume note": walk.rest.get(volume.url())["config"].get("user.note") == snapshot,
+                  "volume snapshot": snapshot in checks.list_names(walk, volume, "snapshots")}
+    assert found == {name: name in done for name in found}, (found, done)
+    actions.run_script(walk, instance, IS_MOUNTED if "device" in done else f"if {IS_MOUNTED}; then exit 1; fi")
+
+    for name, disk in (("snapshot", instance), ("volume snapshot", volume)):
+        if name in done:
+            walk.request("DELETE", disk.url(f"/snapshots/{snapshot}"))
+    walk.request("PATCH", instance.url(), {"config": {"limits.processes": "", "user.note": ""}})
+    walk.request("PATCH", PROFILE, {"config": {"limits.cpu.priority": ""}})
+    if "device" in done:
+        walk.covey(f"config device remove {instance} scratch")
+    assert settings(walk, instance) == before, (settings(walk, instance), before)
