@@ -419,8 +419,8 @@ static const struct config_key server_rows[] = {
     {"backups.target.*.verify_schedule", &backup_schedule, "@weekly", KEY_LIVE,
      "When the backups are verified: an alias, a five-field cron expression, or `@never`.", .later = true},
     {"backups.unconfirmed_restore", &any_string, NULL, KEY_LIVE,
-     "What `covey backup restore` has left for `covey backup confirm`. While it is set, no schedule runs and restored "
-     "instances do not start automatically.",
+     "What `covey backup restore-cluster` has left for `covey backup confirm`. While it is set, no schedule runs and "
+     "restored instances do not start automatically.",
      .later = true},
     {"candid.api.key", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (Candid)."},
     {"candid.api.url", &any_string, NULL, KEY_REFUSED, "Authentication by Candid."},

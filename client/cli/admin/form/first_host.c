@@ -302,8 +302,10 @@ static int form_cluster(struct formation *run, size_t *failures, struct error *e
     if (*failures == 0 && form_ceph_apply(form, &run->plan, err))
         return (int)err->code;
     const size_t total = (is_standalone(run) ? 1 : json_object_size(run->plan.members)) + run->lobby.count;
-    if (*failures == 0)
+    if (*failures == 0) {
         cli_say(form->cli, "The cluster is ready, with %zu member%s.\n", total, total == 1 ? "" : "s");
+        availability_report(form, total);
+    }
     return STATUS_OK;
 }
 
