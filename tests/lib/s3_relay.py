@@ -33,7 +33,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     def forward(self):
         relay, body = self.server.relay, self.rfile.read(int(self.headers.get("Content-Length", 0)))
         key = urllib.parse.unquote(urllib.parse.urlsplit(self.path).path).strip("/").partition("/")[2]
-        if relay.refuses(self.command, key):
+        if relay.refuses(self.command, key) or relay.only_host not in (None, self.headers["Host"].partition(":")[0]):
             relay.refused.append((self.command, key))
             self.answer(403, [], REFUSAL)
             return
@@ -60,6 +60,7 @@ class S3Relay:
         host, _, port = s3.address.rpartition(":")
         self.upstream, self.url = s3.address, f"http://{host}:{int(port) + 1}"
         self.refused = []
+        self.only_host = None  # a name that each request must have in its Host header
         self.allow_all()
 
         def enter():

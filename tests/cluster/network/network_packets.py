@@ -4,6 +4,7 @@ import json
 import socket
 import types
 
+from firewalls import HostFirewall
 from harness import busybox_image, main, refused, test, wait_until
 from namespaces import inside
 from host_cluster import HostCluster, pid_of, run_inside
@@ -17,6 +18,7 @@ class Packets:
 
     def __init__(self, member):
         self.member = member
+        self.source = None  # the address from which the last connection has arrived
 
     def socket(self, where, kind, address=None, family=socket.AF_INET):
         place = self.member
@@ -40,7 +42,8 @@ class Packets:
                 client.connect(address)
             except ConnectionRefusedError:
                 return False
-            server.accept()[0].close()
+            accepted, (self.source, *_) = server.accept()
+            accepted.close()
             return True
 
     def answers(self, source, port, address, target, listen):
@@ -168,6 +171,40 @@ def check_proxies(member, packets):
     assert not hairpin(member)
 
 
+def check_br_netfilter(member, packets):
+    """Neighbors reach each other directly, by multicast, and through every kind of translation, with and without it."""
+    neighbor, listen = "10.99.0.8", (OWN, 8080)
+    member.rest.post("/1.0/instances", {
+        "name": "c3", "source": {"type": "image", "alias": "busybox"},
+        "devices": {"eth0": {"type": "nic", "network": "br0", "name": "eth0", "ipv4.address": neighbor}}})
+    member.lxc("start", "c3")
+    wait_for_route(member, "c3")
+    member.rest.patch("/1.0/networks/br0", {"config": {"ipv4.nat": "true"}})
+    for module in (False, True):
+        HostFirewall(member.namespace).set_br_netfilter(module)
+        member.lxc("config", "device", "add", "c1", "web", "proxy", "nat=true", f"listen=tcp:{member.host}:81",
+                   f"connect=tcp:{OWN}:8080")
+        for source in ("c1", "c3"):
+            assert packets.connects(source, (member.host, 81), "c1", listen), (module, source)
+        member.lxc("config", "device", "remove", "c1", "web")
+        member.rest.post("/1.0/networks/br0/forwards", {"listen_address": "10.97.0.1", "ports": [
+            {"protocol": "tcp", "listen_port": "80", "target_address": OWN, "target_port": "8080"}]})
+        for source in ("c1", "c3"):
+            assert packets.connects(source, ("10.97.0.1", 80), "c1", listen), (module, source)
+        assert packets.source == (neighbor if module else GATEWAY), packets.source
+        member.rest.delete("/1.0/networks/br0/forwards/10.97.0.1")
+
+        member.rest.patch("/1.0/networks/br0", {"config": {"security.acls": "a"}})
+        set_acl(member)
+        assert packets.connects("c3", listen, "c1", listen) and not packets.connects("c3", (FAR, 80), "c2", (FAR, 80))
+        member.rest.patch("/1.0/networks/br0", {"config": {"security.acls": ""}})
+        with packets.socket("c1", socket.SOCK_DGRAM, ("0.0.0.0", 5000)) as server, \
+                packets.socket("c3", socket.SOCK_DGRAM) as client:
+            client.sendto(b"hello", ("224.0.0.1", 5000))
+            assert server.recvfrom(64)[1][0] == neighbor, module
+    member.lxc("delete", "--force", "c3")
+
+
 def check_mtus(member):
     """A NIC has its parent's MTU, when it is added and after a start, and leaves that of the parent alone."""
     def link(name):
@@ -240,6 +277,7 @@ def network_packets():
     check_rule_forms(member, packets)
     check_forwards(member, packets)
     check_proxies(member, packets)
+    check_br_netfilter(member, packets)
     check_mtus(member)
     check_tunnels(member)
 

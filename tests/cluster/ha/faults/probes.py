@@ -4,6 +4,7 @@ import socket
 import subprocess
 
 from faults import SECONDS, Finding, fault
+from firewalls import HostFirewall
 from harness import wait_until
 from host_cluster import pid_of
 from namespaces import inside
@@ -70,9 +71,10 @@ def published_address_leads_nowhere(cluster):
         yield
         broken.shell("nft", "add table ip other; add chain ip other routed { type filter hook forward priority 0; "
                      "policy drop; }; add rule ip other routed ct state established,related accept")
-        yield Finding("forwarding", "198.51.100.9", '"ip other routed"', member=broken, url=url)
+        problem = yield Finding("forwarding", "198.51.100.9", '"ip other routed"', member=broken, url=url)
         expect_wait(first, broken.name, "another firewall")
-        broken.shell("nft", "add rule ip other routed oifname shop0 accept")
+        HostFirewall(broken.namespace).follow(problem["fix"])
+        broken.shell("nft", "add rule ip other routed iifname shop0 accept")
         broken.shell("iptables-legacy", "-P", "FORWARD", "DROP")
         yield Finding("forwarding", "198.51.100.9", '"ip legacy-filter FORWARD"', member=broken, url=url)
         broken.shell("iptables-legacy", "-P", "FORWARD", "ACCEPT")
