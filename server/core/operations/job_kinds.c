@@ -38,7 +38,6 @@ static const struct job_kind_info kinds[JOB_KINDS] = {
     [JOB_INSPECT] = {"inspect", "check", "draws a conclusion from the state of an instance that nothing is changing"},
     [JOB_VISIT] = {"visit", "update", "admits a change of files, metadata or templates", true},
     [JOB_READ_DATA] = {"read-data", "backup", "begins a backup, which must not read a root that is shrinking", true},
-    [JOB_COMPARE_LIMITS] = {"compare-limits", "update", "confirms that no job can start it with older limits", true},
     [JOB_LEASE] = {"lease", "check", "promises a member that the instance keeps its name and place briefly"},
 
     [JOB_VOLUME_MOVE] = {"move", "move", "moves the volume, alone or with its instance"},
@@ -72,7 +71,6 @@ _Static_assert(JOB_KINDS < 64, "a set of kinds is one word");
 /* These only read the instance, and must cope with its crash anyway. A replica is not among them, because a torn one
  * would replace the last good one. */
 #define READERS (SNAPSHOTS | KIND(COPY) | KIND(SEND) | KIND(PUBLISH) | KIND(BACKUP))
-#define MAY_START (KIND(START) | RESTARTS | KIND(RESTORE) | KIND(MIGRATE))
 #define KEEP_LOCATION                                                                                                  \
     (KIND(CREATE) | KIND(START) | STOPS | RESTARTS | KIND(FREEZE) | KIND(UNFREEZE) | SNAPSHOTS | KIND(INSPECT))
 #define REPLACE_CONTENT                                                                                                \
@@ -90,7 +88,6 @@ static const struct rule {
     {KIND(INSPECT), KIND(INSPECT) | KIND(CHECK), JOB_COEXISTS},
     {KIND(VISIT), ANY & ~(KIND(MIGRATE) | KIND(SEND)), JOB_COEXISTS},
     {KIND(READ_DATA), ANY & ~(KIND(UPDATE) | KIND(APPLY)), JOB_COEXISTS},
-    {KIND(COMPARE_LIMITS), ANY & ~MAY_START, JOB_COEXISTS},
     {KIND(LEASE), KIND(LEASE) | KEEP_LOCATION, JOB_COEXISTS},
 
     {KIND(VOLUME_COPY), KIND(VOLUME_COPY), JOB_COEXISTS},

@@ -38,7 +38,6 @@ enum job_kind {
     JOB_INSPECT,
     JOB_VISIT,
     JOB_READ_DATA,
-    JOB_COMPARE_LIMITS,
     JOB_LEASE,
 
     JOB_VOLUME_MOVE,

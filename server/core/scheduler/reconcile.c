@@ -414,7 +414,7 @@ static void end_wait(struct waiter *waiter)
     struct error why = ERROR_INIT;
     if (!background_pause(0) || daemon_leading_term(the_daemon) == 0) {
         error_not_leader(&why, daemon_leader_id(the_daemon));
-    } else if (waiter->task->was_busy) {
+    } else if (waiter->task->was_busy && waiter->task->phase != TASK_RUNNING) {
         error_because(&why, CAUSE_BUSY, STATUS_FAILED_PRECONDITION, "Instance is busy with another operation");
     } else {
         error_set(&why, STATUS_DEADLINE_EXCEEDED, "Its cluster member has not finished in time");

@@ -177,8 +177,6 @@ static void the_table_protects_data(void **state)
     expect_exclusion(KINDS(JOB_START), KINDS(JOB_STOP, JOB_FORCE_STOP));
     expect_exclusion(KINDS(JOB_VISIT), KINDS(JOB_MIGRATE, JOB_SEND));
     expect_exclusion(KINDS(JOB_READ_DATA), KINDS(JOB_UPDATE, JOB_APPLY));
-    expect_exclusion(KINDS(JOB_COMPARE_LIMITS),
-                     KINDS(JOB_START, JOB_RESTART, JOB_FORCE_RESTART, JOB_RESTORE, JOB_MIGRATE));
     expect_exclusion(KINDS(JOB_LEASE),
                      KINDS(JOB_RENAME, JOB_MIGRATE, JOB_DELETE, JOB_REBUILD, JOB_REFRESH, JOB_RESTORE, JOB_RECOVER));
     expect_exclusion(KINDS(REPLACERS, JOB_VOLUME_HAND_OVER),
