@@ -36,6 +36,7 @@
     X(reboots)                                                                                                         \
     X(health)                                                                                                          \
     X(alerts)                                                                                                          \
+    X(overview)                                                                                                        \
     X(image_catalog)                                                                                                   \
     X(history)                                                                                                         \
     X(audit)                                                                                                           \

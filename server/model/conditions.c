@@ -39,8 +39,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_POOL_UNAVAILABLE] =
         {.check = "pool-unavailable",
          .name = "Storage pool unavailable",
-         .fix = "Attach and mount the source that \"covey storage show {name} --target {member}\" names. "
-                "For a pool on Ceph, check Ceph's state and the files in /etc/ceph on {member}.",
+         .fix = "Attach and mount the source that \"covey storage show {name} --target {member}\" names.",
          .severity = WARNING_HIGH,
          .periodic = true},
     [WARNING_ADDRESS_UNAVAILABLE] = {.check = "address",
@@ -444,7 +443,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                         .fix =
                             "Bring offline members back. If the cluster has fewer than three members, add a host: run "
                             "\"covey cluster form\" on a member, and \"covey cluster form --join\" on the new host.",
-                        .escalated_name = "The cluster has no quorum",
+                        .escalated_name = "The cluster has no leader with a quorum",
                         .severity = WARNING_MODERATE,
                         .periodic = true},
 };

@@ -91,6 +91,8 @@ command_function run_noun_show, run_noun_create, run_given_create, run_noun_dele
 command_function run_operation_list, run_operation_show, run_operation_delete, run_monitor, run_rpc, run_version;
 /* placement.c */
 command_function run_cluster_rebalance;
+/* status.c, incidents.c */
+command_function run_status, run_doctor;
 /* what_if.c */
 command_function run_cluster_what_if;
 /* cluster_wait.c */

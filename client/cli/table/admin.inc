@@ -18,7 +18,7 @@
 {"admin activateifneeded", "", "", 0, 0, "",
  "Start the daemon if instances or network clients need it", run_admin_activateifneeded,
  .description = "For use at boot with socket activation."},
-{"admin doctor", "", "", 0, 0, "",
+{"admin doctor", "", "", 0, 0, "format",
  "Check all members, and name each problem with its fix", run_admin_doctor,
  .description = "Checks the members and their hosts, instances, replicas, storage pools, networks and "
                 "certificates. The exit status is 1 if there is a problem."},

@@ -2,6 +2,7 @@
 #ifndef COVEY_SERVER_HA_ALERTS_ALERTS_H
 #define COVEY_SERVER_HA_ALERTS_ALERTS_H
 
+#include "delivery.h"
 #include "message.h"
 #include "server/services/config/receivers.h"
 
@@ -58,8 +59,6 @@ int queue_count(struct sql *sql, const char *receiver, int64_t *count, struct er
 void delivery_register(void); /* at startup */
 /* Has the job run soon, and retry all failed destinations. Never blocks. */
 void delivery_restart(void);
-/* Why the receiver gets no messages, or "". On the leader. */
-const char *delivery_problem(const char *receiver, struct arena *arena);
 
 /* ---- outage.c ---- */
 

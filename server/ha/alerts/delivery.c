@@ -89,7 +89,7 @@ static bool send_head(const struct queue *queue, const struct progress *progress
         return false;
     }
     Covey__V1__AlertMessage subject = *queue->head;
-    subject.n_alerts = 0;
+    subject.n_alerts = subject.n_incidents = 0;
     return alert_send(&queue->destination, &subject, failure);
 }
 
@@ -174,7 +174,7 @@ static void report_failures(const struct run *run)
         if (receiver->problem != NULL) {
             one.part = arena_printf(arena, "%s ", receiver->name);
             one.cause = arena_printf(arena, "The receiver %s is invalid: %s.", receiver->name, receiver->problem);
-            one.fix = "Correct it with \"covey alert set\", or remove it.";
+            one.fix = "Correct the receiver's settings with \"covey alert set\", or remove the receiver.";
             list[count++] = one;
         }
     }
@@ -250,7 +250,8 @@ static void note_warnings(void)
 
 void delivery_register(void)
 {
-    static const char *const config[] = {"config", NULL}, *const warnings[] = {"warnings", "nodes", NULL};
+    static const char *const config[] = {"config", NULL}, *const warnings[] = {"warnings", "nodes", "nodes_reboots",
+                                                                               NULL};
     static const struct table_watch watches[] = {{config, delivery_restart}, {warnings, note_warnings}};
     static const struct scheduler_job job = {.name = "alerts", .is_due = job_is_due, .run = run_job, .settles = true};
     arena_init(&kept.arena);

@@ -1,6 +1,7 @@
 /* See message.h. */
 #include "message.h"
 
+#include "proto/core/time_text.h"
 #include "proto/rpc/codec.h"
 #include "server/core/base/timestamp.h"
 
@@ -13,6 +14,7 @@
 enum {
     UTF8_BYTES_MAX = 4,
     SUBJECT_MEMBER_BYTES_MAX = 100,
+    SUBJECT_SHARE = 8, /* a subject takes at most this fraction of a message to Slack */
     MAIL_BYTES_MAX = 100 << 10,
     MAIL_ALERTS_PER_KIND = 50,
     CHAT_ALERTS_PER_KIND = 3,
@@ -101,10 +103,16 @@ int alert_compare(const Covey__V1__Alert *a, const Covey__V1__Alert *b)
     return kinds != 0 ? kinds : locations != 0 ? locations : strcmp(a->description, b->description);
 }
 
+static const char *severity_label(const char *severity)
+{
+    static const char *const labels[] = {
+        [WARNING_LOW] = "Low", [WARNING_MODERATE] = "Moderate", [WARNING_HIGH] = "High"};
+    return labels[warning_severity_of_name(severity)];
+}
+
 static const char *heading(const Covey__V1__Alert *alert, struct arena *arena)
 {
-    static const char *const severities[] = {"High", "Moderate", "Low"};
-    const char *label = str_eq(alert->state, ALERT_BEGAN)    ? severities[severity_rank(alert)]
+    const char *label = str_eq(alert->state, ALERT_BEGAN)    ? severity_label(alert->severity)
                         : str_eq(alert->state, ALERT_PASSED) ? "Began and ended"
                         : str_eq(alert->state, ALERT_ENDED)  ? "Ended"
                                                              : "Test";
@@ -132,16 +140,87 @@ Covey__V1__AlertMessage *alert_message_make(const struct alert_origin *origin, C
     return message;
 }
 
+static Covey__V1__IncidentFact **copy_facts(Covey__V1__IncidentFact *const *facts, size_t count, struct arena *arena)
+{
+    Covey__V1__IncidentFact **copies = arena_alloc(arena, (count + 1) * sizeof(void *));
+    for (size_t i = 0; i < count; i++) {
+        copies[i] = arena_memdup(arena, facts[i], sizeof *facts[i]);
+        copies[i]->text = alert_line(facts[i]->text, arena);
+        copies[i]->entity_url = alert_line(facts[i]->entity_url, arena);
+    }
+    return copies;
+}
+
+static char **copy_lines(char *const *texts, size_t count, struct arena *arena)
+{
+    char **copies = arena_alloc(arena, (count + 1) * sizeof(void *));
+    for (size_t i = 0; i < count; i++) {
+        copies[i] = alert_line(texts[i], arena);
+    }
+    return copies;
+}
+
+static Covey__V1__Incident *copy_incident(const Covey__V1__Incident *incident, struct arena *arena)
+{
+    Covey__V1__Incident *copy = arena_memdup(arena, incident, sizeof *copy);
+    copy->n_problems = copy->n_warnings = 0;
+    copy->title = shorten_line(incident->title, SUBJECT_MEMBER_BYTES_MAX + SUBJECT_MEMBER_BYTES_MAX, arena);
+    copy->entity_url = alert_line(incident->entity_url, arena);
+    copy->members = copy_lines(incident->members, incident->n_members, arena);
+    copy->failed = copy_facts(incident->failed, incident->n_failed, arena);
+    copy->lost = copy_facts(incident->lost, incident->n_lost, arena);
+    copy->done = copy_facts(incident->done, incident->n_done, arena);
+    copy->effects = copy_facts(incident->effects, incident->n_effects, arena);
+    copy->next = copy_lines(incident->next, incident->n_next, arena);
+    copy->steps = arena_alloc(arena, (incident->n_steps + 1) * sizeof(void *));
+    for (size_t i = 0; i < incident->n_steps; i++) {
+        copy->steps[i] = arena_memdup(arena, incident->steps[i], sizeof *incident->steps[i]);
+        copy->steps[i]->text = alert_line(incident->steps[i]->text, arena);
+        copy->steps[i]->entity_url = alert_line(incident->steps[i]->entity_url, arena);
+        copy->steps[i]->location = alert_line(incident->steps[i]->location, arena);
+    }
+    return copy;
+}
+
+void alert_message_add_incidents(Covey__V1__AlertMessage *message, const Covey__V1__Incident *const *incidents,
+                                 size_t count, struct arena *arena)
+{
+    size_t entries = count;
+    message->incidents = arena_alloc(arena, (count + 1) * sizeof(void *));
+    for (size_t i = 0; i < count; i++) {
+        message->incidents[message->n_incidents++] = copy_incident(incidents[i], arena);
+    }
+    for (size_t i = 0; i < message->n_alerts; i++) {
+        entries += str_empty(message->alerts[i]->incident);
+    }
+    if (count == 0) {
+        return;
+    }
+    const Covey__V1__Incident *first = message->incidents[0];
+    const bool adds_member = first->n_members == 1 && !str_prefix(first->title, first->members[0]);
+    message->subject = arena_printf(
+        arena, "[%s] %s: %s%s%s", message->cluster, severity_label(first->severity), first->title,
+        adds_member ? arena_printf(arena, " (%s)", shorten_line(first->members[0], SUBJECT_MEMBER_BYTES_MAX, arena))
+                    : "",
+        entries > 1 ? arena_printf(arena, ", and %zu more", entries - 1) : "");
+}
+
 /* ---- text ---- */
 
+static const char *format_time(const Google__Protobuf__Timestamp *time, struct arena *arena)
+{
+    char text[TIME_TEXT_SIZE];
+    return arena_strdup(arena, time_text_utc(time != NULL ? time->seconds : 0, text));
+}
+
 /* The daemon keeps the C locale, so the names of days and months are those of RFC 5322. */
-static const char *format_time(const Google__Protobuf__Timestamp *time, bool for_header, struct arena *arena)
+static const char *format_mail_date(const Google__Protobuf__Timestamp *time, struct arena *arena)
 {
     const time_t seconds = time != NULL ? time->seconds : 0;
     struct tm parts = {0};
     char text[TIME_BYTES] = "";
     gmtime_r(&seconds, &parts);
-    strftime(text, sizeof text, for_header ? "%a, %d %b %Y %H:%M:%S +0000" : "%Y-%m-%d %H:%M:%S UTC", &parts);
+    strftime(text, sizeof text, "%a, %d %b %Y %H:%M:%S +0000", &parts);
     return arena_strdup(arena, text);
 }
 
@@ -170,7 +249,7 @@ static const char *render_alert(const Covey__V1__Alert *alert, const Covey__V1__
 {
     struct buf text = {0};
     if (previous == NULL) {
-        buf_printf(&text, "%s, %s\n", heading(alert, arena), format_time(alert->changed_at, false, arena));
+        buf_printf(&text, "%s, %s\n", heading(alert, arena), format_time(alert->changed_at, arena));
     }
     buf_printf(&text, "- %s%s%s\n", alert->location, *alert->location != '\0' ? ": " : "", alert->description);
     if (*alert->note != '\0') {
@@ -183,33 +262,128 @@ static const char *render_alert(const Covey__V1__Alert *alert, const Covey__V1__
     return take_text(&text, arena);
 }
 
-static const char *render_text(const Covey__V1__AlertMessage *message, const struct style *style, struct arena *arena)
+static void add_facts(struct buf *text, const char *label, Covey__V1__IncidentFact *const *facts, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        buf_printf(text, "%s%s\n", label, facts[i]->text);
+    }
+}
+
+/* What the reader needs most comes first, because a chat cuts a long incident short. */
+static const char *render_incident(const Covey__V1__AlertMessage *message, const Covey__V1__Incident *incident,
+                                   struct arena *arena)
 {
     struct buf text = {0};
-    size_t omitted = 0, position = 0; /* under the heading */
+    const char *note = "";
+    for (size_t i = 0; i < message->n_alerts && *note == '\0'; i++) {
+        note = str_eq(message->alerts[i]->incident, incident->id) ? message->alerts[i]->note : "";
+    }
+    buf_printf(&text, "%s: %s, %s\n", severity_label(incident->severity), incident->title,
+               format_time(incident->began_at != NULL ? incident->began_at : message->created_at, arena));
+    add_facts(&text, "- ", incident->failed, incident->n_failed);
+    if (*note != '\0') {
+        buf_printf(&text, "  %s\n", note);
+    }
+    add_facts(&text, "  Lost: ", incident->lost, incident->n_lost);
+    add_facts(&text, "  Done: ", incident->done, incident->n_done);
+    add_facts(&text, "  Effect: ", incident->effects, incident->n_effects);
+    for (size_t i = 0; i < incident->n_next; i++) {
+        buf_printf(&text, "  Next: %s\n", incident->next[i]);
+    }
+    for (size_t i = 0; i < incident->n_steps; i++) {
+        buf_printf(&text, "  %s%s\n",
+                   incident->steps[i]->destructive ? CONDITION_LAST_RESORT : "Fix: ", incident->steps[i]->text);
+    }
+    buf_puts(&text, incident->needs_action ? "" : "  No action is needed.\n");
+    return take_text(&text, arena);
+}
+
+struct page {
+    const struct style *style;
+    struct arena *arena;
+    struct buf text;
+    size_t omitted;
+    bool is_cut; /* the first entry is incomplete */
+};
+
+/* Returns whether the entry is shown. The first one always is, although perhaps only in part. */
+static bool add_entry(struct page *page, const char *entry, bool begins_paragraph)
+{
+    const size_t space = page->style->bytes_max - FOOTER_BYTES_MAX;
+    entry = page->style->is_slack ? escape_slack(entry, page->arena) : entry;
+    size_t length = strlen(entry);
+    if (page->text.len + length <= space) {
+        buf_printf(&page->text, "%s%s", begins_paragraph && page->text.len > 0 ? "\n" : "", entry);
+        return true;
+    }
+    if (page->text.len > 0) {
+        page->omitted++;
+        return false;
+    }
+    /* A command that is cut between two words could be another command, so a whole line goes if possible. */
+    const char *end = memrchr(entry, '\n', space);
+    length = end != NULL && end != strchr(entry, '\n') ? (size_t)(end - entry) + 1 : space;
+    while (((unsigned char)entry[length] & 0xc0) == 0x80) {
+        length--;
+    }
+    buf_add(&page->text, entry, length);
+    buf_puts(&page->text, ELLIPSIS "\n");
+    page->is_cut = true;
+    return true;
+}
+
+static void add_incidents(struct page *page, const Covey__V1__AlertMessage *message)
+{
+    for (size_t i = 0; i < message->n_incidents; i++) {
+        size_t earlier = 0; /* of the same kind */
+        for (size_t j = 0; j < i; j++) {
+            earlier += str_eq(message->incidents[j]->check, message->incidents[i]->check);
+        }
+        if (earlier < page->style->alerts_per_kind) {
+            add_entry(page, render_incident(message, message->incidents[i], page->arena), true);
+        } else {
+            page->omitted++;
+        }
+    }
+}
+
+/* Those without an incident: ends, tests, and the reports of a member without a leader. */
+static void add_other_alerts(struct page *page, const Covey__V1__AlertMessage *message)
+{
+    size_t position = 0; /* under the heading */
     const Covey__V1__Alert *previous = NULL;
     for (size_t i = 0; i < message->n_alerts; i++) {
         const Covey__V1__Alert *alert = message->alerts[i];
+        if (!str_empty(alert->incident)) {
+            continue;
+        }
         if (previous != NULL && compare_kinds(previous, alert) != 0) {
             previous = NULL;
             position = 0;
         }
-        const char *entry = position < style->alerts_per_kind ? render_alert(alert, previous, arena) : NULL;
-        entry = entry != NULL && style->is_slack ? escape_slack(entry, arena) : entry;
-        if (entry == NULL || text.len + strlen(entry) + FOOTER_BYTES_MAX > style->bytes_max) {
-            omitted++;
-            continue;
+        if (position >= page->style->alerts_per_kind) {
+            page->omitted++;
+        } else if (add_entry(page, render_alert(alert, previous, page->arena), previous == NULL)) {
+            previous = alert;
+            position++;
         }
-        buf_printf(&text, "%s%s", previous == NULL && text.len > 0 ? "\n" : "", entry);
-        previous = alert;
-        position++;
     }
+}
+
+static const char *render_text(const Covey__V1__AlertMessage *message, const struct style *style, struct arena *arena)
+{
+    struct page page = {style, arena};
+    add_incidents(&page, message);
+    add_other_alerts(&page, message);
     if (message->n_alerts == 0) {
-        buf_puts(&text, "The receiver has refused the complete message. Run \"covey warning list --all\".\n");
-    } else if (omitted > 0) {
-        buf_printf(&text, "\n%zu more not shown. Run \"covey warning list --all\".\n", omitted);
+        buf_puts(&page.text, "The receiver has refused the complete message. Run \"covey warning list --all\".\n");
+    } else if (page.omitted > 0) {
+        buf_printf(&page.text, "\n%zu more not shown. Run \"covey doctor\" and \"covey warning list --all\".\n",
+                   page.omitted);
+    } else if (page.is_cut) {
+        buf_puts(&page.text, "\nThe rest is not shown. Run \"covey doctor\".\n");
     }
-    return take_text(&text, arena);
+    return take_text(&page.text, arena);
 }
 
 /* ---- e-mail and ntfy ---- */
@@ -272,7 +446,7 @@ static const char *render_mail(const Covey__V1__AlertMessage *message, const cha
                "Date: %s\r\nFrom: covey <%s>\r\nTo: %s\r\nMessage-ID: <%s%s>\r\nSubject: %s\r\n"
                "Auto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\n"
                "Content-Transfer-Encoding: quoted-printable\r\n\r\n",
-               format_time(message->created_at, true, arena), from, to, message->id, strchr(from, '@'),
+               format_mail_date(message->created_at, arena), from, to, message->id, strchr(from, '@'),
                encode_header(message->subject, "\r\n ", arena));
     append_quoted_printable(
         &mail, arena_printf(arena, "%s\nSent by %s.\n", render_text(message, &style, arena), message->sender));
@@ -294,10 +468,13 @@ static struct alert_payload render_ntfy(const Covey__V1__AlertMessage *message, 
 
 /* ---- JSON ---- */
 
-static const char *render_slack(const Covey__V1__AlertMessage *message, struct arena *arena)
+static const char *render_slack(const Covey__V1__AlertMessage *message, const char *url, struct arena *arena)
 {
-    const char *subject = escape_slack(message->subject, arena);
-    const struct style style = {ALERT_CHAT_BYTES_MAX - strlen(subject), CHAT_ALERTS_PER_KIND, true};
+    const bool is_discord = url != NULL && strstr(url, "/webhooks/") != NULL && strstr(url, "/slack") != NULL;
+    const size_t bytes_max = is_discord ? ALERT_DISCORD_BYTES_MAX : ALERT_CHAT_BYTES_MAX;
+    /* Escaping makes a text up to five times as long, and must leave space for the first entry. */
+    const char *subject = escape_slack(shorten_line(message->subject, bytes_max / SUBJECT_SHARE, arena), arena);
+    const struct style style = {bytes_max - strlen(subject) - strlen("```\n\n\n```"), CHAT_ALERTS_PER_KIND, true};
     struct buf body = {0};
     buf_puts(&body, "{\"text\":");
     buf_json_string(&body, arena_printf(arena, "```\n%s\n\n%s```", subject, render_text(message, &style, arena)));
@@ -315,7 +492,7 @@ struct alert_payload alert_render(const Covey__V1__AlertMessage *message, const 
     case RECEIVER_NTFY:
         return render_ntfy(message, arena);
     case RECEIVER_SLACK:
-        return (struct alert_payload){render_slack(message, arena), {"Content-Type: application/json"}};
+        return (struct alert_payload){render_slack(message, receiver->url, arena), {"Content-Type: application/json"}};
     case RECEIVER_WEBHOOK:
         codec_to_json(&message->base, &json);
         return (struct alert_payload){take_text(&json, arena), {"Content-Type: application/json"}};

@@ -12,7 +12,8 @@
 
 enum {
     ALERT_LINE_BYTES_MAX = 1500,
-    ALERT_CHAT_BYTES_MAX = 4000, /* ntfy turns 4096 bytes into an attachment, and Slack splits a longer message */
+    ALERT_CHAT_BYTES_MAX = 4000,    /* ntfy turns 4096 bytes into an attachment, and Slack splits a longer message */
+    ALERT_DISCORD_BYTES_MAX = 2000, /* Discord refuses a longer text */
 };
 
 /* Returns the text as one line of valid UTF-8 without control characters. An ellipsis replaces an excessive rest. */
@@ -27,6 +28,11 @@ struct alert_origin {
 /* Borrows the alerts, which must be ordered, and whose texts must come from alert_line(). `count` is at least 1. */
 Covey__V1__AlertMessage *alert_message_make(const struct alert_origin *origin, Covey__V1__Alert **alerts, size_t count,
                                             struct arena *arena);
+
+/* Copies the incidents of the message's alerts into it, without their lists of conditions, and makes the first one its
+ * subject. */
+void alert_message_add_incidents(Covey__V1__AlertMessage *message, const Covey__V1__Incident *const *incidents,
+                                 size_t count, struct arena *arena);
 
 enum { ALERT_HEADERS_MAX = 4 };
 struct alert_payload {

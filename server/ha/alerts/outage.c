@@ -155,9 +155,11 @@ static Covey__V1__AlertMessage *describe(const char *state, const char *silent, 
     if (*silent != '\0') {
         alert->note = alert_line(arena_printf(arena, "These voters do not answer it: %s.", silent), arena);
     }
-    alert->fix = lasts ? "Run \"covey admin doctor\" there. Repair its network, or bring the voters back. If they are "
-                         "lost, run \"covey admin cluster rescue\"."
-                       : "";
+    alert->fix =
+        lasts ? "Run \"covey status\" there. Repair its network, or bring the voters back. " CONDITION_LAST_RESORT
+                "If the voters are lost for good, run \"covey admin cluster rescue\". That gives up the changes which "
+                "only they have."
+              : "";
     if (outage.lacks_space) {
         describe_full_disk(alert, lasts, arena);
     }

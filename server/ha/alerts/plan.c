@@ -12,6 +12,7 @@ enum { NS_PER_MS = 1000000, ID_DIGITS = 16 };
 struct news {
     Covey__V1__Alert *alert;
     struct alert_change change;
+    const Covey__V1__Incident *incident; /* may be NULL */
 };
 
 /* A warning about an offline member that passes the filter. */
@@ -75,6 +76,16 @@ static void add_news(struct planner *planner, Covey__V1__Alert *alert, struct al
     planner->quiet_ms = age < planner->quiet_ms ? age : planner->quiet_ms;
 }
 
+/* An alert that a condition lasts. */
+static void add_beginning(struct planner *planner, const struct alert_condition *condition, Covey__V1__Alert *alert,
+                          struct alert_record record)
+{
+    record.open = alert;
+    record.ended_ns = 0;
+    add_news(planner, alert, record, age_ms(planner, condition->identity.changed_ns));
+    planner->news[planner->news_count - 1].incident = condition->incident;
+}
+
 static Covey__V1__Alert *describe(const struct alert_condition *condition, const char *state, struct arena *arena)
 {
     const Covey__V1__Warning *warning = condition->warning;
@@ -90,7 +101,13 @@ static Covey__V1__Alert *describe(const struct alert_condition *condition, const
     alert->location = alert_line(warning->location, arena);
     alert->entity_url = alert_line(warning->entity_url, arena);
     alert->description = alert_line(warning->description, arena);
-    alert->fix = alert_line(warning->fix, arena);
+    alert->escalation = condition->identity.escalation;
+    if (condition->incident != NULL) {
+        alert->incident = condition->incident->id;
+        alert->fix = alert_line(condition->advice, arena);
+    } else if (str_eq(state, ALERT_BEGAN)) {
+        alert->fix = alert_line(warning->fix, arena);
+    }
     alert->changed_at = timestamp_make(condition->identity.changed_ns, arena);
     return alert;
 }
@@ -107,7 +124,7 @@ static void find_absences(struct planner *planner)
     const struct alert_input *in = planner->in;
     for (size_t i = 0; i < in->condition_count; i++) {
         const struct warning_identity *identity = &in->conditions[i].identity;
-        if (identity->kind != WARNING_OFFLINE_MEMBER) {
+        if (identity->kind != WARNING_OFFLINE_MEMBER || in->conditions[i].planned) {
             continue;
         }
         const struct alert_record *record =
@@ -123,24 +140,22 @@ static void find_absences(struct planner *planner)
 
 static bool is_effect(struct planner *planner, const struct warning_identity *effect, const struct absence *absence)
 {
-    switch (effect->kind) {
-    case WARNING_INSTANCE_STRANDED:
-    case WARNING_POOL_UNAVAILABLE:
-    case WARNING_OVN_STALLED:
-        return effect->member == absence->identity->member;
-    case WARNING_OVERLAY: /* its peers probe a member until it counts as offline */
-        return !effect->current &&
-               llabs(effect->changed_ns - absence->identity->changed_ns) / NS_PER_MS < ALERT_HOLD_MS;
-    case WARNING_QUORUM:
-    case WARNING_REPLICAS_MISSING:
-    case WARNING_REPLICAS_IMPOSSIBLE:
-    case WARNING_REPLICA_UNUSABLE:
-    case WARNING_REPLICA_STALE:
-    case WARNING_FAILOVER_ADDRESS: /* these can have other causes, which must not stay hidden */
-        return wait_for(planner, speedup_shorten(ALERT_EFFECT_MS), age_ms(planner, absence->identity->changed_ns)) > 0;
-    default:
-        return false;
+    const struct warning_identity *cause = absence->identity;
+    if (effect->current && (effect->escalation > 0 || effect->severity > cause->severity)) {
+        return false; /* the incident has become worse */
     }
+    switch (absence_effect_of(effect->kind)) {
+    case EFFECT_OUTAGE:
+        return effect->member == cause->member;
+    case EFFECT_TRAFFIC: /* peers probe a member until it counts as offline, and backends move with its instances */
+        return !effect->current && llabs(effect->changed_ns - cause->changed_ns) / NS_PER_MS < ALERT_HOLD_MS;
+    case EFFECT_REDUNDANCY: /* these can have other causes, which must not stay hidden */
+        return wait_for(planner, speedup_shorten(ALERT_EFFECT_MS), age_ms(planner, cause->changed_ns)) > 0;
+    case EFFECT_RECOVERY:
+    case EFFECT_NONE:
+        break;
+    }
+    return false;
 }
 
 /* An effect that still exists is listed in the message about its member, but gets no later message. */
@@ -168,6 +183,12 @@ static void plan_beginning(struct planner *planner, const struct alert_condition
         return;
     }
     struct alert_record next = {identity->key, condition->occurrence, .ended_ns = identity->changed_ns};
+    if (condition->planned) { /* the record keeps it from being news once it has ended */
+        if (record == NULL || !is_known) {
+            change_silently(planner, (struct alert_record){identity->key, condition->occurrence}, false);
+        }
+        return;
+    }
     if (identity->severity < planner->in->severity || is_explained(planner, identity)) {
         if (!identity->current) { /* or it would be news once the filter or the member has changed */
             change_silently(planner, next, false);
@@ -184,10 +205,10 @@ static void plan_beginning(struct planner *planner, const struct alert_condition
         alert->note = "It keeps recurring, so its end is reported later than usual.";
     }
     if (lasts) {
-        next.open = alert;
-        next.ended_ns = 0;
+        add_beginning(planner, condition, alert, next);
+    } else {
+        add_news(planner, alert, next, age_ms(planner, identity->changed_ns));
     }
-    add_news(planner, alert, next, age_ms(planner, identity->changed_ns));
 }
 
 /* `condition` is NULL if its warning has been deleted. */
@@ -201,10 +222,17 @@ static void plan_end(struct planner *planner, const struct alert_condition *cond
     }
     Covey__V1__Alert *alert = arena_memdup(planner->arena, record->open, sizeof *alert);
     alert->state = ALERT_ENDED;
+    alert->incident = "";
     alert->note = condition != NULL ? "" : "Its warning, or the object that it is about, was deleted.";
     alert->changed_at = timestamp_make(ended_ns, planner->arena);
     const char *occurrence = condition != NULL ? condition->occurrence : record->occurrence;
     add_news(planner, alert, (struct alert_record){record->key, occurrence, record->repeats, ended_ns}, -left_ms);
+}
+
+/* The record keeps the worst stage that was sent, so a condition that wavers between two stages is sent once. */
+static bool is_worse(const struct warning_identity *identity, const Covey__V1__Alert *told)
+{
+    return identity->escalation > told->escalation || identity->severity > warning_severity_of_name(told->severity);
 }
 
 /* Either argument may be NULL. */
@@ -226,11 +254,15 @@ static void plan_condition(struct planner *planner, const struct alert_condition
         planner->plan.next_ms = 0;
     } else if (condition == NULL || !condition->identity.current) {
         plan_end(planner, condition, record);
+    } else if (condition->planned) {
+        return;
     } else if (condition_kind(condition->identity.kind)->event && !str_eq(record->occurrence, condition->occurrence)) {
-        Covey__V1__Alert *alert = describe(condition, ALERT_BEGAN, planner->arena);
         next.occurrence = condition->occurrence;
-        next.open = alert;
-        add_news(planner, alert, next, age_ms(planner, condition->identity.changed_ns));
+        add_beginning(planner, condition, describe(condition, ALERT_BEGAN, planner->arena), next);
+    } else if (is_worse(&condition->identity, record->open)) {
+        Covey__V1__Alert *alert = describe(condition, ALERT_BEGAN, planner->arena);
+        alert->note = "This has become worse since the last message.";
+        add_beginning(planner, condition, alert, next);
     }
 }
 
@@ -255,14 +287,27 @@ static int compare_news(const void *a, const void *b)
     return alert_compare(((const struct news *)a)->alert, ((const struct news *)b)->alert);
 }
 
+static void add_incident(struct alert_plan *plan, const Covey__V1__Incident *incident)
+{
+    size_t at = 0;
+    while (at < plan->incident_count && plan->incidents[at] != incident) {
+        at++;
+    }
+    if (incident != NULL && at == plan->incident_count) {
+        plan->incidents[plan->incident_count++] = incident;
+    }
+}
+
 static void compose(struct planner *planner)
 {
     struct alert_plan *plan = &planner->plan;
     qsort(planner->news, planner->news_count, sizeof *planner->news, compare_news);
     plan->alert_count = planner->news_count < ALERTS_PER_MESSAGE ? planner->news_count : ALERTS_PER_MESSAGE;
     plan->alerts = arena_alloc(planner->arena, plan->alert_count * sizeof(void *));
+    plan->incidents = arena_alloc(planner->arena, plan->alert_count * sizeof(void *));
     for (size_t i = 0; i < plan->alert_count; i++) {
         plan->alerts[i] = planner->news[i].alert;
+        add_incident(plan, planner->news[i].incident);
         add_change(planner, planner->news[i].change);
     }
     plan->next_ms = 0;

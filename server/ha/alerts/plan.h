@@ -5,6 +5,7 @@
 
 #include "message.h"
 #include "server/core/warnings/list.h"
+#include "server/ha/incidents/incidents.h"
 
 enum {
     ALERT_QUIET_MS = 15 * 1000,   /* a message waits until nothing else has happened for this long, */
@@ -23,6 +24,9 @@ struct alert_condition {
     struct warning_identity identity;
     const char *occurrence; /* changes when the condition begins again */
     const Covey__V1__Warning *warning;
+    bool planned; /* see struct scene_condition, also for the next two; they are NULL once it has ended */
+    const Covey__V1__Incident *incident;
+    const char *advice;
 };
 
 /* A row of alert_records. */
@@ -54,6 +58,8 @@ struct alert_change {
 struct alert_plan {
     Covey__V1__Alert **alerts; /* the next message; it must be stored together with the changes */
     size_t alert_count;
+    const Covey__V1__Incident **incidents; /* of those alerts, each once, in the order of the alerts */
+    size_t incident_count;
     struct alert_change *changes;
     size_t change_count;
     bool has_news;   /* that are not in `alerts` yet */

@@ -5,6 +5,7 @@
 #include "plan.h"
 #include "server/cluster/members.h"
 #include "server/core/base/keys.h"
+#include "server/ha/incidents/scene.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -14,7 +15,8 @@ enum {
     ALERTS_SCHEMA = 41,
     SILENT_MS = 4000,         /* two reports are missing; a new leader knows that before it runs the job */
     FAILOVER_WAIT_S_MAX = 90, /* with a longer cluster.healing_threshold, the failovers get a message of their own */
-    FAILOVER_S = 10,          /* from that threshold to the first start elsewhere */
+    FAILOVER_S = 10,          /* from that threshold to the beginning of the failover */
+    NS_PER_MS = 1000000,
 };
 
 struct stored {
@@ -31,6 +33,8 @@ struct update {
     size_t count;
     int64_t rows; /* in alert_destinations */
     bool has_tables;
+    struct scene scene;        /* as scene_begin() has returned it */
+    int64_t changes_ns;        /* see struct scene */
     struct alert_input shared; /* the fields that all destinations have in common */
     struct stored *written;    /* by write_plan() */
 };
@@ -52,15 +56,28 @@ static int compare_conditions(const void *a, const void *b)
 static int read_conditions(struct sql *sql, struct update *update, struct error *err)
 {
     struct arena *arena = update->arena;
-    struct warning_query query = {.arena = arena, .details = true, .with_identities = true};
-    if (warnings_read(sql, &query, err) != STATUS_OK) {
+    struct scene scene = update->scene;
+    struct warning_query query;
+    if (scene_read(sql, &scene, &query, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    incidents_make(&scene);
+    update->changes_ns = scene.changes_ns;
+    for (size_t i = 0; i < scene.member_count; i++) {
+        update->shared.awaits_member = update->shared.awaits_member || scene.members[i].failing_over;
     }
     struct alert_condition *list = arena_alloc(arena, (query.count + 1) * sizeof *list);
     for (size_t i = 0; i < query.count; i++) {
         const Covey__V1__Warning *warning = query.list[i];
-        list[i] = (struct alert_condition){query.identities[i],
-                                           arena_printf(arena, "%s %" PRId64, warning->uuid, warning->count), warning};
+        const struct scene_condition *grouped = &scene.conditions[i];
+        list[i] =
+            (struct alert_condition){.identity = query.identities[i],
+                                     .occurrence = arena_printf(arena, "%s %" PRId64, warning->uuid, warning->count),
+                                     .warning = warning,
+                                     .planned = grouped->planned,
+                                     .incident = grouped->incident,
+                                     .advice = grouped->advice};
+        list[i].identity.current = !grouped->ended;
     }
     qsort(list, query.count, sizeof *list, compare_conditions);
     size_t count = 0;
@@ -280,6 +297,7 @@ int queues_update(struct queue *queues, size_t count, struct arena *arena, int64
 {
     struct update update = {arena, queues, arena_alloc(arena, (count + 1) * sizeof *update.stored), count};
     update.shared.awaits_member = is_any_member_silent();
+    update.scene = scene_begin(arena);
     *next_ms = INT64_MAX;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_update, &update, NULL, err) != STATUS_OK) {
         return (int)err->code;
@@ -291,6 +309,9 @@ int queues_update(struct queue *queues, size_t count, struct arena *arena, int64
         *next_ms = 0;
         return daemon_write(the_daemon, NULL, write_destinations, &update, NULL, NULL, NULL, err);
     }
+    if (update.changes_ns != 0) {
+        *next_ms = (update.changes_ns - update.shared.now_ns) / NS_PER_MS + 1;
+    }
     for (size_t i = 0; i < count; i++) {
         struct stored *stored = update.written = &update.stored[i];
         if (!has_queue(&queues[i])) {
@@ -299,6 +320,7 @@ int queues_update(struct queue *queues, size_t count, struct arena *arena, int64
         stored->plan = alert_plan_make(&stored->input, arena);
         if (stored->plan.alert_count > 0) {
             stored->message = alert_message_here(stored->plan.alerts, stored->plan.alert_count, arena);
+            alert_message_add_incidents(stored->message, stored->plan.incidents, stored->plan.incident_count, arena);
         }
         if (stored->plan.change_count > 0 &&
             daemon_write(the_daemon, NULL, write_plan, &update, NULL, NULL, NULL, err) != STATUS_OK) {

@@ -26,7 +26,7 @@ static void run_checks(struct problems *problems, bool leads)
     problem->severity = "high";
     problem->location = arena_strdup(problems->arena, name);
     problem->description = (char *)arena_printf(problems->arena, "Some checks could not be run: %s", err.text);
-    problem->fix = "Fix the other problems, and run \"covey admin doctor\" again.";
+    problem->fix = "Fix the other problems, and run \"covey doctor\" again.";
 }
 
 int examine_member(struct rpc_call *call, const Covey__V1__DiagnosisRequest *request,
@@ -113,6 +113,35 @@ static void compare_clock(struct problems *problems, const struct visit *visit, 
     }
 }
 
+void doctor_add_silence(struct problems *problems, const char *member, const char *asker, const char *why)
+{
+    if (find_problem(problems, WARNING_OFFLINE_MEMBER, member) == NULL &&
+        find_problem(problems, WARNING_MEMBER_UNREACHABLE, member) == NULL) {
+        const struct condition silent = {.kind = WARNING_OFFLINE_MEMBER,
+                                         .object = CONDITION_MEMBER,
+                                         .name = member,
+                                         .cause =
+                                             arena_printf(problems->arena, "It does not answer %s: %s", asker, why)};
+        problems_add(problems, &silent, member);
+    }
+}
+
+void doctor_add_quorum(struct problems *problems, size_t voters, size_t answering, bool has_leader)
+{
+    struct condition quorum;
+    const bool too_few = check_quorum(voters, answering, &quorum, problems->arena);
+    if (!has_leader && 2 * answering > voters) {
+        quorum = (struct condition){
+            .kind = WARNING_QUORUM,
+            .cause = "No member that answers is a serving leader, so instances, pools and networks were not checked.",
+            .fix = "Run \"covey doctor\" again. If this lasts, check the network between the voters, and their disks."};
+    } else if (!too_few) {
+        return;
+    }
+    quorum.escalation = !has_leader;
+    add_observed(problems, &quorum, "");
+}
+
 /* Returns whether the member answered. */
 static bool compare_member(struct problems *problems, const struct visit *visit,
                            const Covey__Internal__V1__ViewMember *self)
@@ -121,14 +150,7 @@ static bool compare_member(struct problems *problems, const struct visit *visit,
     const char *name = visit->member->name;
     const bool older = visit->err.code == STATUS_UNIMPLEMENTED;
     if (visit->answer == NULL && !older) {
-        const struct condition silent = {
-            .kind = WARNING_OFFLINE_MEMBER,
-            .object = CONDITION_MEMBER,
-            .name = name,
-            .cause = arena_printf(arena, "It does not answer %s: %s", self->name, visit->err.text)};
-        if (find_problem(problems, silent.kind, name) == NULL) { /* the leader's warning says more */
-            problems_add(problems, &silent, name);
-        }
+        doctor_add_silence(problems, name, self->name, visit->err.text);
         return false;
     }
     if (older || !str_eq(visit->answer->version, COVEY_VERSION) ||
@@ -154,6 +176,7 @@ static void copy_problems(struct problems *problems, const Covey__V1__MemberExam
         copy->fix = arena_strdup(arena, one->fix);
         copy->entity_url = arena_strdup(arena, one->entity_url);
         copy->severity = arena_strdup(arena, one->severity);
+        copy->escalation = one->escalation;
     }
 }
 
@@ -162,26 +185,14 @@ static void compare_members(struct problems *problems, const struct visit *visit
 {
     size_t voters = 0, answering = 0;
     bool has_leader = false;
-    struct condition quorum;
     for (size_t i = 0; i < count; i++) {
         const bool answered = compare_member(problems, &visits[i], self);
         voters += visits[i].member->raft_role == ROLE_VOTER;
         answering += visits[i].member->raft_role == ROLE_VOTER && answered;
         has_leader = has_leader || (answered && (visits[i].answer == NULL || visits[i].answer->leader));
     }
-    const bool too_few = count > 1 && check_quorum(voters, answering, &quorum, problems->arena);
-    if (!has_leader && 2 * answering > voters) {
-        quorum = (struct condition){
-            .kind = WARNING_QUORUM,
-            .cause = "No member that answers is a serving leader, so instances, pools and networks were not checked.",
-            .fix = "Run \"covey admin doctor\" again. If this lasts, check the network between the voters, and their "
-                   "disks."};
-    } else if (!too_few) {
-        return;
-    }
-    Covey__V1__Problem *problem = add_observed(problems, &quorum, "");
-    if (!has_leader) {
-        problem->severity = (char *)warning_severity_name(WARNING_HIGH);
+    if (count > 1 || !has_leader) { /* a cluster of one promises no reserve */
+        doctor_add_quorum(problems, voters, answering, has_leader);
     }
 }
 
@@ -207,27 +218,32 @@ static void examine_cluster(struct problems *problems, const struct view *view,
     free(visits);
 }
 
-int list_problems(struct rpc_call *call, const Covey__V1__DiagnosisRequest *request,
-                  Covey__V1__ListProblemsResponse **response, struct error *err, void *ud)
+int doctor_examine(struct problems *problems, struct error *err)
 {
-    struct problems problems = {.arena = rpc_arena(call)};
-    Covey__V1__MemberExamination *own = NULL;
     int status = STATUS_OK;
     const struct view *view = view_get();
     const Covey__Internal__V1__ViewMember *self = view_member_by_id(view, daemon_id(the_daemon));
     if (self != NULL && daemon_clustered(the_daemon)) {
-        examine_cluster(&problems, view, self);
+        examine_cluster(problems, view, self);
     } else {
-        status = examine_member(call, request, &own, err, NULL);
-    }
-    if (status == STATUS_OK && own != NULL) {
-        problems.list = own->problems;
-        problems.count = own->n_problems;
+        const bool leads = daemon_leads(the_daemon);
+        run_checks(problems, leads);
+        status = problems_collect(problems, leads, err);
     }
     view_unref(view);
+    return status;
+}
+
+int list_problems(struct rpc_call *call, const Covey__V1__DiagnosisRequest *request,
+                  Covey__V1__ListProblemsResponse **response, struct error *err, void *ud)
+{
+    struct problems problems = {.arena = rpc_arena(call)};
+    if (doctor_examine(&problems, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     *response = arena_alloc(problems.arena, sizeof **response);
     covey__v1__list_problems_response__init(*response);
     (*response)->problems = problems.list;
     (*response)->n_problems = problems.count;
-    return status;
+    return STATUS_OK;
 }

@@ -3,7 +3,7 @@
 #define COVEY_SERVER_HEALTH_H
 
 #include "covey/v1/diagnosis.rpc.h"
-#include "server/model/conditions.h"
+#include "problems.h"
 #include "survey.h"
 
 /* ---- checks.c: finds the conditions that no other module reports ---- */
@@ -51,20 +51,6 @@ int resolve_ended_schedules(struct arena *arena, struct error *err);
  * second gives that check some seconds from `requested_ms`, and fails if this leader then has no verdict at all. */
 void check_ceph_request(void);
 int check_ceph_await(int64_t requested_ms, struct error *err);
-
-/* ---- problems.c: the list of current conditions ---- */
-
-struct problems {
-    struct arena *arena;
-    Covey__V1__Problem **list;
-    size_t count;
-};
-/* Appends an empty problem. */
-Covey__V1__Problem *problems_append(struct problems *problems);
-/* Borrows the condition's texts. */
-Covey__V1__Problem *problems_add(struct problems *problems, const struct condition *condition, const char *location);
-/* Appends the conditions that this member has, and with `leads` those of the cluster. Runs no check. */
-int problems_collect(struct problems *problems, bool leads, struct error *err);
 
 /* ---- doctor.c ---- */
 Api_Diagnosis_ExamineMember examine_member;

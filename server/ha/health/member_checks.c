@@ -3,6 +3,7 @@
 
 #include "server/cluster/failover_mark.h"
 #include "server/cluster/members.h"
+#include "server/core/base/keys.h"
 #include "server/core/base/levels.h"
 #include "server/core/operations/operations.h"
 #include "server/core/warnings/warnings.h"
@@ -11,12 +12,15 @@
 #include "server/services/instances/instance.h"
 #include "server/services/instances/run/power.h"
 
+#define RESTORED_AUTOMATICALLY "No action is needed: covey restores the member automatically."
+
 /* A member that is offline or evacuated. */
 struct absent {
     uint64_t id;
     const char *name;
     bool online, evacuated, failed_over;
-    bool shut_down; /* it has reported that its instances have stopped */
+    bool shut_down;              /* it has reported that its instances have stopped */
+    bool restored_automatically; /* at its boot, or after cluster.healing_restore_delay */
 };
 
 static const char *describe_stranded(const struct absent *member, struct arena *arena)
@@ -39,6 +43,11 @@ static const char *describe_stranded(const struct absent *member, struct arena *
 
 static const char *advise_stranded(const struct absent *member, struct arena *arena)
 {
+    if (member->restored_automatically) {
+        return member->online
+                   ? RESTORED_AUTOMATICALLY
+                   : arena_printf(arena, "Bring %s back; covey then restores it automatically.", member->name);
+    }
     if (member->online) {
         return NULL;
     }
@@ -80,8 +89,10 @@ static int check_stranded(struct sql *sql, struct findings *findings, const stru
 static int check_absent(struct sql *sql, struct findings *findings, struct absent *member, struct error *err)
 {
     int64_t operations = 0;
+    bool restored_at_boot = false;
     struct planned_shutdown shutdown;
-    if (planned_shutdown_load(sql, member->id, &shutdown, err) != STATUS_OK ||
+    if (member_has_shutdown_mark(sql, member->id, &restored_at_boot, err) != STATUS_OK ||
+        planned_shutdown_load(sql, member->id, &shutdown, err) != STATUS_OK ||
         member_has_failed_over(sql, member->id, &member->failed_over, err) != STATUS_OK ||
         sql_get_int(sql, &operations, err,
                     "SELECT count(*) FROM operations WHERE node_id = ?1 AND type IN (?2, ?3) AND status = ?4", "iiii",
@@ -90,6 +101,8 @@ static int check_absent(struct sql *sql, struct findings *findings, struct absen
         return (int)err->code;
     }
     member->shut_down = shutdown.stopped_ns != 0;
+    member->restored_automatically = (restored_at_boot && !member->online) ||
+                                     (member->failed_over && config_int("cluster.healing_restore_delay") > 0);
     findings->unsettled = true;
     if (member->online && operations > 0) {
         return STATUS_OK; /* its instances are on their way */
@@ -100,6 +113,7 @@ static int check_absent(struct sql *sql, struct findings *findings, struct absen
                                    .object = CONDITION_MEMBER,
                                    .name = member->name,
                                    .member = member->id,
+                                   .fix = member->restored_automatically ? RESTORED_AUTOMATICALLY : NULL,
                                    .cause = arena_printf(
                                        findings->arena,
                                        member->failed_over
@@ -161,7 +175,10 @@ bool check_quorum(size_t voters, size_t answering, struct condition *out, struct
     *out = (struct condition){.kind = WARNING_QUORUM};
     if (2 * answering <= voters) {
         out->cause = arena_printf(arena, "There is no quorum: %zu of %zu voters answer.", answering, voters);
-        out->fix = "Bring the other voters back. If they are lost, run \"covey admin cluster rescue\".";
+        out->fix =
+            "Bring the other voters back: check their power, their network and their daemons. " CONDITION_LAST_RESORT
+            "If they are lost for good, run \"covey admin cluster rescue\". That gives up the changes which only they "
+            "have.";
     } else if (voters == 1) {
         out->cause = "The quorum has no reserve: the loss of the only voter would stop the cluster.";
     } else if (2 * (answering - 1) <= voters) {

@@ -1,6 +1,7 @@
 /* The checks of pools, networks, replicas and certificates. */
 #include "health.h"
 
+#include "proto/core/time_text.h"
 #include "server/core/warnings/list.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/services/networks/networks.h"
@@ -24,7 +25,7 @@ void check_certificates(struct findings *findings, bool trusted)
     for (size_t i = 0; i < count; i++) {
         const struct certificate_expiry *one = &certificates[i];
         struct condition expiring = {.kind = WARNING_CERTIFICATE, .part = one->name};
-        char date[40];
+        char date[TIME_TEXT_SIZE];
         if (str_eq(one->kind, "trusted") != trusted ||
             one->unix_s - time_unix_ns() / NS_PER_S >= (int64_t)CERTIFICATE_NOTICE_DAYS * SECONDS_PER_DAY) {
             continue;
@@ -36,7 +37,8 @@ void check_certificates(struct findings *findings, bool trusted)
             expiring.fix = "Replace server.crt and server.key. A cluster member must first be removed with \"covey "
                            "cluster remove\", and then join again.";
         }
-        time_rfc3339_parts(one->unix_s, 0, date, sizeof date);
+        expiring.escalation = one->unix_s <= time_unix_ns() / NS_PER_S;
+        time_text_utc(one->unix_s, date);
         expiring.cause =
             arena_printf(arena, "The %s certificate %s is valid only until %s.", one->kind, one->name, date);
         findings_add(findings, expiring);
@@ -44,29 +46,44 @@ void check_certificates(struct findings *findings, bool trusted)
 }
 
 /* Space that the file system reserves for root does not count, because instances cannot use it. */
-static const char *describe_shortage(const struct pool_usage *pool, struct arena *arena)
+static void describe_shortage(const struct pool_usage *pool, struct condition *out, struct arena *arena)
 {
     const uint64_t usable = pool->used + pool->available;
     const uint64_t percent = usable > 0 ? pool->used * 100 / usable : 0;
     if (usable > 0 && pool->available < BYTES_PER_MIB && percent >= POOL_FULL_PERCENT) {
-        return arena_printf(arena, "The storage pool %s is full: %s available.", pool->pool,
-                            pool->available == 0 ? "no space is" : "less than 1 MiB is");
+        out->cause = arena_printf(arena, "The storage pool %s is full: %s available.", pool->pool,
+                                  pool->available == 0 ? "no space is" : "less than 1 MiB is");
+        out->escalation = 1;
+    } else if (pool->lacks_inodes) {
+        out->cause = arena_printf(arena, "The storage pool %s is full: it has no inodes left.", pool->pool);
+        out->escalation = 1;
+    } else if (percent >= POOL_FULL_PERCENT) {
+        out->cause = arena_printf(arena, "The storage pool %s is %" PRIu64 "%% full.", pool->pool, percent);
     }
-    if (percent >= POOL_FULL_PERCENT) {
-        return arena_printf(arena, "The storage pool %s is %" PRIu64 "%% full.", pool->pool, percent);
-    }
-    return pool->lacks_inodes ? arena_printf(arena, "The storage pool %s is full: it has no inodes left.", pool->pool)
-                              : NULL;
 }
 
+/* The members' answers about the space of a shared pool become the same condition. */
 static void check_pool(struct findings *findings, const struct pool_usage *pool)
 {
-    const struct condition condition = {.kind = pool->failure != NULL ? WARNING_POOL_UNAVAILABLE : WARNING_POOL_FULL,
-                                        .object = CONDITION_POOL,
-                                        .name = pool->pool,
-                                        .member = pool->member_id,
-                                        .cause = pool->failure != NULL ? pool->failure
-                                                                       : describe_shortage(pool, findings->arena)};
+    struct condition condition = {.object = CONDITION_POOL, .name = pool->pool, .member = pool->member_id};
+    if (pool->failure != NULL) {
+        condition.kind = WARNING_POOL_UNAVAILABLE;
+        condition.cause = pool->failure;
+        if (pool->shared) {
+            condition.fix = arena_printf(
+                findings->arena, "Check Ceph with \"ceph status\", and the files in /etc/ceph on %s.", pool->member);
+        }
+    } else {
+        condition.kind = WARNING_POOL_FULL;
+        describe_shortage(pool, &condition, findings->arena);
+        if (pool->shared) {
+            condition.member = 0;
+            condition.fix = "Add disks to Ceph. " CONDITION_LAST_RESORT
+                            "Delete instances, snapshots or images that you no longer need. Their data is then gone. A "
+                            "full Ceph blocks deletions until you run \"ceph osd set-full-ratio 0.97\"; set the ratio "
+                            "back to 0.95 afterwards.";
+        }
+    }
     if (condition.cause != NULL) {
         findings_add(findings, condition);
     }
@@ -74,11 +91,11 @@ static void check_pool(struct findings *findings, const struct pool_usage *pool)
 
 static void check_replicas(struct findings *findings, const struct instance_ages *ages)
 {
-    char date[40];
+    char date[TIME_TEXT_SIZE];
     if (ages->replica_obstacle != NULL) {
         findings_add(findings, replicas_impossible(ages->project, ages->name, ages->replica_obstacle));
     } else if (ages->replica_stale) {
-        time_rfc3339_parts(ages->replica_unix_s, 0, date, sizeof date);
+        time_text_utc(ages->replica_unix_s, date);
         const char *cause =
             ages->replica_in_future
                 ? arena_printf(findings->arena, "Its newest replica is dated %s, in the future, so its age is unknown.",

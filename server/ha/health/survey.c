@@ -37,7 +37,7 @@ static int read_pools(struct sql *sql, void *ud, struct error *err)
     struct survey *survey = reading->survey;
     struct arena *arena = survey->arena;
     struct sql_stmt *s = sql_query(sql,
-                                   "SELECT p.id, p.name, n.id, n.name FROM storage_pools_nodes x"
+                                   "SELECT p.id, p.name, n.id, n.name, p." POOL_REMOTE " FROM storage_pools_nodes x"
                                    " JOIN storage_pools p ON p.id = x.storage_pool_id JOIN nodes n ON n.id = x.node_id"
                                    " WHERE p.state = " SQL_PHASED_CREATED " AND n.state <> ?1 ORDER BY p.name, n.name",
                                    "i", (int64_t)MEMBER_PENDING);
@@ -52,7 +52,8 @@ static int read_pools(struct sql *sql, void *ud, struct error *err)
         survey->pools = arena_grow(arena, survey->pools, at, sizeof *survey->pools);
         survey->pools[at] = (struct pool_usage){.pool = arena_strdup(arena, sql_text(s, 1)),
                                                 .member = arena_strdup(arena, sql_text(s, 3)),
-                                                .member_id = member};
+                                                .member_id = member,
+                                                .shared = sql_int(s, 4) != 0};
         reading->questions = arena_grow(arena, reading->questions, at, sizeof *reading->questions);
         reading->questions[at] = (struct agent_get_pool_resources_question){.member = member, .request = spec};
     }

@@ -13,6 +13,7 @@ struct pool_usage {
     uint64_t member_id;
     uint64_t used, available, total; /* bytes */
     bool lacks_inodes;
+    bool shared;         /* all members see the same pool, which is on Ceph */
     const char *failure; /* why the member cannot open the pool, or NULL */
     bool timed_out;      /* `failure` is only that the online member did not answer in time */
 };

@@ -6,7 +6,7 @@
 #include "server/core/base/timestamp.h"
 
 #include <inttypes.h>
-#include <string.h>
+#include <stdlib.h>
 
 enum {
     FAILOVER_BEGINS_S = 30, /* after cluster.healing_threshold; a new leader first watches the member itself */
@@ -198,6 +198,14 @@ void absence__conclude(struct story *story)
     struct arena *arena = story->arena;
     const struct scene_member *member = story->member;
     const struct part *stranded = find_part(story, WARNING_INSTANCE_STRANDED);
+    if (!member->online && member->seen_ns != 0 && story->parts[0]->condition->kind == WARNING_OFFLINE_MEMBER) {
+        /* The warning has the duration of the moment at which it was raised. */
+        story->incident->failed[0]->text =
+            arena_printf(arena,
+                         has_shut_down(member) ? "%s has announced a shutdown, and has been silent for %s."
+                                               : "%s has sent no heartbeat for %s.",
+                         member->name, duration_text(llabs(story->scene->now_ns - member->seen_ns) / NS_PER_S, arena));
+    }
     if (story->planned_until_ns != 0 || member->online || is_only_about_failovers(story)) {
         return;
     }

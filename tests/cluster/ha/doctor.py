@@ -15,9 +15,10 @@ PROBES = {"veth": "ip", "bridge": "ip", "vxlan": "ip", "nf_tables": "nft"}
 def problems(member):
     """The problems as `[check] description`. Each must have a fix."""
     result = member.admin("doctor", check=False)
-    found = re.findall(r"^(\[[\w-]+\]) (?:\S+: )?(.+)\n  Fix: .+$", result.stdout, re.MULTILINE)
-    assert result.returncode == bool(found) and not result.stderr, result
-    assert len(result.stdout.splitlines()) == 2 * len(found) or result.stdout == "No problems found\n", result
+    incidents = result.stdout.split("\n\n") if result.stdout != "No problems found\n" else []
+    assert all("needs your action)\n[" in one and "\n  Fix: " in one for one in incidents), result
+    found = re.findall(r"^(\[[\w-]+\]) (?:\S+: )?(.+)$", result.stdout, re.MULTILINE)
+    assert result.returncode == bool(found) == bool(incidents) and not result.stderr, result
     return {" ".join(one) for one in found}
 
 

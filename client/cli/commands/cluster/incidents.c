@@ -1,0 +1,122 @@
+/* `covey doctor`: has the members run their checks, and prints each incident with its advice. */
+#include "incidents.h"
+
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
+
+#include <ctype.h>
+#include <string.h>
+
+int report_check_format(const struct cli *cli, bool *is_data, struct error *err)
+{
+    const char *format = cli_flag(cli, "format");
+    *is_data = str_eq(format, "json") || str_eq(format, "yaml");
+    if (format != NULL && !*is_data && !str_eq(format, "table")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid format \"%s\": use table, json or yaml", format);
+    }
+    return STATUS_OK;
+}
+
+static const char *describe_need(const json_t *incident)
+{
+    if (json_is_true(json_object_get(incident, "acknowledged"))) {
+        return "acknowledged";
+    }
+    return json_is_true(json_object_get(incident, "needs_action")) ? "needs your action" : "no action needed";
+}
+
+void incident_print_heading(const json_t *incident, bool planned)
+{
+    const char *label = planned ? "planned" : json_text(incident, "severity");
+    char since[CLI_SHORT_TIME_SIZE];
+    cli_minute_time(json_text(incident, "began_at"), since);
+    printf("%c%s: %s (%s%s%s%s)\n", toupper((unsigned char)*label), *label != '\0' ? label + 1 : "",
+           json_text(incident, "title"), *since != '\0' ? "since " : "", since, *since != '\0' ? "; " : "",
+           describe_need(incident));
+}
+
+static void print_facts(const json_t *incident, const char *key, const char *label)
+{
+    const json_t *fact = NULL;
+    size_t index = 0;
+    json_array_foreach(json_object_get(incident, key), index, fact)
+    {
+        printf("  %s: %s\n", label, json_text(fact, "text"));
+    }
+}
+
+/* The line of a fault begins with its check in brackets, which scripts search for. */
+static void print_incident(const json_t *incident, bool planned)
+{
+    const json_t *one = NULL;
+    size_t index = 0;
+    incident_print_heading(incident, planned);
+    json_array_foreach(json_object_get(incident, "failed"), index, one)
+    {
+        printf("[%s] %s\n", json_text(one, "check"), json_text(one, "text"));
+    }
+    print_facts(incident, "lost", "Lost");
+    print_facts(incident, "done", "Done");
+    json_array_foreach(json_object_get(incident, "effects"), index, one)
+    {
+        printf("  Effect: [%s] %s\n", json_text(one, "check"), json_text(one, "text"));
+    }
+    json_array_foreach(json_object_get(incident, "next"), index, one)
+    {
+        printf("  Next: %s\n", json_string_value(one));
+    }
+    json_array_foreach(json_object_get(incident, "steps"), index, one)
+    {
+        printf("  %s: %s\n", json_is_true(json_object_get(one, "destructive")) ? "Last resort" : "Fix",
+               json_text(one, "text"));
+    }
+}
+
+int doctor_report(struct cli *cli, struct covey_client *client, struct error *err)
+{
+    json_t *report = NULL;
+    bool is_data = false;
+    if (report_check_format(cli, &is_data, err) != STATUS_OK ||
+        cli_call(cli, client, "Overview/GetIncidentReport", json_object(), &report, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const json_t *incidents = json_object_get(report, "incidents"), *planned = json_object_get(report, "planned");
+    const size_t serious = json_array_size(incidents), count = serious + json_array_size(planned);
+    int status = STATUS_OK;
+    if (is_data) {
+        status = cli_print(cli, NULL, report, err);
+    } else if (count == 0) {
+        cli_say(cli, "No problems found\n");
+    }
+    for (size_t i = 0; i < count && !is_data; i++) {
+        printf("%s", i > 0 ? "\n" : "");
+        print_incident(i < serious ? json_array_get(incidents, i) : json_array_get(planned, i - serious), i >= serious);
+    }
+    cli->exit_code = count > 0;
+    json_decref(report);
+    return status;
+}
+
+int report_connect(struct cli *cli, struct covey_client **client, struct error *err)
+{
+    const char *argument = cli->argc > 0 ? cli->argv[0] : NULL;
+    const char *colon = argument != NULL ? strchr(argument, ':') : NULL;
+    if (argument != NULL && (colon == NULL || colon[1] != '\0')) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "This command is about the whole cluster, and takes only a remote that ends with a colon. For "
+                         "one instance, run \"covey info %s\"",
+                         argument);
+    }
+    return cli_resolve(cli, argument, client, NULL, err);
+}
+
+int run_doctor(struct cli *cli, struct error *err)
+{
+    struct covey_client *client = NULL;
+    if (report_connect(cli, &client, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return doctor_report(cli, client, err);
+}

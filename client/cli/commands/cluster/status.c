@@ -1,0 +1,283 @@
+/* `covey status`: the cluster on one screen. A long list ends with the number of entries that it leaves out. */
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "incidents.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    EXIT_INCIDENT = 2,
+    EXIT_NO_LEADER = 3,
+    MEMBERS_SHOWN = 10, /* in a larger cluster, only those that are not online */
+    LINES_SHOWN = 5,
+    NAMES_SHOWN = 5,
+    LABEL_COLUMNS = 13,
+    BYTES_PER_GIB = 1 << 30,
+};
+
+static double number_of(const json_t *object, const char *key)
+{
+    return json_number_value(json_object_get(object, key));
+}
+
+static bool is_set(const json_t *object, const char *key)
+{
+    return json_is_true(json_object_get(object, key));
+}
+
+static void print_label(const char *label)
+{
+    printf("%-*s", LABEL_COLUMNS, label);
+}
+
+static void print_usage(double used_bytes, double total_bytes)
+{
+    printf("%.1f of %.1f GiB (%.0f%%)", used_bytes / BYTES_PER_GIB, total_bytes / BYTES_PER_GIB,
+           total_bytes > 0 ? 100 * used_bytes / total_bytes : 0);
+}
+
+/* ---- the verdict and the incidents ---- */
+
+static void print_verdict(const json_t *status)
+{
+    static const struct {
+        const char *health, *text;
+    } verdicts[] = {{"healthy", "is healthy"},
+                    {"recovering", "is recovering, and needs no action"},
+                    {"attention", "needs your attention"},
+                    {"no-leader", "can change nothing at the moment"},
+                    {"", "answers"}};
+    size_t at = 0;
+    while (*verdicts[at].health != '\0' && !str_eq(verdicts[at].health, json_text(status, "health"))) {
+        at++;
+    }
+    printf("The %s %s.\n", is_set(status, "clustered") ? "cluster" : "server", verdicts[at].text);
+    if (*json_text(status, "incomplete") != '\0') {
+        printf("%s\n", json_text(status, "incomplete"));
+    }
+}
+
+static void print_incidents(const json_t *status)
+{
+    const json_t *incidents = json_object_get(status, "incidents"), *planned = json_object_get(status, "planned");
+    const size_t serious = json_array_size(incidents), count = serious + json_array_size(planned);
+    for (size_t i = 0; i < count && i < LINES_SHOWN; i++) {
+        const json_t *incident = i < serious ? json_array_get(incidents, i) : json_array_get(planned, i - serious);
+        const json_t *lost = json_object_get(incident, "lost");
+        printf("%s", i == 0 ? "\n" : "");
+        incident_print_heading(incident, i >= serious);
+        printf("  %s\n", json_text(json_array_get(json_object_get(incident, "failed"), 0), "text"));
+        if (json_array_size(lost) > 0) {
+            printf("  Lost: %s%s\n", json_text(json_array_get(lost, 0), "text"),
+                   json_array_size(lost) > 1 ? " (and more)" : "");
+        }
+    }
+    if (count > LINES_SHOWN) {
+        printf("%zu more are not shown.\n", count - LINES_SHOWN);
+    }
+    if (serious > 0) {
+        printf("Run \"covey doctor\" for the effects and the fixes.\n");
+    }
+}
+
+/* ---- members and capacity ---- */
+
+static void print_member(const json_t *status, const json_t *member, int width)
+{
+    const char *name = json_text(member, "name");
+    const char *role = str_eq(name, json_text(status, "leader")) ? "leader" : is_set(member, "voter") ? "voter" : "-";
+    char *state = text_upper(json_text(member, "state"));
+    printf("%-*s  %-9s  %-6s  ", width, name, state, is_set(status, "clustered") ? role : "-");
+    free(state);
+    if (number_of(member, "cpus") == 0) {
+        printf("%7s  %4s  %5s  -\n", "-", "-", "-");
+        return;
+    }
+    printf("%7.0f  %4.0f  %5.1f  ", number_of(member, "running_instances"), number_of(member, "cpus"),
+           number_of(member, "load"));
+    print_usage(number_of(member, "memory_used_bytes"), number_of(member, "memory_total_bytes"));
+    printf("\n");
+}
+
+static void print_members(const json_t *status)
+{
+    const json_t *members = json_object_get(status, "members"), *member = NULL;
+    double cpus = 0, memory_used = 0, memory_total = 0;
+    int width = (int)strlen("MEMBER");
+    size_t index = 0, omitted = 0;
+    json_array_foreach(members, index, member)
+    {
+        const int length = (int)strlen(json_text(member, "name"));
+        width = length > width ? length : width;
+    }
+    printf("\n%-*s  %-9s  %-6s  %7s  %4s  %5s  %s\n", width, "MEMBER", "STATE", "ROLE", "RUNNING", "CPUS", "LOAD",
+           "MEMORY");
+    json_array_foreach(members, index, member)
+    {
+        cpus += number_of(member, "cpus");
+        memory_used += number_of(member, "memory_used_bytes");
+        memory_total += number_of(member, "memory_total_bytes");
+        if (json_array_size(members) <= MEMBERS_SHOWN || !str_eq(json_text(member, "state"), "online")) {
+            print_member(status, member, width);
+        } else {
+            omitted++;
+        }
+    }
+    if (omitted > 0) {
+        printf("%zu members are online; \"covey cluster list\" shows them.\n", omitted);
+    }
+    printf("\n");
+    print_label("Capacity:");
+    printf("%.0f CPUs; memory in use: ", cpus);
+    print_usage(memory_used, memory_total);
+    printf("\n");
+}
+
+static double share_used(const json_t *pool)
+{
+    return number_of(pool, "total_bytes") > 0 ? number_of(pool, "used_bytes") / number_of(pool, "total_bytes") : 0;
+}
+
+/* One line for each pool. Its entries are adjacent. */
+static void print_pools(const json_t *pools)
+{
+    const size_t count = json_array_size(pools);
+    for (size_t first = 0, end = 0; first < count; first = end) {
+        const json_t *fullest = json_array_get(pools, first);
+        const char *name = json_text(fullest, "name");
+        double used = 0, total = 0;
+        for (; end < count && str_eq(json_text(json_array_get(pools, end), "name"), name); end++) {
+            const json_t *one = json_array_get(pools, end);
+            used += number_of(one, "used_bytes");
+            total += number_of(one, "total_bytes");
+            fullest = share_used(one) > share_used(fullest) ? one : fullest;
+        }
+        print_label(first == 0 ? "Storage:" : "");
+        printf("%s: ", name);
+        print_usage(used, total);
+        if (end - first > 1) {
+            printf(", at most %.0f%% (%s)", 100 * share_used(fullest), json_text(fullest, "location"));
+        }
+        printf("\n");
+    }
+}
+
+/* ---- instances, addresses and alerts ---- */
+
+/* The list has texts, or the names of instances. */
+static void print_names(const json_t *list)
+{
+    const size_t count = json_array_size(list);
+    for (size_t i = 0; i < count && i < NAMES_SHOWN; i++) {
+        const json_t *one = json_array_get(list, i);
+        const char *project = json_is_string(one) ? "default" : json_text(one, "project");
+        const bool is_default = str_eq(project, "default");
+        printf("%s%s%s%s", i > 0 ? ", " : "", is_default ? "" : project, is_default ? "" : "/",
+               json_is_string(one) ? json_string_value(one) : json_text(one, "name"));
+    }
+    if (count > NAMES_SHOWN) {
+        printf(" and %zu more", count - NAMES_SHOWN);
+    }
+}
+
+static void print_instances(const json_t *instances)
+{
+    const json_t *down = json_object_get(instances, "down"), *unprotected = json_object_get(instances, "unprotected");
+    print_label("Instances:");
+    printf("%.0f of %.0f running\n", number_of(instances, "running"), number_of(instances, "total"));
+    if (json_array_size(down) > 0) {
+        print_label("Down:");
+        print_names(down);
+        printf("\n");
+    }
+    if (json_array_size(unprotected) > 0) {
+        print_label("Unprotected:");
+        print_names(unprotected);
+        printf(" (see \"covey protect\")\n");
+    }
+}
+
+static void print_addresses(const json_t *addresses)
+{
+    const size_t count = json_array_size(addresses);
+    for (size_t i = 0; i < count && i < LINES_SHOWN; i++) {
+        const json_t *one = json_array_get(addresses, i), *targets = json_object_get(one, "targets");
+        print_label(i == 0 ? "Published:" : "");
+        printf("%s%s", json_text(one, "listen_address"), json_array_size(json_object_get(one, "ports")) > 0 ? " " : "");
+        print_names(json_object_get(one, "ports"));
+        printf("%s", json_array_size(targets) > 0 ? " to " : " (no target)");
+        print_names(targets);
+        printf("\n");
+    }
+    if (count == 0) {
+        print_label("Published:");
+        printf("no addresses\n");
+    } else if (count > LINES_SHOWN) {
+        print_label("");
+        printf("and %zu more addresses\n", count - LINES_SHOWN);
+    }
+}
+
+static void print_alerts(const json_t *status)
+{
+    const json_t *receivers = json_object_get(status, "receivers"), *one = NULL;
+    size_t index = 0;
+    print_label("Alerts:");
+    if (!is_set(status, "alerts_work")) {
+        printf("nobody would be alerted%s", json_array_size(receivers) > 0 ? ": " : " (see \"covey alert add\")");
+    }
+    json_array_foreach(receivers, index, one)
+    {
+        printf("%s%s (%s%s)", index > 0 ? ", " : "", json_text(one, "name"), json_text(one, "type"),
+               *json_text(one, "problem") != '\0' ? ", failing" : "");
+    }
+    printf("\n");
+}
+
+static void print_status(const json_t *status)
+{
+    const json_t *instances = json_object_get(status, "instances");
+    print_verdict(status);
+    print_incidents(status);
+    print_members(status);
+    print_pools(json_object_get(status, "pools"));
+    if (json_is_object(instances)) {
+        print_instances(instances);
+        print_addresses(json_object_get(status, "addresses"));
+    }
+    if (is_set(status, "restricted")) {
+        printf("\nThis shows only your projects. Incidents and alerts need the role viewer on the server.\n");
+    } else {
+        print_alerts(status);
+    }
+}
+
+static int exit_code_of(const char *health)
+{
+    if (str_eq(health, "no-leader")) {
+        return EXIT_NO_LEADER;
+    }
+    return str_empty(health) || str_eq(health, "healthy") ? 0 : EXIT_INCIDENT;
+}
+
+int run_status(struct cli *cli, struct error *err)
+{
+    struct covey_client *client = NULL;
+    json_t *status = NULL;
+    bool is_data = false;
+    if (report_check_format(cli, &is_data, err) != STATUS_OK || report_connect(cli, &client, err) != STATUS_OK ||
+        cli_call(cli, client, "Overview/GetClusterStatus", json_object(), &status, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int printed = STATUS_OK;
+    if (is_data) {
+        printed = cli_print(cli, NULL, status, err);
+    } else {
+        print_status(status);
+    }
+    cli->exit_code = exit_code_of(json_text(status, "health"));
+    json_decref(status);
+    return printed;
+}

@@ -1,0 +1,279 @@
+/* The parts of the status that need the database, or the members' reports to the leader. */
+#include "overview.h"
+
+#include "server/cluster/members.h"
+#include "server/core/base/quota.h"
+#include "server/ha/alerts/delivery.h"
+#include "server/ha/health/survey.h"
+#include "server/ha/incidents/scene.h"
+#include "server/ha/replicas/replicas.h"
+#include "server/model/storage_keys.h"
+#include "server/services/backups/policy.h"
+#include "server/services/config/receivers.h"
+#include "server/services/instances/run/power.h"
+
+#include <jansson.h>
+#include <string.h>
+
+typedef Covey__Internal__V1__SurveyedInstance SurveyedInstance;
+
+struct reading {
+    struct arena *arena;
+    struct scene scene;
+    Covey__Internal__V1__ClusterSurvey *survey; /* NULL if only the scene is needed */
+};
+
+/* ---- instances ---- */
+
+#define IS_SHARED "EXISTS (SELECT 1 FROM storage_pools o WHERE o.id = ?2 AND o." POOL_REMOTE ")"
+
+static int is_unprotected(struct sql *sql, const struct instance *instance, bool has_replicas, bool *unprotected,
+                          struct error *err)
+{
+    struct backup_policy backups;
+    int64_t has_copy = 0;
+    *unprotected = false;
+    if (instance->ephemeral || settings_get(&instance->own.config, QUOTA_LEFT) != NULL) {
+        return STATUS_OK;
+    }
+    if (backup_policy_load_own(sql, instance, &backups, err) != STATUS_OK ||
+        sql_get_int(sql, &has_copy, err,
+                    has_replicas ? "SELECT " IS_SHARED " OR EXISTS (SELECT 1 FROM instances_replicas"
+                                   " WHERE instance_id = ?1 AND snapshot_id = 0 AND node_id <> ?3)"
+                                 : "SELECT " IS_SHARED " AND ?1 AND ?3",
+                    "iii", instance->id, instance->pool_id, (int64_t)instance->member) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *unprotected = has_copy == 0 && backups.obstacle != BACKUP_OBSTACLE_NONE;
+    return STATUS_OK;
+}
+
+/* An instance whose member has not reported to a new leader yet counts neither as running nor as down. */
+static int survey_instance(struct sql *sql, const struct instance *instance, bool has_replicas, SurveyedInstance *out,
+                           struct arena *arena, struct error *err)
+{
+    struct power power;
+    bool unprotected = false;
+    if (power_read(sql, instance->id, arena, &power, err) != STATUS_OK ||
+        is_unprotected(sql, instance, has_replicas, &unprotected, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int64_t code = instance_status(the_daemon, instance->member, instance->project, instance->name, NULL);
+    const bool is_wanted = (power_should_run(power.state) && !power.pending) || power.state == POWER_FAILED;
+    covey__internal__v1__surveyed_instance__init(out);
+    out->name = arena_alloc(arena, sizeof *out->name);
+    covey__v1__instance_name__init(out->name);
+    out->name->project = (char *)instance->project;
+    out->name->name = (char *)instance->name;
+    out->name->location = (char *)instance->member_name;
+    out->running = code_alive(code);
+    out->down = is_wanted && (code == CODE_STOPPED || !member_online(the_daemon, instance->member));
+    out->unprotected = unprotected;
+    return STATUS_OK;
+}
+
+static int read_instances(struct sql *sql, struct reading *reading, struct error *err)
+{
+    struct arena *arena = reading->arena;
+    Covey__Internal__V1__ClusterSurvey *survey = reading->survey;
+    struct instance *instances = NULL;
+    size_t count = 0;
+    bool has_replicas = false;
+    if (replicas_known(sql, &has_replicas, err) != STATUS_OK ||
+        instances_load(sql, &(struct instance_filter){0}, true, arena, &instances, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    survey->instances = arena_alloc(arena, (count + 1) * sizeof(void *));
+    survey->n_instances = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (instances[i].phase != PHASE_CREATED) {
+            continue;
+        }
+        SurveyedInstance *one = survey->instances[survey->n_instances++] = arena_alloc(arena, sizeof *one);
+        if (survey_instance(sql, &instances[i], has_replicas, one, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* ---- published addresses ---- */
+
+static const char *text_of(const json_t *object, const char *key)
+{
+    const char *text = json_string_value(json_object_get(object, key));
+    return text != NULL ? text : "";
+}
+
+static void add_once(char ***list, size_t *count, const char *text, struct arena *arena)
+{
+    size_t at = 0;
+    while (at < *count && !str_eq((*list)[at], text)) {
+        at++;
+    }
+    if (at == *count && *text != '\0') {
+        *list = arena_grow(arena, *list, *count, sizeof(void *));
+        (*list)[(*count)++] = arena_strdup(arena, text);
+    }
+}
+
+/* `content` is that of the row of a forward or a load balancer. */
+static void describe_address(Covey__V1__PublishedAddress *out, const char *content, struct arena *arena)
+{
+    json_t *stored = json_loads(content, 0, NULL);
+    const json_t *one = NULL;
+    size_t index = 0;
+    json_array_foreach(json_object_get(stored, "ports"), index, one)
+    {
+        add_once(&out->ports, &out->n_ports,
+                 arena_printf(arena, "%s/%s", text_of(one, "listen_port"), text_of(one, "protocol")), arena);
+        add_once(&out->targets, &out->n_targets, text_of(one, "target_address"), arena);
+    }
+    json_array_foreach(json_object_get(stored, "backends"), index, one)
+    {
+        add_once(&out->targets, &out->n_targets, text_of(one, "target_address"), arena);
+    }
+    add_once(&out->targets, &out->n_targets, text_of(json_object_get(stored, "config"), "target_address"), arena);
+    json_decref(stored);
+}
+
+#define SELECT_ADDRESSES(type, table)                                                                                  \
+    "SELECT listen_address, '" type "', n.name, p.name, content FROM " table                                           \
+    " JOIN networks n ON n.id = network_id JOIN projects p ON p.id = n.project_id"
+
+static int read_addresses(struct sql *sql, Covey__V1__ClusterStatus *status, struct arena *arena, struct error *err)
+{
+    struct sql_stmt *row = sql_query(sql,
+                                     SELECT_ADDRESSES("forward", "networks_forwards") " UNION ALL " SELECT_ADDRESSES(
+                                         "load-balancer", "networks_load_balancers") " ORDER BY 1, 4, 3",
+                                     "");
+    status->addresses = NULL;
+    for (status->n_addresses = 0; sql_next(row); status->n_addresses++) {
+        Covey__V1__PublishedAddress *one = arena_alloc(arena, sizeof *one);
+        covey__v1__published_address__init(one);
+        one->listen_address = arena_strdup(arena, sql_text(row, 0));
+        one->type = arena_strdup(arena, sql_text(row, 1));
+        one->network = arena_strdup(arena, sql_text(row, 2));
+        one->project = arena_strdup(arena, sql_text(row, 3));
+        describe_address(one, sql_text(row, 4), arena);
+        status->addresses = arena_grow(arena, status->addresses, status->n_addresses, sizeof(void *));
+        status->addresses[status->n_addresses] = one;
+    }
+    return sql_done(row, err);
+}
+
+/* ---- the rest ---- */
+
+static int add_pools(Covey__V1__ClusterStatus *status, int64_t timeout_ms, struct arena *arena, struct error *err)
+{
+    struct survey survey;
+    if (survey_take_pools(&survey, timeout_ms, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    status->pools = arena_alloc(arena, (survey.pool_count + 1) * sizeof(void *));
+    for (size_t i = 0; i < survey.pool_count; i++) {
+        const struct pool_usage *pool = &survey.pools[i];
+        const bool is_listed =
+            pool->shared && status->n_pools > 0 && str_eq(status->pools[status->n_pools - 1]->name, pool->pool);
+        if (pool->failure != NULL || is_listed) {
+            continue;
+        }
+        Covey__V1__PoolOverview *one = status->pools[status->n_pools++] = arena_alloc(arena, sizeof *one);
+        covey__v1__pool_overview__init(one);
+        one->name = (char *)pool->pool;
+        one->location = (char *)(pool->shared ? "" : pool->member);
+        one->used_bytes = pool->used;
+        one->total_bytes = pool->used + pool->available;
+    }
+    return STATUS_OK;
+}
+
+/* Only the names and the states that the view lacks. */
+static void add_members(Covey__V1__ClusterStatus *status, const struct scene *scene)
+{
+    status->members = arena_alloc(scene->arena, (scene->member_count + 1) * sizeof(void *));
+    for (size_t i = 0; i < scene->member_count; i++) {
+        const struct scene_member *member = &scene->members[i];
+        Covey__V1__MemberOverview *one = status->members[status->n_members++] = arena_alloc(scene->arena, sizeof *one);
+        covey__v1__member_overview__init(one);
+        one->name = (char *)member->name;
+        if (scene_member_reboots(scene, member)) {
+            one->state = "rebooting";
+        } else if (!member->online) {
+            one->state = "offline";
+        }
+    }
+}
+
+/* Only the names and the problems. */
+static void add_receivers(Covey__V1__ClusterStatus *status, struct arena *arena)
+{
+    struct receivers receivers = {.arena = arena};
+    receivers_of_view(&receivers);
+    status->receivers = arena_alloc(arena, (receivers.count + 1) * sizeof(void *));
+    for (size_t i = 0; i < receivers.count; i++) {
+        Covey__V1__ReceiverOverview *one = status->receivers[status->n_receivers++] = arena_alloc(arena, sizeof *one);
+        covey__v1__receiver_overview__init(one);
+        one->name = (char *)receivers.list[i].name;
+        one->problem = (char *)delivery_problem(one->name, arena);
+    }
+}
+
+static int read_all(struct sql *sql, void *ud, struct error *err)
+{
+    struct reading *reading = ud;
+    struct warning_query warnings;
+    if (scene_read(sql, &reading->scene, &warnings, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (reading->survey == NULL) {
+        return STATUS_OK;
+    }
+    return read_instances(sql, reading, err) == STATUS_OK
+               ? read_addresses(sql, reading->survey->status, reading->arena, err)
+               : (int)err->code;
+}
+
+static int read_as_leader(struct reading *reading, struct error *err)
+{
+    if (!daemon_leads(the_daemon)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "This member is not a serving leader");
+    }
+    reading->scene = scene_begin(reading->arena);
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_all, reading, NULL, err);
+}
+
+int leader__survey(struct rpc_call *call, const Covey__Internal__V1__SurveyClusterRequest *request,
+                   Covey__Internal__V1__ClusterSurvey **response, struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    struct reading reading = {.arena = arena, .survey = arena_alloc(arena, sizeof *reading.survey)};
+    Covey__V1__ClusterStatus *status = arena_alloc(arena, sizeof *status);
+    covey__internal__v1__cluster_survey__init(reading.survey);
+    covey__v1__cluster_status__init(status);
+    reading.survey->status = status;
+    if (read_as_leader(&reading, err) != STATUS_OK || add_pools(status, request->pools_ms, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const Covey__V1__IncidentReport *report = incidents_make(&reading.scene);
+    status->incidents = report->incidents;
+    status->n_incidents = report->n_incidents;
+    status->planned = report->planned;
+    status->n_planned = report->n_planned;
+    add_members(status, &reading.scene);
+    add_receivers(status, arena);
+    *response = reading.survey;
+    return STATUS_OK;
+}
+
+int leader__explain(struct rpc_call *call, const Covey__V1__ListProblemsResponse *request,
+                    Covey__V1__IncidentReport **response, struct error *err, void *ud)
+{
+    struct reading reading = {.arena = rpc_arena(call)};
+    if (read_as_leader(&reading, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    scene_set_problems(&reading.scene, request->problems, request->n_problems);
+    *response = incidents_make(&reading.scene);
+    return STATUS_OK;
+}

@@ -1,0 +1,44 @@
+/* Declarations that the files of this directory share. Everything lives in the given arena. */
+#ifndef COVEY_SERVER_HA_OVERVIEW_OVERVIEW_H
+#define COVEY_SERVER_HA_OVERVIEW_OVERVIEW_H
+
+#include "covey/internal/v1/overview.rpc.h"
+#include "covey/v1/overview.rpc.h"
+#include "server/core/base/daemon.h"
+
+#define OVERVIEW_PARTS "covey.internal.v1.OverviewParts"
+
+/* ---- glances.c ---- */
+
+struct glance {
+    uint64_t id;
+    const char *name, *address;
+    bool voter, evacuated;
+    bool online;  /* in this member's view */
+    bool answers; /* otherwise `failure` says why not */
+    const char *failure;
+    const Covey__Internal__V1__MemberGlance *answer; /* NULL also from a member of an earlier version */
+};
+
+struct glances {
+    struct arena *arena;
+    struct glance *list; /* ordered by name, without pending members */
+    size_t count;
+    const struct glance *leader; /* the last one that glances__call_leader() has called, or NULL */
+    int64_t began_ms;
+};
+
+/* Asks the members. Blocks for a second if one is silent that does not count as offline. */
+struct glances glances__take(struct arena *arena);
+/* Calls a method of OVERVIEW_PARTS on the leader. Waits for an election only while most voters answer, and fails with
+ * UNAVAILABLE without a leader, or with UNIMPLEMENTED if the leader runs an earlier version. */
+int glances__call_leader(struct glances *glances, const char *method, const ProtobufCMessage *request,
+                         ProtobufCMessage **response, struct error *err);
+void glances__count_voters(const struct glances *glances, size_t *voters, size_t *answering);
+Internal_OverviewParts_GlanceAtMember glances__answer;
+
+/* ---- leader.c ---- */
+Internal_OverviewParts_SurveyCluster leader__survey;
+Internal_OverviewParts_ExplainProblems leader__explain;
+
+#endif

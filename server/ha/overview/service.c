@@ -1,0 +1,279 @@
+/* covey.v1.Overview: combines what the members know about themselves with what the leader knows, if there is one. */
+#include "overview.h"
+
+#include "proto/rpc/roles.h"
+#include "server/cluster/noun.h"
+#include "server/core/base/keys.h"
+#include "server/ha/health/problems.h"
+#include "server/ha/incidents/scene.h"
+#include "server/services/config/receivers.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    ANSWER_MS = 1500,   /* pools that have not answered by then are left out */
+    POOLS_MS_MIN = 300, /* although silent members or an election have used that time up */
+    NAME_BYTES_MAX = 256,
+};
+
+typedef Covey__Internal__V1__ClusterSurvey ClusterSurvey;
+
+static char *own_name(struct arena *arena)
+{
+    char name[NAME_BYTES_MAX];
+    daemon_name(the_daemon, name, sizeof name);
+    return arena_strdup(arena, name);
+}
+
+/* Without the leader's knowledge of times, reboots and instances. */
+static Covey__V1__IncidentReport *explain_here(const struct problems *problems)
+{
+    struct scene scene = scene_begin(problems->arena);
+    scene_set_problems(&scene, problems->list, problems->count);
+    return incidents_make(&scene);
+}
+
+/* ---- the doctor ---- */
+
+static int get_incident_report(struct rpc_call *call, const Covey__V1__GetIncidentReportRequest *request,
+                               Covey__V1__IncidentReport **response, struct error *err, void *ud)
+{
+    struct problems problems = {.arena = rpc_arena(call)};
+    Covey__V1__ListProblemsResponse found = COVEY__V1__LIST_PROBLEMS_RESPONSE__INIT;
+    ProtobufCMessage *report = NULL;
+    if (doctor_examine(&problems, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    found.problems = problems.list;
+    found.n_problems = problems.count;
+    if (problems.count > 0) {
+        struct glances glances = glances__take(problems.arena);
+        if (glances__call_leader(&glances, "ExplainProblems", &found.base, &report, ERROR_IGNORED) == STATUS_OK) {
+            *response = (Covey__V1__IncidentReport *)report;
+            return STATUS_OK;
+        }
+    }
+    *response = explain_here(&problems);
+    return STATUS_OK;
+}
+
+/* ---- the status without the leader's part ---- */
+
+static void collect_glimpsed(const struct glances *glances, struct problems *problems)
+{
+    const char *self = own_name(problems->arena);
+    size_t voters = 0, answering = 0;
+    for (size_t i = 0; i < glances->count; i++) {
+        const struct glance *member = &glances->list[i];
+        for (size_t j = 0; member->answer != NULL && j < member->answer->n_problems; j++) {
+            *problems_append(problems) = *member->answer->problems[j];
+        }
+        if (!member->answers) {
+            doctor_add_silence(problems, member->name, self, member->failure);
+        }
+    }
+    glances__count_voters(glances, &voters, &answering);
+    doctor_add_quorum(problems, voters, answering, false);
+}
+
+/* A leader of an earlier version has no survey, but takes part in the doctor's examination. */
+static int survey_here(const struct glances *glances, bool restricted, Covey__V1__ClusterStatus *status,
+                       struct error *err)
+{
+    struct problems problems = {.arena = glances->arena};
+    if (glances->leader == NULL) {
+        status->incomplete = "No leader with a quorum answers, so the instances, pools and addresses are unknown.";
+        collect_glimpsed(glances, &problems);
+    } else {
+        status->incomplete = "The leader runs an earlier version, so the instances, pools and addresses are not shown.";
+        if (!restricted && doctor_examine(&problems, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    const Covey__V1__IncidentReport *report = explain_here(&problems);
+    status->incidents = report->incidents;
+    status->n_incidents = report->n_incidents;
+    return STATUS_OK;
+}
+
+/* ---- completing the status ---- */
+
+static const char *state_of(const struct glance *member, const Covey__V1__ClusterStatus *surveyed)
+{
+    for (size_t i = 0; i < surveyed->n_members; i++) {
+        if (str_eq(surveyed->members[i]->name, member->name) && !str_empty(surveyed->members[i]->state)) {
+            return surveyed->members[i]->state;
+        }
+    }
+    if (!member->answers) {
+        return "silent";
+    }
+    return member->evacuated ? "evacuated" : "online";
+}
+
+static void complete_members(Covey__V1__ClusterStatus *status, const struct glances *glances, bool has_survey)
+{
+    struct arena *arena = glances->arena;
+    Covey__V1__MemberOverview **members = arena_alloc(arena, (glances->count + 1) * sizeof(void *));
+    for (size_t i = 0; i < glances->count; i++) {
+        const struct glance *member = &glances->list[i];
+        Covey__V1__MemberOverview *one = members[i] = arena_alloc(arena, sizeof *one);
+        covey__v1__member_overview__init(one);
+        if (member->answer != NULL && member->answer->host != NULL) {
+            *one = *member->answer->host;
+        }
+        one->name = status->clustered ? (char *)member->name : status->answered_by;
+        one->address = (char *)(status->clustered ? member->address : "");
+        one->voter = member->voter;
+        one->state = (char *)state_of(member, status);
+        one->running_instances = has_survey || status->restricted ? 0 : one->running_instances;
+    }
+    status->members = members;
+    status->n_members = glances->count;
+}
+
+static int compare_member(const void *name, const void *member)
+{
+    return strcmp(name, (*(const Covey__V1__MemberOverview *const *)member)->name);
+}
+
+static void count_instances(Covey__V1__ClusterStatus *status, const ClusterSurvey *survey, const struct caller *caller,
+                            struct arena *arena)
+{
+    Covey__V1__InstanceOverview *all = status->instances = arena_alloc(arena, sizeof *all);
+    covey__v1__instance_overview__init(all);
+    all->down = arena_alloc(arena, (survey->n_instances + 1) * sizeof(void *));
+    all->unprotected = arena_alloc(arena, (survey->n_instances + 1) * sizeof(void *));
+    for (size_t i = 0; i < survey->n_instances; i++) {
+        const Covey__Internal__V1__SurveyedInstance *one = survey->instances[i];
+        if (!rpc_sees(caller, one->name->project)) {
+            continue;
+        }
+        one->name->location = status->clustered ? one->name->location : status->answered_by;
+        Covey__V1__MemberOverview **member =
+            bsearch(one->name->location, status->members, status->n_members, sizeof(void *), compare_member);
+        all->total++;
+        all->running += one->running;
+        if (member != NULL) {
+            (*member)->running_instances += one->running;
+        }
+        if (one->down) {
+            all->down[all->n_down++] = one->name;
+        }
+        if (one->unprotected) {
+            all->unprotected[all->n_unprotected++] = one->name;
+        }
+    }
+}
+
+/* The view has the receivers also without a leader, and any member can then send an alert. */
+static void complete_receivers(Covey__V1__ClusterStatus *status, struct arena *arena)
+{
+    struct receivers receivers = {.arena = arena};
+    receivers_of_view(&receivers);
+    Covey__V1__ReceiverOverview **list = arena_alloc(arena, (receivers.count + 1) * sizeof(void *));
+    for (size_t i = 0; i < receivers.count; i++) {
+        const struct receiver *receiver = &receivers.list[i];
+        Covey__V1__ReceiverOverview *one = list[i] = arena_alloc(arena, sizeof *one);
+        covey__v1__receiver_overview__init(one);
+        one->name = (char *)receiver->name;
+        one->type = (char *)(receiver->values[RECEIVER_TYPE] != NULL ? receiver->values[RECEIVER_TYPE] : "");
+        for (size_t j = 0; j < status->n_receivers; j++) {
+            one->problem = str_eq(status->receivers[j]->name, one->name) ? status->receivers[j]->problem : one->problem;
+        }
+        one->problem = receiver->problem != NULL ? (char *)receiver->problem : one->problem;
+        status->alerts_work = status->alerts_work || (receiver->type != RECEIVER_HEARTBEAT && str_empty(one->problem));
+    }
+    status->receivers = list;
+    status->n_receivers = receivers.count;
+}
+
+static const char *judge_incidents(const Covey__V1__ClusterStatus *status)
+{
+    const char *health = "healthy";
+    for (size_t i = 0; i < status->n_incidents; i++) {
+        if (!status->incidents[i]->acknowledged && status->incidents[i]->needs_action) {
+            return "attention";
+        }
+        health = status->incidents[i]->acknowledged ? health : "recovering";
+    }
+    return health;
+}
+
+static void restrict_status(Covey__V1__ClusterStatus *status, const struct caller *caller)
+{
+    const size_t count = status->n_addresses;
+    status->n_incidents = status->n_planned = status->n_receivers = status->n_addresses = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (rpc_sees(caller, status->addresses[i]->project)) {
+            status->addresses[status->n_addresses++] = status->addresses[i];
+        }
+    }
+}
+
+static int get_cluster_status(struct rpc_call *call, const Covey__V1__GetClusterStatusRequest *request,
+                              Covey__V1__ClusterStatus **response, struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    const struct caller *caller = rpc_caller(call);
+    const bool restricted = !rpc_views_server(caller);
+    struct glances glances = glances__take(arena);
+    Covey__Internal__V1__SurveyClusterRequest question = COVEY__INTERNAL__V1__SURVEY_CLUSTER_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    struct error why = ERROR_INIT;
+    const int64_t left_ms = glances.began_ms + ANSWER_MS - time_mono_ms();
+    question.pools_ms = left_ms > POOLS_MS_MIN ? left_ms : POOLS_MS_MIN;
+    const int asked = glances__call_leader(&glances, "SurveyCluster", &question.base, &answer, &why);
+    const ClusterSurvey *survey = asked == STATUS_OK ? (const ClusterSurvey *)answer : NULL;
+    Covey__V1__ClusterStatus *status = survey != NULL ? survey->status : arena_alloc(arena, sizeof *status);
+    if (asked == STATUS_INTERNAL) {
+        *err = why;
+        return asked;
+    }
+    if (survey == NULL) {
+        covey__v1__cluster_status__init(status);
+        if (survey_here(&glances, restricted, status, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    char name[NAME_BYTES_MAX];
+    config_text("alerts.cluster_name", name, sizeof name);
+    status->name = arena_strdup(arena, restricted ? "" : name);
+    status->restricted = restricted;
+    status->clustered = daemon_clustered(the_daemon);
+    status->answered_by = own_name(arena);
+    if (glances.leader != NULL) {
+        status->leader = status->clustered ? (char *)glances.leader->name : status->answered_by;
+    }
+    complete_members(status, &glances, survey != NULL);
+    if (survey != NULL) {
+        count_instances(status, survey, caller, arena);
+    }
+    if (restricted) {
+        restrict_status(status, caller);
+    } else {
+        complete_receivers(status, arena);
+        status->health = (char *)judge_incidents(status);
+    }
+    status->health = glances.leader == NULL ? "no-leader" : status->health;
+    *response = status;
+    return STATUS_OK;
+}
+
+static void bind_methods(struct daemon *daemon)
+{
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Api_Overview, GetClusterStatus, get_cluster_status),
+        RPC_METHOD(Api_Overview, GetIncidentReport, get_incident_report),
+    };
+    static const struct rpc_binding parts[] = {
+        RPC_METHOD(Internal_OverviewParts, GlanceAtMember, glances__answer),
+        RPC_METHOD(Internal_OverviewParts, SurveyCluster, leader__survey),
+        RPC_METHOD(Internal_OverviewParts, ExplainProblems, leader__explain),
+    };
+    rpc_bind("covey.v1.Overview", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind(OVERVIEW_PARTS, parts, sizeof parts / sizeof *parts, NULL);
+}
+
+const struct noun overview_noun = {.bind = bind_methods};
