@@ -311,11 +311,15 @@ def alerts_about_a_dead_host_are_one_message():
     dead.kill()
     report(survivor, KIND_AUTOSTART, "early", "An effect that is found before the member counts as offline")
     first = wait_until(lambda: next((one for one in mail.mails if "early" in one.text), None), 3 * SECONDS, "a mail")
-    assert first.subject.startswith(f"[covey] High: Offline cluster member ({dead.name}), and "), first.subject
-    assert all(f"Instance {name}: " in first.text for name in "abc"), first.text
+    assert first.subject.startswith(f"[covey] High: {dead.name} is offline, and "), first.subject
+    assert "Effect: Instance is down with its member: a, b and c\n" in first.text, first.text
     assert sorted(one["entity_url"] for one in wait_until(lambda: web.alerts("/hook", "failover"), SECONDS)) == [
         "/1.0/instances/db", "/1.0/instances/web"]
-    assert "started from a replica" in first.text and f"Bring {dead.name} back" in first.text, first.text
+    assert 'Lost: Instance "db" moved to' in first.text and f"Fix: Bring {dead.name} back" in first.text, first.text
+    message = next(one for one in web.messages("/hook") if "early" in json.dumps(one))
+    assert message["incidents"][0]["steps"][-1]["destructive"] and {
+        one["check"] for one in message["alerts"] if one["incident"] == message["incidents"][0]["id"]} >= {
+            "member", "instance-down", "failover"}, message
 
     assert replicated.problems(survivor, "quorum")  # the doctor finds the later effects at once
     wait_until(lambda: "Quorum is at risk" in survivor.covey("warning", "list", "--format", "csv").stdout, SECONDS,

@@ -113,7 +113,8 @@ def trust_an_expiring_certificate(member):
 def expect_problems(member, *beginnings):
     def found():
         result = member.admin("doctor", check=False)
-        missing = [one for one in beginnings if not re.search(f"^{re.escape(one)}.*\n  Fix: .", result.stdout, re.M)]
+        advised = [one for one in result.stdout.split("\n\n") if "\n  Fix: " in one]
+        missing = [one for one in beginnings if not any(one in incident for incident in advised)]
         if missing or result.returncode != 1:
             raise ValueError(missing, result.stdout, result.stderr)
         return True

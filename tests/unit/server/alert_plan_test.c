@@ -1,6 +1,7 @@
 /* What is news and when it is sent, in simulated time; and the limits of the rendered messages. */
 #include "server/ha/alerts/plan.h"
 
+#include <jansson.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -211,6 +212,41 @@ static void dead_host_is_no_fault_of_the_overlay(void **state)
     expect_one(MINUTE, ALERT_PASSED, 1);
 }
 
+static void each_worse_stage_is_sent_once(void **state)
+{
+    struct warning_identity *identity = &world.conditions[0].identity;
+    set(0, WARNING_CEPH, true);
+    expect_one(MINUTE, ALERT_BEGAN, 1);
+    for (int stage = 1; stage <= 2; stage++) {
+        identity->escalation = stage;
+        expect_one(MINUTE, ALERT_BEGAN, 1);
+        assert_non_null(strstr(world.last.alerts[0]->note, "worse"));
+        identity->escalation = 0;
+        assert_int_equal(pass(MINUTE), 0);
+        identity->escalation = stage;
+        assert_int_equal(pass(HOUR), 0);
+    }
+}
+
+static void planned_absence_is_sent_only_when_overdue(void **state)
+{
+    set(0, WARNING_OFFLINE_MEMBER, true);
+    set(1, WARNING_QUORUM, true);
+    world.conditions[0].planned = world.conditions[1].planned = true;
+    assert_int_equal(pass(5 * MINUTE), 0);
+    set(0, WARNING_OFFLINE_MEMBER, false);
+    set(1, WARNING_QUORUM, false);
+    world.conditions[0].planned = world.conditions[1].planned = false;
+    assert_int_equal(pass(5 * MINUTE), 0);
+
+    set(0, WARNING_OFFLINE_MEMBER, true);
+    world.conditions[0].planned = true;
+    assert_int_equal(pass(10 * MINUTE), 0);
+    world.conditions[0].planned = false;
+    expect_one(MINUTE, ALERT_BEGAN, 1);
+    assert_string_equal(world.last.alerts[0]->note, "");
+}
+
 static void each_event_is_sent(void **state)
 {
     for (int i = 0; i < 3; i++) {
@@ -262,6 +298,24 @@ static void chat_messages_fit_and_count_the_rest(void **state)
     assert_non_null(strstr(body, arena_printf(&world.arena, "\n%d more not shown.", 400 - shown)));
 }
 
+static void discord_gets_the_beginning_of_a_long_alert(void **state)
+{
+    static const struct receiver discord = {.type = RECEIVER_SLACK, .url = "https://chat.test/api/webhooks/1/a/slack"};
+    set(0, WARNING_DEVICE, true);
+    Covey__V1__Warning *warning = (Covey__V1__Warning *)world.conditions[0].warning;
+    warning->description = arena_printf(&world.arena, "It is broken %01400d", 0);
+    warning->fix = arena_printf(&world.arena, "%01400d", 0);
+    expect_one(MINUTE, ALERT_BEGAN, 1);
+    const Covey__V1__AlertMessage *message =
+        alert_message_make(&(struct alert_origin){"shop", "node1", 1}, world.last.alerts, 1, &world.arena);
+    json_t *body = json_loads(alert_render(message, &discord, "", &world.arena).body, 0, NULL);
+    const char *text = json_string_value(json_object_get(body, "text"));
+    assert_non_null(text);
+    assert_in_range(strlen(text), 1400, ALERT_DISCORD_BYTES_MAX);
+    assert_true(strstr(text, "It is broken") != NULL && strstr(text, "The rest is not shown") != NULL);
+    json_decref(body);
+}
+
 static void lines_are_valid_text(void **state)
 {
     struct buf wide = {0};
@@ -287,10 +341,13 @@ int main(void)
         TEST(constant_news_delay_a_message_for_two_minutes),
         TEST(dead_host_is_one_message),
         TEST(dead_host_is_no_fault_of_the_overlay),
+        TEST(each_worse_stage_is_sent_once),
+        TEST(planned_absence_is_sent_only_when_overdue),
         TEST(each_event_is_sent),
         TEST(deleted_warning_ends_unless_it_returns),
         TEST(clock_that_was_set_back_delays_nothing),
         TEST(chat_messages_fit_and_count_the_rest),
+        TEST(discord_gets_the_beginning_of_a_long_alert),
         TEST(lines_are_valid_text),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,265 @@
+/* Which conditions form one incident, when an absence is planned, and what the advice is in each state. */
+#include "server/ha/incidents/incidents.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+enum { CONDITIONS_MAX = 2100, NOW_S = 1000000 };
+#define NS_PER_S INT64_C(1000000000)
+#define POOL "/1.0/storage-pools/fast"
+
+static struct {
+    struct arena arena;
+    struct scene_member members[3];
+    struct scene_condition conditions[CONDITIONS_MAX];
+    struct scene scene;
+    Covey__V1__IncidentReport *report;
+} world;
+static struct scene_member *const node2 = &world.members[1];
+
+static int64_t ago(int64_t seconds)
+{
+    return (NOW_S - seconds) * NS_PER_S;
+}
+
+static int set_up(void **state)
+{
+    memset(&world, 0, sizeof world);
+    arena_init(&world.arena);
+    for (size_t i = 0; i < 3; i++) {
+        world.members[i] = (struct scene_member){arena_printf(&world.arena, "node%zu", i + 1), true};
+    }
+    world.scene = (struct scene){.arena = &world.arena,
+                                 .members = world.members,
+                                 .member_count = 3,
+                                 .conditions = world.conditions,
+                                 .clustered = true,
+                                 .has_details = true,
+                                 .now_ns = ago(0),
+                                 .reboot_timeout_s = 600};
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    arena_clear(&world.arena);
+    return 0;
+}
+
+static struct scene_condition *add(enum warning_kind kind, const char *location, const char *url, const char *cause)
+{
+    Covey__V1__Problem *problem = arena_alloc(&world.arena, sizeof *problem);
+    covey__v1__problem__init(problem);
+    problem->check = (char *)condition_kind(kind)->check;
+    problem->severity = (char *)warning_severity_name(condition_kind(kind)->severity);
+    problem->location = (char *)location;
+    problem->entity_url = (char *)url;
+    problem->description = (char *)condition_describe(kind, url, cause, &world.arena);
+    problem->fix = (char *)condition_default_fix(kind, url, location, "UUID", &world.arena);
+    struct scene_condition *condition = &world.conditions[world.scene.condition_count++];
+    *condition = (struct scene_condition){.problem = problem, .began_ns = ago(10)};
+    return condition;
+}
+
+static struct name_list one_name(const char *name)
+{
+    return (struct name_list){arena_memdup(&world.arena, &name, sizeof(void *)), 1};
+}
+
+static const Covey__V1__Incident *expect(size_t incidents, size_t planned)
+{
+    world.report = incidents_make(&world.scene);
+    assert_int_equal(world.report->n_incidents, incidents);
+    assert_int_equal(world.report->n_planned, planned);
+    return incidents > 0 ? world.report->incidents[0] : world.report->planned[0];
+}
+
+static bool advises(const Covey__V1__Incident *incident, const char *text)
+{
+    for (size_t i = 0; i < incident->n_steps; i++) {
+        if (strstr(incident->steps[i]->text, text) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void take_node2_away(int64_t seconds)
+{
+    node2->online = false;
+    node2->seen_ns = ago(seconds);
+    node2->local = one_name("web");
+    add(WARNING_OFFLINE_MEMBER, "node2", "/1.0/cluster/members/node2", "No heartbeat");
+    add(WARNING_INSTANCE_STRANDED, "node2", "/1.0/instances/web", "It should run");
+    add(WARNING_QUORUM, "", "", "The quorum has no reserve");
+}
+
+static void dead_host_is_one_incident(void **state)
+{
+    take_node2_away(100);
+    node2->evacuated = node2->failed_over = true;
+    node2->moved = one_name("db");
+    add(WARNING_REPLICAS_MISSING, "", "/1.0/instances/a", "node2: is offline");
+    add(WARNING_REPLICAS_MISSING, "", "/1.0/instances/b", "node2: is offline");
+    add(WARNING_REPLICA_STARTED, "node2", "/1.0/instances/db", "db has its data as of noon")->lost_data = true;
+    const Covey__V1__Incident *incident = expect(1, 0);
+    assert_string_equal(incident->title, "node2 is offline");
+    assert_string_equal(incident->severity, "high");
+    assert_string_equal(incident->failed[0]->text, "node2 has sent no heartbeat for 100 seconds.");
+    assert_string_equal(incident->lost[0]->text, "db has its data as of noon");
+    assert_string_equal(incident->done[0]->text, "covey has moved db to another member.");
+    assert_int_equal(incident->n_effects, 3);
+    assert_true(incident->needs_action && advises(incident, "covey cluster restore node2"));
+    assert_false(advises(incident, "covey replica update"));
+    for (size_t i = 0; i < incident->n_steps; i++) {
+        assert_int_equal(incident->steps[i]->destructive, i + 1 == incident->n_steps);
+    }
+    assert_true(advises(incident, "remove --force node2\". That deletes what exists only there: web."));
+
+    world.scene.restore_delay_s = 300;
+    incident = expect(1, 0);
+    assert_false(advises(incident, "covey cluster restore"));
+    assert_non_null(strstr(incident->next[0], "has been back for 5 minutes, covey restores it"));
+}
+
+static void automatic_restore_needs_no_action(void **state)
+{
+    node2->evacuated = node2->failed_over = true;
+    add(WARNING_AWAITS_RESTORE, "node2", "/1.0/cluster/members/node2", "node2 is back");
+    add(WARNING_REPLICAS_MISSING, "", "/1.0/instances/a", "node2: is evacuated")->began_ns = ago(5000);
+    assert_true(expect(1, 0)->needs_action);
+    world.scene.restore_delay_s = 300;
+    assert_false(expect(1, 0)->needs_action);
+}
+
+static void coming_failover_is_announced_and_not_advised(void **state)
+{
+    world.scene.healing_threshold_s = 60;
+    take_node2_away(30);
+    node2->replicated = one_name("db");
+    assert_false(advises(expect(1, 0), "what-if"));
+    assert_non_null(strstr(expect(1, 0)->next[0], "silent for 60 seconds, covey starts"));
+    node2->seen_ns = ago(200);
+    assert_true(advises(expect(1, 0), "what-if"));
+    node2->failing_over = true;
+    assert_false(advises(expect(1, 0), "what-if"));
+}
+
+static void absence_hides_no_other_fault(void **state)
+{
+    take_node2_away(100);
+    node2->shutdown_ns = ago(120);
+    add(WARNING_REPLICA_STALE, "", "/1.0/instances/old", "It is late")->began_ns = ago(4000);
+    add(WARNING_CEPH, "", POOL, "Ceph is full")->problem->escalation = 2;
+    add(WARNING_POOL_UNAVAILABLE, "node3", "/1.0/storage-pools/other", "It is gone");
+    add(WARNING_REPLICA_STARTED, "node2", "/1.0/instances/db", "as of noon")->lost_data = true;
+    expect(4, 1);
+    assert_int_equal(world.report->planned[0]->n_problems, 3);
+}
+
+static void reboot_is_no_incident_until_it_is_overdue(void **state)
+{
+    take_node2_away(590);
+    node2->shutdown_ns = ago(900); /* its evacuation has taken long */
+    const Covey__V1__Incident *planned = expect(0, 1);
+    assert_string_equal(planned->title, "node2 is rebooting");
+    assert_true(planned->n_steps == 0 && !planned->needs_action && world.conditions[2].planned);
+    assert_int_equal(world.scene.changes_ns, ago(-10));
+    world.scene.now_ns = ago(-10);
+    assert_string_equal(expect(1, 0)->title, "node2 has shut down, and has not come back");
+
+    world.scene.now_ns = ago(0);
+    node2->shutdown_ns = ago(-3600); /* by a clock that ran ahead */
+    assert_int_equal(incidents_make(&world.scene)->n_planned, 0);
+    node2->shutdown_ns = ago(100);
+    node2->returned_ns = ago(50);
+    node2->seen_ns = ago(30); /* it has crashed after the reboot */
+    assert_string_equal(expect(1, 0)->title, "node2 is offline");
+}
+
+static void failed_restore_after_a_reboot_becomes_an_incident(void **state)
+{
+    *node2 = (struct scene_member){"node2", true, .shutdown_ns = ago(100), .returned_ns = ago(20)};
+    node2->restores_at_boot = true;
+    add(WARNING_AWAITS_RESTORE, "node2", "/1.0/cluster/members/node2", "not all of its instances are back");
+    add(WARNING_OFFLINE_MEMBER, "node2", "/1.0/cluster/members/node2", "No heartbeat")->ended = true;
+    expect(0, 1);
+    assert_true(world.conditions[1].planned);
+    world.scene.now_ns = world.scene.changes_ns;
+    assert_true(advises(expect(1, 0), "covey cluster restore node2"));
+}
+
+static void lost_quorum_explains_the_silent_members(void **state)
+{
+    world.scene.has_details = false;
+    add(WARNING_OFFLINE_MEMBER, "node2", "/1.0/cluster/members/node2", "It does not answer");
+    add(WARNING_OFFLINE_MEMBER, "node3", "/1.0/cluster/members/node3", "It does not answer");
+    add(WARNING_QUORUM, "", "", "There is no quorum")->problem->escalation = 1;
+    const Covey__V1__Incident *incident = expect(1, 0);
+    assert_string_equal(incident->check, "quorum");
+    assert_string_equal(incident->effects[0]->text, "node2, node3: It does not answer");
+    assert_false(advises(incident, "remove --force"));
+}
+
+static void same_fault_on_several_members_is_one_entry(void **state)
+{
+    for (size_t i = 0; i < 3; i++) {
+        add(WARNING_PROGRAM, world.members[i].name, "", "The program rsync is missing");
+    }
+    add(WARNING_PROGRAM, "node1", "", "The program nft is missing");
+    const Covey__V1__Incident *incident = expect(2, 0);
+    incident = incident->n_members == 3 ? incident : world.report->incidents[1];
+    assert_true(incident->n_failed == 1 && incident->n_steps == 1);
+    assert_string_equal(incident->failed[0]->text, "node1, node2, node3: The program rsync is missing");
+}
+
+static void full_pool_explains_its_instances(void **state)
+{
+    struct scene_condition *full = add(WARNING_POOL_FULL, "node1", POOL, "The pool is full");
+    full->pool = add(WARNING_INSTANCE_NOT_RUNNING, "node1", "/1.0/instances/a", "No space")->pool = "fast";
+    add(WARNING_INSTANCE_NOT_RUNNING, "node2", "/1.0/instances/b", "Another cause")->pool = "fast";
+    expect(3, 0); /* a pool that is only almost full stops nothing */
+    full->problem->escalation = 1;
+    add(WARNING_POOL_UNWRITABLE, "node1", POOL, "No space")->pool = "fast";
+    const Covey__V1__Incident *incident = expect(2, 0);
+    assert_string_equal(incident->title, "Storage pool is full");
+    assert_true(incident->n_effects == 2 && incident->n_steps == 3 && incident->steps[2]->destructive);
+    assert_true(advises(incident, "covey start a"));
+}
+
+static void long_lists_count_the_rest(void **state)
+{
+    take_node2_away(100);
+    for (size_t i = 0; i < 1000; i++) {
+        const char *url = arena_printf(&world.arena, "/1.0/instances/c%04zu", i);
+        add(WARNING_INSTANCE_STRANDED, "node2", url, "It should run");
+        add(WARNING_REPLICA_STARTED, "node2", url, url)->lost_data = true;
+    }
+    const Covey__V1__Incident *incident = expect(1, 0);
+    assert_int_equal(incident->n_problems, 2003);
+    assert_non_null(strstr(incident->effects[0]->text, "c0010 and 990 more"));
+    assert_non_null(strstr(incident->lost[incident->n_lost - 1]->text, "990 more of this kind"));
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(dead_host_is_one_incident),
+        TEST(automatic_restore_needs_no_action),
+        TEST(coming_failover_is_announced_and_not_advised),
+        TEST(absence_hides_no_other_fault),
+        TEST(reboot_is_no_incident_until_it_is_overdue),
+        TEST(failed_restore_after_a_reboot_becomes_an_incident),
+        TEST(lost_quorum_explains_the_silent_members),
+        TEST(same_fault_on_several_members_is_one_entry),
+        TEST(full_pool_explains_its_instances),
+        TEST(long_lists_count_the_rest),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
