@@ -88,13 +88,12 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .severity = WARNING_HIGH,
          .names_object = true,
          .periodic = true},
-    [WARNING_BACKUP_LATE] =
-        {.check = "backup",
-         .name = "Scheduled backup is late or has failed",
-         .fix =
-             "Correct the reported error. To have a backup before the next scheduled one, run \"covey backup create\".",
-         .severity = WARNING_HIGH,
-         .periodic = true},
+    [WARNING_BACKUP_LATE] = {.check = "backup",
+                             .name = "Scheduled backup is late or has failed",
+                             .fix = "Correct the reported error. To have a backup before the next scheduled one, run "
+                                    "\"covey backup create TARGET NAME\".",
+                             .severity = WARNING_HIGH,
+                             .periodic = true},
     [WARNING_BACKUP_FUTURE] =
         {.check = "backup-clock",
          .name = "A backup is dated in the future",
@@ -127,19 +126,19 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                           "Correct the day or the month. To turn the schedule off, set it to @never.",
                                       .severity = WARNING_MODERATE,
                                       .periodic = true},
-    [WARNING_BACKUP_DAMAGED] =
-        {.check = "backup-damage",
-         .name = "Backups are damaged",
-         .fix =
-             "Check the target's storage, create new backups, and run \"covey backup verify\". " CONDITION_LAST_RESORT
-             "Delete the backups that remain damaged. Their undamaged files are then gone too.",
-         .severity = WARNING_HIGH,
-         .names_object = true,
-         .periodic = true},
+    [WARNING_BACKUP_DAMAGED] = {.check = "backup-damage",
+                                .name = "Backups are damaged",
+                                .fix =
+                                    "Check the target's storage, create new backups, and run \"covey backup verify "
+                                    "TARGET\". " CONDITION_LAST_RESORT
+                                    "Delete the backups that remain damaged. Their undamaged files are then gone too.",
+                                .severity = WARNING_HIGH,
+                                .names_object = true,
+                                .periodic = true},
     [WARNING_BACKUP_MAINTENANCE] =
         {.check = "backup-maintenance",
          .name = "Verification or pruning of backups is overdue or has failed",
-         .fix = "Correct the reported error, and run \"covey backup verify\" or \"covey backup prune\".",
+         .fix = "Correct the reported error, and run \"covey backup verify TARGET\" or \"covey backup prune TARGET\".",
          .severity = WARNING_MODERATE,
          .names_object = true,
          .periodic = true},
@@ -163,13 +162,12 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                               .name = "Stored value is no longer valid",
                               .fix = "Correct or unset the named key. For an instance, use \"covey config edit\".",
                               .severity = WARNING_LOW},
-    [WARNING_PENDING_OPTION] =
-        {.check = "pending-option",
-         .name = "Option takes effect at the next start",
-         .fix =
-             "Unset the option if it is not wanted. Otherwise start the instance, or run \"covey restart {object}\".",
-         .severity = WARNING_MODERATE,
-         .periodic = true},
+    [WARNING_PENDING_OPTION] = {.check = "pending-option",
+                                .name = "Option takes effect at the next start",
+                                .fix =
+                                    "Unset the option if it is not wanted. Otherwise run \"covey restart {object}\".",
+                                .severity = WARNING_MODERATE,
+                                .periodic = true},
     [WARNING_INACTIVE_KEYS] = {.check = "inactive-keys",
                                .name = "Stored configuration is inactive",
                                .fix = "Set the keys again, or unset them, with \"covey config\" or \"covey network\".",

@@ -13,6 +13,7 @@ import grpc
 import harness
 from acme_authority import LIFETIME_SECONDS, Authority
 from background import speed_up
+from faults import run_fix
 from harness import PORT, Cluster, client_certificate, main, needs_covey, refused, test, wait_until
 
 DOMAIN = "cloud.example.net"
@@ -97,7 +98,9 @@ def fails_and_recovers(cluster, authority, fingerprint):
     assert "was not renewed" in "".join(problems(cluster[2]))
     wait_presented(cluster, DOMAIN, fingerprint)
     authority.resolve_all_to(cluster[2].host)
-    assert DOMAIN in cluster[3].covey("acme", "renew").stdout
+    advice = next(one for one in cluster[2].rest.get("/1.0/cluster/problems")
+                  if "was not renewed" in one["description"])
+    assert DOMAIN in run_fix(cluster[3], advice, ends="acme").stdout
     assert problems(cluster[2]) == []
 
 

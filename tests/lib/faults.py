@@ -11,8 +11,9 @@ what the doctor must say, and then repairs it:
         yield                                     # optional: the doctor must be clean before the code below cleans up
 
 A fault may yield several findings at once, as a tuple, and may yield several times. Each `yield` of findings returns
-the matching problems, and run_fix() runs the command that one names. The faults of a lab share its cluster, so each
-must leave it as it was: all members running, and no objects of its own. COVEY_FAULTS selects files or functions:
+the matching problems, and run_fix() runs the command that one names; a test must do so for each kind whose fix is a
+command. The faults of a lab share its cluster, so each must leave it as it was: all members running, and no objects of
+its own. COVEY_FAULTS selects files or functions:
 
     COVEY_FAULTS=members,lost_nic tests/run cluster/doctor_names_faults_of_a_cluster
 """
@@ -70,9 +71,24 @@ def load_faults():
     return FAULTS
 
 
-def run_fix(member, problem, *more):
-    """Runs the last covey command that the problem's fix names, with `more` arguments."""
-    member.covey(*shlex.split(re.findall(r'"covey ([^"]+)"', problem["fix"])[-1]), *more)
+def run_fix(member, problem, *more, ends, **names):
+    """Runs the last covey command that the problem's fix names, with `more` arguments, and returns its result. `names`
+    replace placeholders such as MEMBER. `ends` has the problem's check, as a literal: doctor_property.py searches for
+    it, to find the kinds whose advice no test follows. The caller must see the condition end."""
+    assert problem["check"] in ((ends,) if isinstance(ends, str) else ends), problem
+    words = shlex.split(re.findall(r'"covey ([^"]+)"', problem["fix"])[-1])
+    return member.covey(*(names.get(word, word) for word in words), *more)
+
+
+def follow_fix(member, *more, ends, about="", **names):
+    """Outside the labs: runs the fix of the problem that has `about` in its description, and waits for its end."""
+    def listed():
+        return [one for one in member.rest.get("/1.0/cluster/problems")
+                if one["check"] == ends and about in one["description"]]
+    problem = wait_until(listed, SECONDS, f"the problem {ends}", every=0.5)[0]
+    result = run_fix(member, problem, *more, ends=ends, **names)
+    wait_until(lambda: not listed(), SECONDS, f"the end of the problem {ends}", every=0.5)
+    return result
 
 
 def is_about_the_test_host(problem):

@@ -1,6 +1,8 @@
 /* See option_checks.h. */
 #include "option_checks.h"
 
+#include "server/cluster/members.h"
+#include "server/model/project_name.h"
 #include "server/services/instances/instance.h"
 
 static bool has_read_only_root(const struct instance *instance)
@@ -9,6 +11,16 @@ static bool has_read_only_root(const struct instance *instance)
     const char *value = root != NULL ? settings_get(&root->options, "readonly") : NULL;
     bool is_set = false;
     return instance->type != INSTANCE_TYPE_MACHINE && value != NULL && parse_bool(value, &is_set) == 0 && is_set;
+}
+
+/* The kind's fix is for a running instance. */
+static const char *advise_if_stopped(const struct instance *instance, struct arena *arena)
+{
+    if (instance_status(the_daemon, instance->member, instance->project, instance->name, NULL) != CODE_STOPPED) {
+        return NULL;
+    }
+    return arena_printf(arena, "Unset the option if it is not wanted. Otherwise run \"covey start %s%s\".",
+                        instance->name, project_option(instance->project, arena));
 }
 
 /* The query only narrows the search, because another root disk may override the one that it finds. */
@@ -40,6 +52,7 @@ int check_pending_options(struct sql *sql, struct findings *findings, struct err
                     .object = CONDITION_INSTANCE,
                     .project = instance->project,
                     .name = instance->name,
+                    .fix = advise_if_stopped(instance, findings->arena),
                     .cause =
                         "Its root disk has been writable so far, and readonly=true takes effect at its next start."});
         }

@@ -102,6 +102,9 @@ static int64_t reboot_end_ns(const struct scene *scene, const struct scene_membe
     if (!member->online && member->seen_ns >= member->returned_ns) {
         return 0; /* it has failed after its return */
     }
+    if (member->restores_at_boot && !member->evacuated && !member->being_restored) {
+        return 0; /* its restore has failed */
+    }
     const int64_t restore_s = member->failed_over ? scene->restore_delay_s : 0;
     const int64_t settled_ns = member->returned_ns + restore_s * NS_PER_S + speedup_shorten(SETTLE_MS) * NS_PER_MS;
     return member->being_restored ? settled_ns + (scene->restore_delay_s + scene->reboot_timeout_s) * NS_PER_S

@@ -286,15 +286,17 @@ static void check_task(struct round *round, const struct bucket *bucket, struct 
     }
     const char *work = number == TASK_VERIFY ? "verification" : "pruning";
     const char *part = arena_printf(arena, "%s/%s", bucket->name, work);
+    const char *cause = NULL;
     if (failure != NULL) {
-        add_condition(
-            round, WARNING_BACKUP_MAINTENANCE, part,
-            arena_printf(arena, "The %s of backup target \"%s\" has failed: %s", work, bucket->name, failure));
+        cause = arena_printf(arena, "The %s of backup target \"%s\" has failed: %s", work, bucket->name, failure);
     } else if (task->due_ms != 0 && time_mono_ms() - task->due_ms >= speedup_shorten(CATCH_UP_MS) &&
                maintenance_is_due(bucket, number, task->checked_ms, round->now_ms - OVERDUE_MS)) {
-        add_condition(
-            round, WARNING_BACKUP_MAINTENANCE, part,
-            arena_printf(arena, "The %s of backup target \"%s\" is more than a day late.", work, bucket->name));
+        cause = arena_printf(arena, "The %s of backup target \"%s\" is more than a day late.", work, bucket->name);
+    }
+    if (cause != NULL) {
+        add_condition(round, WARNING_BACKUP_MAINTENANCE, part, cause)->fix = arena_printf(
+            arena, "%s \"covey backup %s %s\".", failure != NULL ? "Correct the reported error, and run" : "Run",
+            number == TASK_VERIFY ? "verify" : "prune", bucket->name);
     }
 }
 
@@ -311,9 +313,12 @@ static void check_target(struct round *round, const struct bucket *bucket)
         struct condition *damage =
             add_condition(round, WARNING_BACKUP_DAMAGED, bucket->name,
                           arena_printf(&round->arena, "%s has %s.", bucket->label, target->damage));
-        damage->fix = target->is_damage_certain
-                          ? NULL
-                          : "Check the target's storage, and run \"covey backup verify\". Keep all backups until then.";
+        damage->fix =
+            arena_printf(&round->arena, "Check the target's storage, %sand run \"covey backup verify %s\". %s",
+                         target->is_damage_certain ? "create new backups, " : "", bucket->name,
+                         target->is_damage_certain ? CONDITION_LAST_RESORT
+                             "Delete the backups that remain damaged. Their undamaged files are then gone too."
+                                                   : "Keep all backups until then.");
     }
     if (bucket->format == BACKUP_FORMAT_RESTIC) {
         check_task(round, bucket, target, TASK_PRUNE, err.text);

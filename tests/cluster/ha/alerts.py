@@ -18,6 +18,7 @@ import replicated
 from alert_receivers import PASSWORD, RETRY_AFTER_SECONDS, USER, MailServer, WebReceiver, receiver_config
 from api_level import announcing
 from background import SHORT_OFFLINE, speed_up
+from faults import run_fix
 from harness import ROOT, Cluster, main, needs_covey, program, refused, test, wait_until
 from replicated import fails
 
@@ -223,9 +224,10 @@ def alerts_wait_for_a_failing_receiver():
     assert any("Instance c1: first" in one.text for one in mail.mails)
     check_secrets(member, web, path)
 
+    advice = next(one for one in member.rest.get("/1.0/cluster/problems") if "receiver hook" in one["description"])
     member.kill().start()
     web.respond = lambda request: 200
-    member.covey("alert", "test", "hook")
+    run_fix(member, advice, ends="alerts")
     wait_until(lambda: states(web, path, "device") == ["began"], SECONDS, "the queued message")
     wait_until(lambda: not receiver(member, "hook")["problem"], SECONDS, "the end of the problem")
     assert sum("Instance c1: first" in one.text for one in mail.mails) == 1

@@ -7,6 +7,7 @@ import harness
 from background import speed_up, wait_for_background
 from clock import Clock
 from exact_copies import sql
+from faults import follow_fix
 from harness import Cluster, Member, main, needs_covey, test, wait_until
 from replicated import problems
 
@@ -61,8 +62,7 @@ def failed_backup_lasts_until_a_success() -> None:
     wait_until(lambda: any("renamed" in text for text in problems(holder, "backup")), SECONDS,
                "the next leader's condition", every=0.5)
     assert "The last scheduled backup has failed" in " ".join(holder.covey("info", "renamed").stdout.split())
-    holder.covey("backup", "create", "off", "renamed")
-    wait_until(lambda: not problems(holder, "backup"), SECONDS, "the end of the condition", every=0.5)
+    follow_fix(holder, ends="backup", TARGET="off", NAME="renamed")
 
 
 @test(180)

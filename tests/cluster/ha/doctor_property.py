@@ -1,6 +1,7 @@
 """The doctor, the warnings and the metrics name every injected fault, and nothing after its repair. The faults are in
 the directory `faults`, and tests/lib/faults.py explains how to add one. Each scenario here is a lab: one cluster that
 its faults share."""
+import pathlib
 import re
 
 from background import speed_up
@@ -52,6 +53,28 @@ def every_condition_has_a_fault_and_a_row_in_the_manual():
     assert rows == kinds, set(rows) ^ set(kinds)
     without = {check for check, _ in kinds} ^ {check for one in load_faults() for check in one.checks}
     assert not without, f"kinds without a fault, or faults without a kind: {sorted(without)}"
+
+
+# These commands only show something, or need a value that the administrator must choose.
+SHOWS = re.compile(r"\b(list|show|info|console)\b")
+OPEN_ENDED = {"config", "network", "config edit", "config set", "config set --target {member}", "config device set",
+              "network zone record", "cluster form", "cluster form --join"}
+
+
+@test(60)
+def every_condition_with_a_command_has_a_test_that_follows_it():
+    """A last resort is not the remedy, so it needs no such test."""
+    remedied = set()
+    kinds = re.findall(r'\.check = "([^"]+)"(.*?)\.severity', read("server/model/conditions.c"), re.S)
+    for check, fields in kinds:
+        fix = re.sub(r'(?<!\\)"\s+"', "", fields.partition("CONDITION_LAST_RESORT")[0])
+        if any(not SHOWS.search(one) and one not in OPEN_ENDED for one in re.findall(r'\\"covey (.+?)\\"', fix)):
+            remedied.add(check)
+    followed = {check for path in pathlib.Path(ROOT, "tests").glob("c*/**/*.py")
+                for checks in re.findall(r'\bends=("[a-z-]+"|\([^)]+\))', path.read_text(encoding="utf-8"))
+                for check in re.findall(r'"([a-z-]+)"', checks)}
+    assert {"restore", "replica", "crash-consistent"} <= remedied, remedied
+    assert remedied <= followed, f"no test runs the fix of these kinds with run_fix(): {sorted(remedied - followed)}"
 
 
 main()

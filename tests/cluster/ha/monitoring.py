@@ -111,10 +111,12 @@ def trust_an_expiring_certificate(member):
 
 
 def expect_problems(member, *beginnings):
+    """Each is a pattern in which brackets stand for themselves."""
     def found():
         result = member.admin("doctor", check=False)
         advised = [one for one in result.stdout.split("\n\n") if "\n  Fix: " in one]
-        missing = [one for one in beginnings if not any(one in incident for incident in advised)]
+        missing = [one for one in beginnings
+                   if not any(re.search(one.replace("[", r"\["), incident) for incident in advised)]
         if missing or result.returncode != 1:
             raise ValueError(missing, result.stdout, result.stderr)
         return True
@@ -184,7 +186,7 @@ def alerts_and_doctor_report_faults():
         newer.extra_environment = {"COVEY_TEST_CLOCK_OFFSET_S": "60", "COVEY_TEST_SCHEMA_LEVEL_BUMP": "1"}
         newer.restart()
         expect_problems(other, f"[clock] {newer.name}: Its clock is", f"[version] {newer.name}")
-        expect_problems(newer, f"[clock] {other.name}: Its clock is", f"[version] {other.name}")
+        expect_problems(newer, f"[clock] .*{other.name}.*: Its clock is", f"[version] .*{other.name}")
         expect_alerts("CoveyWarning")
         other.covey("storage", "create", "broken", "dir", f"source={other.dir}/missing", "--target", other.name)
         for member in (leader, newer):

@@ -10,6 +10,7 @@ import subprocess
 import tarfile
 
 import machines
+from faults import follow_fix
 from harness import Cluster, execute, main, refused, test, wait_until
 from machines import shell
 from rest import Console, Execution
@@ -208,6 +209,9 @@ def check_reboot(member):
     assert shell(member, "v1", "cat /etc/made/once; ls /srv/share/inner; ls /dev/lxd") == "mine\ndeep\nsock"
     doctor = member.admin("doctor", check=False).stdout
     assert "/etc/every-boot" in doctor and "not a regular file" in doctor, doctor
+    shell(member, "v1", "rmdir /etc/every-boot; sync")
+    follow_fix(member, "--force", ends="guest")
+    machines.wait_for_agent(member, "v1")
 
 
 def check_broken_agents(member, holder):

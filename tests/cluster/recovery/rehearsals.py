@@ -10,6 +10,7 @@ import machines
 from background import SHORT_OFFLINE, speed_up
 from clock import Clock
 from crashes import allow_crashes, crash_at, wait_for_crash
+from faults import follow_fix
 from harness import Cluster, main, needs_covey, refused, test, wait_until
 from oci_images import application_file
 from restic_program import use_restic
@@ -176,7 +177,7 @@ def rehearsal_is_isolated():
     volume_backup.unlink()
     fails(member, "no backup of the attached volume default/data", "web")
     member.covey("storage", "volume", "set", "default", "data", "backups.schedule=@never")
-    rehearse(member, "web", "--command", "test ! -e /data/note")
+    follow_fix(member, "--command", "test ! -e /data/note", ends="rehearsal", TARGET="off")
     wait_until_gone(cluster, before)
     member.covey("config", "unset", "web", "security.protection.delete")
     member.covey("delete", "--force", "web")

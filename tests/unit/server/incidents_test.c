@@ -184,12 +184,12 @@ static void reboot_is_no_incident_until_it_is_overdue(void **state)
 static void failed_restore_after_a_reboot_becomes_an_incident(void **state)
 {
     *node2 = (struct scene_member){"node2", true, .shutdown_ns = ago(100), .returned_ns = ago(20)};
-    node2->restores_at_boot = true;
+    node2->restores_at_boot = node2->being_restored = true;
     add(WARNING_AWAITS_RESTORE, "node2", "/1.0/cluster/members/node2", "not all of its instances are back");
     add(WARNING_OFFLINE_MEMBER, "node2", "/1.0/cluster/members/node2", "No heartbeat")->ended = true;
     expect(0, 1);
     assert_true(world.conditions[1].planned);
-    world.scene.now_ns = world.scene.changes_ns;
+    node2->being_restored = false;
     assert_true(advises(expect(1, 0), "covey cluster restore node2"));
 }
 

@@ -1,5 +1,5 @@
 """Applications whose health check fails, and options that await a restart."""
-from faults import Finding, fault
+from faults import Finding, fault, run_fix
 from oci_images import application_file
 
 
@@ -22,7 +22,7 @@ def root_becomes_read_only(cluster):
     member.covey("launch", "busybox", "sealed", "--target", member.name)
     member.covey("stop", "--force", "sealed")
     member.covey("config", "device", "override", "sealed", "root", "readonly=true")
-    yield Finding("pending-option", "readonly=true", url="/1.0/instances/sealed")
-    member.covey("start", "sealed")
+    problem = yield Finding("pending-option", "readonly=true", "covey start", url="/1.0/instances/sealed")
+    run_fix(member, problem, ends="pending-option")
     yield
     member.covey("delete", "--force", "sealed")

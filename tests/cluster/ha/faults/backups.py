@@ -12,7 +12,7 @@ def backups_do_not_run(cluster):
     yield Finding("backup", "Database", 'Backup target "absent" not found')
     member.covey("config", "set", "backups.database.target=", 'backups.unconfirmed_restore={"complete": true}')
     for problem in (yield (Finding("restore-unconfirmed", "paused"),)):
-        run_fix(member, problem)
+        run_fix(member, problem, ends="restore-unconfirmed")
 
 
 @fault("rehearsal")
@@ -36,15 +36,16 @@ def repository_is_damaged_or_missing(cluster):
     snapshot, = pathlib.Path(top, "snapshots").iterdir()
     snapshot.unlink()
     assert member.covey("backup", "verify", "off", check=False).returncode == 1
-    yield Finding("backup-damage", key, "covey backup verify")
+    problem = yield Finding("backup-damage", key, "covey backup verify")
     member.rest.delete(query("backups", key))
+    run_fix(member, problem, ends="backup-damage")
     yield
     away = top.rename(top.with_name("away"))
     configure(member, prune_schedule="0 * * * *")
     cluster.clock.next_hour()
-    yield Finding("backup-maintenance", "pruning", "has failed")
+    problem = yield Finding("backup-maintenance", "pruning", "has failed")
     away.rename(top)
-    member.covey("backup", "prune", "off")
+    run_fix(member, problem, ends="backup-maintenance")
     member.covey("storage", "volume", "delete", "default", "v")
 
 

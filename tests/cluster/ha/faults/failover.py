@@ -18,14 +18,15 @@ def copy_keeps_a_volume_from_following(cluster):
     first.covey("storage", "volume", "create", "default", "data", "--target", first.name)
     create(first, "shop", "-c", "volumes.follow=true", count=1)
     first.covey("storage", "volume", "attach", "default", "data", "shop", "/srv")
-    run_fix(first, (yield Finding("failover-off", "cluster.healing_threshold")))
+    run_fix(first, (yield Finding("failover-off", "cluster.healing_threshold")), ends="failover-off")
     yield
     expect_usable(cluster, 1)
     first.covey("copy", "shop", "trial", "--target", first.name, "-c", "replica.members=0")
-    yield Finding("replica-unusable", 'instance "trial" attaches it too', url="/1.0/instances/shop")
+    unusable = yield Finding("replica-unusable", 'instance "trial" attaches it too', url="/1.0/instances/shop")
     assert "0 of 1 usable replicas" in settle(first)
     expect_usable(cluster, 0)
     first.covey("delete", "trial")
+    run_fix(first, unusable, ends="replica-unusable")
     yield
     first.covey("delete", "shop")
     first.covey("storage", "volume", "delete", "default", "data")
@@ -39,7 +40,8 @@ def forced_shutdown_suspends_the_failover(cluster):
     settle(first)
     home.expected_down = True
     home.admin("shutdown", "--force")
-    run_fix(first, (yield Finding("failover-suspended", member=home, url="/1.0/instances/db")), "--force")
+    run_fix(first, (yield Finding("failover-suspended", member=home, url="/1.0/instances/db")), "--force",
+            ends="failover-suspended")
     assert locations(first)["db"] != home.name
     home.stop().start()
     wait_until(lambda: "db-lost" in locations(first, "Stopped"), SECONDS, "the old copy")
@@ -58,7 +60,8 @@ def replicated_volume_is_emptied(cluster):
     settle(first)
     first.covey("storage", "volume", "file", "delete", "default", "data/order")
     first.covey("replica", "update", "shop")
-    run_fix(first, (yield Finding("replica-emptied", "volume default/data", url="/1.0/instances/shop")))
+    run_fix(first, (yield Finding("replica-emptied", "volume default/data", url="/1.0/instances/shop")),
+            ends="replica-emptied")
     assert first.covey("storage", "volume", "file", "pull", "default", "data/order", "-").stdout == "paid"
     first.covey("replica", "update", "shop")
     yield
@@ -78,7 +81,8 @@ def replica_cannot_be_read(cluster):
     assert first.covey("replica", "verify", "shop", check=False).returncode != 0
     holder.start()
     cluster.wait_online()
-    run_fix(first, (yield Finding("replica-unverified", "was not compared", url="/1.0/instances/shop")))
+    run_fix(first, (yield Finding("replica-unverified", "was not compared", url="/1.0/instances/shop")),
+            ends="replica-unverified")
     yield
     first.covey("delete", "shop")
     first.covey("config", "unset", "cluster.healing_threshold")

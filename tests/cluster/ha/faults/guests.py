@@ -3,7 +3,7 @@ import os
 import pathlib
 
 import machines
-from faults import Finding, fault
+from faults import Finding, fault, run_fix
 from harness import wait_until
 from hidden_files import in_mounts_of
 
@@ -25,8 +25,8 @@ def share_cannot_be_mounted(cluster):
     hook = "/etc/covey/freeze-hook.d/fails"
     machines.shell(member, "v1", f"mkdir -p $(dirname {hook}); ln -s /bin/busybox {hook}")
     member.covey("snapshot", "v1")
-    yield Finding("crash-consistent", "v1", hook, member=member, url="/1.0/instances/v1")
-    member.covey("config", "set", "v1", "agent.freeze=false")
+    problem = yield Finding("crash-consistent", "v1", hook, member=member, url="/1.0/instances/v1")
+    run_fix(member, problem, ends="crash-consistent")
     yield
     member.covey("delete", "v1", "--force")
     member.covey("image", "delete", image)

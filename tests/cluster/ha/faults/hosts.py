@@ -56,7 +56,7 @@ def certificate_expires(cluster):
     subprocess.run(["openssl", "req", "-x509", "-key", f"{cert}.key", "-sha384", "-days", "2", "-subj", "/CN=expiring",
                     "-out", f"{cert}.crt"], check=True, capture_output=True)
     cluster[1].rest.post("/1.0/certificates", {"type": "metrics", "certificate": certificate_body(cert)})
-    run_fix(cluster[1], (yield Finding("certificate", "trusted certificate")))
+    run_fix(cluster[1], (yield Finding("certificate", "trusted certificate")), ends="certificate")
 
 
 @fault("bgp")
@@ -80,7 +80,7 @@ def volume_of_the_member_is_lost(cluster):
     os.rename(os.path.dirname(os.path.dirname(os.path.realpath(f"{member.dir}/images"))), f"{member.test.dir}/away")
     member.covey("config", "set", "storage.images_volume=", "storage.backups_volume=")
     for problem in (yield Finding("images-lost", member=member), Finding("backups-lost", member=member)):
-        run_fix(member, problem)
+        run_fix(member, problem, ends=("images-lost", "backups-lost"))
     member.covey("storage", "volume", "delete", "default", "lost", "--target", member.name)
 
 
@@ -104,7 +104,7 @@ def stored_state_is_unusable(cluster):
                            Finding("inactive-keys", "network.ovn.integration_bridge"),
                            Finding("autostart", shared, url="/1.0/instances/boots"))
     os.mkdir(shared)
-    run_fix(first, autostart)
+    run_fix(first, autostart, ends="autostart")
     first.covey("profile", "unset", "old", "snapshots.pattern")
     first.covey("config", "unset", "network.ovn.integration_bridge")
     yield

@@ -25,7 +25,7 @@ def failed_restart(cluster):
     assert source in member.admin("doctor", check=False).stdout  # at once, not only after the periodic check
     problem = yield Finding("instance", "web", source, member=member, url="/1.0/instances/web")
     os.mkdir(source)
-    run_fix(member, problem)
+    run_fix(member, problem, ends="instance")
     yield
     member.covey("stop", "web", "--force")
     os.rmdir(source)
@@ -58,7 +58,7 @@ def killed_processes(cluster):
     for problem in (yield (Finding("instance", "init process", "SIGKILL", url="/1.0/instances/unseen"),
                            Finding("instance", "init process", "SIGKILL", url="/1.0/instances/init"),
                            Finding("instance", "monitor process was killed", url="/1.0/instances/monitor"))):
-        run_fix(member, problem)
+        run_fix(member, problem, ends="instance")
     member.covey("exec", "init", "--", "poweroff", "-f", check=False)  # The earlier crash is forgotten.
     wait_until(lambda: {power(member, name) for name in ("init", "done")} == {"STOPPED"}, SECONDS, "the exits")
     yield
@@ -121,7 +121,7 @@ def missing_and_lost_devices(cluster):
         problems = yield (Finding("device", "http", "process has exited", member=member),
                           Finding("device", "eth0", "bridge plain0", member=member))
     wait_until(lambda: listens(member) and table in member.tables(), SECONDS, "the restored proxies")
-    run_fix(member, problems[1], "--force")
+    run_fix(member, problems[1], "--force", ends="device")
     yield
     member.covey("delete", "app", "--force")
     member.shell("ip", "link", "del", "plain0")

@@ -44,12 +44,13 @@ def dead_member(cluster):
     dead.kill()
     cluster.heal()
     dead.start()
-    restore, *_ = yield (Finding("restore", "back after a failure", "starts no instances", member=dead),
-                         Finding("instance-down", "has not been restored", url=web),
-                         Finding("replica-missing", f"{dead.name}: is evacuated"))
+    restore, _, missing = yield (Finding("restore", "back after a failure", "starts no instances", member=dead),
+                                 Finding("instance-down", "has not been restored", url=web),
+                                 Finding("replica-missing", f"{dead.name}: is evacuated"))
     assert "maintenance" not in state_of(cluster, dead)[1] and not runs(cluster, "web")
-    run_fix(first, restore, "--force")
-    run_fix(first, (yield Finding("failover", "db-lost")))
+    run_fix(first, restore, "--force", ends="restore")
+    run_fix(first, missing, ends="replica-missing")
+    run_fix(first, (yield Finding("failover", "db-lost")), ends="failover")
     yield
     wait_until(lambda: runs(cluster, "web") and runs(cluster, "db"), SECONDS, "both instances to run")
     first.covey("delete", "--force", *first.covey("list", "-c", "n", "-f", "csv").stdout.split())
@@ -67,7 +68,7 @@ def evacuation_leaves_an_instance_stopped(cluster):
                         Finding("restore", "is evacuated", member=member))
     assert state_of(cluster, member) == ("Evacuated", "Unavailable due to maintenance")
     assert "unused" not in first.admin("doctor", check=False).stdout
-    run_fix(first, stopped, "--force")
+    run_fix(first, stopped, "--force", ends="instance-down")
     yield
     wait_until(lambda: runs(cluster, "fixed"), SECONDS, "the instance to run")
     first.covey("delete", "--force", "fixed", "unused")

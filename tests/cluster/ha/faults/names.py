@@ -2,7 +2,7 @@
 import subprocess
 import types
 
-from faults import SECONDS, Finding, fault
+from faults import SECONDS, Finding, fault, run_fix
 from harness import wait_until
 from maas_server import KEY, MaasServer, Refusal
 from namespaces import NETWORK, inside
@@ -69,9 +69,10 @@ def names_on_a_bridge(cluster):
     member.covey("config", "set", f"core.dns_address={member.host}:8853")
     member.admin("sql", "global", "INSERT INTO maas_inactive_keys SELECT id, 'maas.subnet.ipv4' FROM networks"
                  " WHERE name = 'names0'")  # as the upgrade from an earlier version does
-    yield (Finding("name-conflict", "DNS name", member=member, url="/1.0/instances/twin?project=names"),
-           Finding("zone", "names0.gw.faults.test", "DNAME"), Finding("inactive-keys", "maas.subnet.ipv4"))
-    member.covey("rename", "twin", "other", "--project", "names")
+    conflict, *_ = yield (Finding("name-conflict", "DNS name", member=member, url="/1.0/instances/twin?project=names"),
+                          Finding("zone", "names0.gw.faults.test", "DNAME"),
+                          Finding("inactive-keys", "maas.subnet.ipv4"))
+    run_fix(member, conflict, ends="name-conflict", MEMBER=cluster[2].name)
     member.rest.delete(f"{zone}/records/gw")
     member.covey("network", "unset", "names0", "maas.subnet.ipv4")
     yield

@@ -23,7 +23,7 @@ def creation_fails_on_one_member(cluster):
     yield findings
     cluster.leader().restart()  # The next leader has not seen the failures, but must still know their causes.
     for problem in (yield findings):
-        run_fix(first, problem)
+        run_fix(first, problem, ends=("pool-errored", "network-errored"))
     broken.run(["ip", "link", "del", "taken1"], check=False)
 
 
@@ -37,7 +37,7 @@ def volume_prevents_replicas(cluster):
     problem = yield Finding("replica-impossible", 'volume "data"', url="/1.0/instances/shop")
     (forecast,) = first.rest.get(f"/1.0/cluster/what-if?members={first.name}")["instances"]
     assert 'volume "data"' in forecast["reason"] and "yet" not in forecast["reason"], forecast
-    run_fix(first, problem)
+    run_fix(first, problem, ends="replica-impossible")
     yield
     first.covey("delete", "shop")
     first.covey("storage", "volume", "delete", "default", "data")
@@ -52,7 +52,7 @@ def late_replica(cluster):
     wait_until(lambda: first.rest.get("/1.0/instances/late/replicas")
                and not first.rest.get("/1.0/operations").get("running"), SECONDS, "a replica")
     first.admin("sql", "global", f"UPDATE instances_replicas SET taken_date = taken_date - {3 * 3600 * 10**9}")
-    run_fix(first, (yield Finding("replica", "no new replica since", url="/1.0/instances/late")))
+    run_fix(first, (yield Finding("replica", "no new replica since", url="/1.0/instances/late")), ends="replica")
     yield
     first.covey("delete", "late")
     first.covey("config", "unset", "cluster.healing_threshold")

@@ -17,7 +17,7 @@ def no_member_takes_the_instance(cluster):
     member.start()
     first.covey("cluster", "wait", "--timeout", str(SECONDS), seconds=2 * SECONDS)
     problem = yield Finding("shutdown", '"web" in project "default" cannot move', member=member)
-    run_fix(first, problem)
+    run_fix(first, problem, ends="shutdown")
     yield
     for other in (cluster[1], cluster[2]):
         first.covey("cluster", "unset", other.name, "scheduler.instance")

@@ -1,0 +1,200 @@
+"""`covey status`, the doctor and the alerts show one incident for one cause, and none for a planned reboot."""
+import json
+import os
+import signal
+
+import grants
+import replicated
+from alert_receivers import WebReceiver, receiver_config
+from background import SHORT_OFFLINE, speed_up
+from faults import follow_fix, is_about_the_test_host, run_fix
+from harness import Cluster, main, needs_covey, test, wait_until
+from hidden_files import in_mounts_of
+
+SECONDS = 120
+
+
+def status(member):
+    result = member.covey("status", "--format", "json", check=False)
+    shown = json.loads(result.stdout)
+    assert result.returncode == {"healthy": 0, "no-leader": 3}.get(shown["health"], 2), result
+    return shown
+
+
+def serious(report):
+    return [one for one in report["incidents"] if not all(map(is_about_the_test_host, one["problems"]))]
+
+
+def await_status(member, what, matches):
+    def check():
+        shown = status(member)
+        if not matches(shown):
+            raise ValueError(shown)
+        return shown
+    return wait_until(check, SECONDS, what, every=0.5)
+
+
+def states(shown):
+    return {one["name"]: one["state"] for one in shown["members"]}
+
+
+def names(instances):
+    return sorted(one["name"] for one in instances)
+
+
+def only_incident_has(checks):
+    return lambda shown: [{one["check"] for one in incident["problems"]} >= checks
+                          for incident in serious(shown)] == [True]
+
+
+def printed(member, command):
+    text = member.covey(command, check=False).stdout
+    print(text)
+    return text
+
+
+def add_receiver(member, web, severity):
+    keys = web.keys("webhook", "/hook") | {"severity": severity}
+    member.rest.patch("/1.0", {"config": receiver_config("hook", keys)})
+
+
+@test(600)
+def incident_of_a_dead_host_ends_by_its_advice():
+    needs_covey("LXD has no incidents")
+    cluster = replicated.start_cluster(replicated.HEALING)
+    asked, dead = cluster.leader(), cluster.followers()[0]
+    replicated.create(dead, "db", count=1)
+    dead.covey("init", "busybox", "web", "--target", dead.name, "-c", "boot.host_shutdown_timeout=1")
+    dead.covey("start", "--all")
+    dead.covey("replica", "update", "db")
+    replicated.settle(dead)
+    shown = await_status(asked, "a healthy cluster", lambda shown: shown["leader"] and not serious(shown)
+                         and shown["instances"]["running"] == 2 and len(shown["pools"]) == 3
+                         and all(one["cpus"] > 0 for one in shown["members"]))
+    assert names(shown["instances"]["unprotected"]) == ["web"] and not shown["alerts_work"], shown
+    printed(asked, "status")
+
+    dead.kill()
+    shown = await_status(asked, "one incident", lambda shown: only_incident_has(
+        {"member", "instance-down", "failover"})(shown) and shown["instances"]["running"] == 1
+        and names(shown["instances"]["down"]) == ["web"])
+    incident, = serious(shown)
+    assert incident["title"] == f"{dead.name} is offline" and incident["needs_action"], incident
+    assert shown["health"] == "attention" and states(shown)[dead.name] == "offline", shown
+    assert '"db" moved to' in incident["lost"][0]["text"] and "moved db to" in incident["done"][0]["text"], incident
+    *steps, last = incident["steps"]
+    assert last["destructive"] and "only there: web." in last["text"], last
+    assert not any(step["destructive"] or "replica update" in step["text"] for step in steps), steps
+    printed(asked, "status")
+    wait_until(lambda: only_incident_has({"member", "quorum"})(asked.rest.get("/1.0/incidents")), SECONDS, "the doctor")
+    printed(asked, "doctor")
+
+    dead.start()
+    await_status(asked, "the return", lambda shown: states(shown)[dead.name] == "online")
+    text = wait_until(lambda: next((step["text"] for one in serious(status(asked)) for step in one["steps"]
+                                    if "cluster restore" in step["text"]), None), SECONDS, "the advice to restore")
+    asked.covey(*text.split('"')[1].split()[1:], "--force")
+    follow_fix(asked, ends="failover")
+    await_status(asked, "the end of the incident", lambda shown: not serious(shown))
+    dead.covey("stop", "--all", "--force")
+
+
+@test(600)
+def incident_of_a_reboot_begins_when_it_is_overdue():
+    needs_covey("LXD has no incidents")
+    speed_up(10)
+    cluster, web = Cluster(3, config=SHORT_OFFLINE), WebReceiver()
+    wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, SECONDS, "three voters")
+    asked, member = cluster[1], cluster[3]
+    add_receiver(asked, web, "low")
+
+    def reboot():
+        member.stop(signal.SIGPWR, SECONDS)
+        return await_status(asked, "the planned reboot", lambda shown: any(
+            problem["check"] == "member" for one in shown["planned"] for problem in one["problems"]))
+    shown = reboot()
+    assert states(shown)[member.name] == "rebooting" and shown["planned"][0]["title"] == f"{member.name} is rebooting"
+    wait_until(lambda: "Planned: " in printed(asked, "doctor"), SECONDS, "the doctor")
+    assert "cluster remove" not in asked.covey("doctor", check=False).stdout
+    member.start()
+    await_status(asked, "the return", lambda shown: states(shown)[member.name] == "online" and not shown["planned"])
+
+    reboot()
+    asked.covey("config", "set", "cluster.reboot_timeout=1")
+    wait_until(lambda: any(one["state"] == "began" and one["location"] == member.name
+                           for one in web.alerts("/hook", "member")), SECONDS, "the alert")
+    about = [one for one in web.alerts("/hook", "member") if one["location"] == member.name]
+    assert [one["state"] for one in about] == ["began"] and not about[0]["note"], about
+    titles = [one["title"] for message in web.messages("/hook") for one in message.get("incidents", [])]
+    assert f"{member.name} has shut down, and has not come back" in titles, titles
+
+    cluster[2].kill()
+    shown = await_status(asked, "the lost quorum", lambda shown: shown["health"] == "no-leader")
+    incident, = serious(shown)
+    assert states(shown) == {"node1": "online", "node2": "silent", "node3": "silent"} and shown["alerts_work"], shown
+    assert incident["check"] == "quorum" and "cluster rescue" in incident["steps"][-1]["text"], incident
+    assert "cluster remove" not in printed(asked, "doctor") and "no leader" in printed(asked, "status")
+
+    cluster[2].start()
+    shown = await_status(asked, "only the overdue member", lambda shown: shown["leader"] and [
+        one["members"] for one in serious(shown) if one["check"] == "member"] == [[member.name]])
+    offline, = (one for one in serious(shown) if one["check"] == "member")
+    run_fix(asked, offline["problems"][0], "--yes", ends="member")
+    await_status(asked, "its removal", lambda shown: shown["leader"] and member.name not in states(shown)
+                 and all(one["check"] != "member" for one in shown["incidents"]))
+
+
+@test(300)
+def incident_of_a_pool_is_sent_again_when_it_is_full():
+    needs_covey("LXD has no incidents")
+    speed_up(10)
+    member, web = Cluster(0, formed=False).add(start=False), WebReceiver()
+    member.launcher = ("unshare", "--mount", "--propagation", "slave")
+    member.start()
+    member.rest.patch("/1.0", {"config": {"core.https_address": member.address}})
+    disk = f"{member.dir}.small"
+    os.mkdir(disk)
+    in_mounts_of(member, "mount", "-t", "tmpfs", "-o", "size=100m", "tmpfs", disk)
+    in_mounts_of(member, "mkdir", f"{disk}/pool")
+    member.covey("storage", "create", "small", "dir", f"source={disk}/pool")
+    add_receiver(member, web, "moderate")
+
+    def sent():
+        member.rest.get("/1.0/incidents")  # runs the checks
+        return [(one["state"], one["severity"]) for one in web.alerts("/hook", "pool") if "small" in one["entity_url"]]
+    in_mounts_of(member, "fallocate", "-l", "95m", f"{disk}/first")
+    wait_until(lambda: sent() == [("began", "moderate")], SECONDS, "the first alert", every=0.5)
+    warning, = (one for one in member.rest.get("/1.0/warnings?recursion=1") if "small" in one["entity_url"])
+    member.covey("warning", "ack", warning["uuid"])
+    assert [one["acknowledged"] for one in serious(status(member))] == [True]
+
+    in_mounts_of(member, "sh", "-c", f"cat /dev/zero >{disk}/second || true")
+    wait_until(lambda: sent() == [("began", "moderate"), ("began", "high")], SECONDS, "the second alert", every=0.5)
+    shown = await_status(member, "one incident", only_incident_has({"pool", "pool-write"}))
+    incident, = serious(shown)
+    assert incident["title"] == "Storage pool is full" and not incident["acknowledged"], incident
+    assert incident["steps"][-1]["destructive"] and not shown["clustered"], shown
+    printed(member, "doctor")
+
+    in_mounts_of(member, "rm", f"{disk}/first", f"{disk}/second")
+    wait_until(lambda: not serious(member.rest.get("/1.0/incidents")), SECONDS, "the end", every=0.5)
+
+
+@test(120)
+def status_shows_a_restricted_client_only_its_projects():
+    needs_covey("LXD has no status")
+    member = Cluster(1)[1]
+    member.covey("project", "create", "shop", "-c", "features.profiles=false")
+    for project in ("default", "shop"):
+        member.covey("init", "--empty", f"of-{project}", "--project", project)
+    add_receiver(member, WebReceiver(), "high")
+    shown = status(member)
+    assert names(shown["instances"]["unprotected"]) == ["of-default", "of-shop"] and shown["alerts_work"], shown
+    shown = grants.holder(member, "clerk", {"shop": "viewer"}).client(member).get("/1.0/status")
+    assert shown["restricted"] and shown["instances"]["total"] == 1 and "of-default" not in json.dumps(shown), shown
+    assert not (shown["incidents"] or shown["receivers"] or shown["health"]) and states(shown) == {"node1": "online"}
+    replicated.fails(member, "covey info web", "status", "web")
+    replicated.fails(member, "use table, json or yaml", "doctor", "--format", "csv")
+
+
+main()
