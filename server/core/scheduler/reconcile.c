@@ -446,27 +446,6 @@ void reconcile_wait(const struct reconcile_step *step, const struct reconcile_it
     pthread_mutex_unlock(&queue.lock);
 }
 
-int reconcile_run(const struct reconcile_step *step, struct reconcile_item item, struct job *job, void *ud,
-                  struct error *err)
-{
-    AUTO(arena_clear) struct arena arena;
-    arena_init(&arena);
-    AUTO(free_memory) void *state = xcalloc(1, step->state_size + 1);
-    struct pass pass = {.item = item, .arena = &arena, .job = job, .ud = ud, .state = state};
-    const int status = step->run(&pass, err);
-    covey_assert(pass.job == job);
-    if (status != STATUS_OK || pass.outcome != PASS_DONE) {
-        pthread_mutex_lock(&queue.lock);
-        struct task *task = get_task(step, item);
-        task->is_marked = task->phase == TASK_RUNNING;
-        pthread_mutex_unlock(&queue.lock);
-    }
-    if (status != STATUS_OK) {
-        return status;
-    }
-    return pass.outcome == PASS_AWAITS_MEMBER ? refuse_absent_member(err) : STATUS_OK;
-}
-
 /* ---- the sweep ---- */
 
 struct search {

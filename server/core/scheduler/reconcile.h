@@ -34,8 +34,7 @@ enum pass_outcome {
 struct pass {
     struct reconcile_item item;
     struct arena *arena; /* lives for the pass */
-    struct job *job;     /* the step may end it early, unless it comes from reconcile_run() */
-    void *ud;            /* from reconcile_run(), otherwise NULL */
+    struct job *job;     /* the step may end it early */
     void *state;         /* `state_size` bytes, which are zero at first and are kept until a pass is done */
     /* The step sets the rest. */
     enum pass_outcome outcome;
@@ -71,10 +70,6 @@ void reconcile_mark(const struct reconcile_step *step, struct reconcile_item ite
  * excludes the step's. */
 void reconcile_wait(const struct reconcile_step *step, const struct reconcile_item *items, size_t count,
                     int64_t wait_ms, struct error *results);
-/* Runs a pass on this thread under the caller's job, which must exclude the step's. The pass has a state of its own.
- * Unless it is done, the next sweep repeats it, without `ud`. */
-int reconcile_run(const struct reconcile_step *step, struct reconcile_item item, struct job *job, void *ud,
-                  struct error *err);
 
 /* For a periodic job: queues what the steps find, ends the pauses that are over, and passes lasting failures to
  * scheduler_fail(). Waits for no member. */

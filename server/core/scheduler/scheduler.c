@@ -34,16 +34,6 @@ void scheduler_fail(const struct error *failure)
     }
 }
 
-void scheduler_fail_instance(const char *project, const char *name, const struct error *failure)
-{
-    if (failure->code == STATUS_UNAVAILABLE) {
-        return;
-    }
-    struct error named = *failure;
-    error_prefix(&named, "Instance \"%s\" in project \"%s\"", name, project);
-    scheduler_fail(&named);
-}
-
 int scheduler_read(enum db_consistency consistency, db_read_fn fn, void *ud)
 {
     struct error err = ERROR_INIT;

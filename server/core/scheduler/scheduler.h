@@ -32,9 +32,6 @@ void scheduler_add(const struct scheduler_job *job);
 /* Marks the current run of this thread's job as failed. A job whose runs have all failed for SCHEDULER_RETRY_MS is a
  * condition. Does nothing on other threads. */
 void scheduler_fail(const struct error *failure);
-/* The same for one instance of the job, which the condition names. Ignores UNAVAILABLE, because an unreachable
- * member has a condition of its own. */
-void scheduler_fail_instance(const char *project, const char *name, const struct error *failure);
 /* Reads the database, and passes a failure to scheduler_fail(). Blocks. */
 int scheduler_read(enum db_consistency consistency, db_read_fn fn, void *ud);
 

@@ -191,17 +191,6 @@ static void failures_are_repeated_and_reported(void **state)
     assert_int_equal(objects[1].passes, 3);
 }
 
-static void a_failed_pass_under_the_callers_job_is_queued(void **state)
-{
-    struct job *job = job_try(JOB_UPDATE, 1);
-    objects[1].status = STATUS_INTERNAL;
-    assert_int_equal(reconcile_run(&step, item_on(SLOW_MEMBER, 1), job, NULL, ERROR_IGNORED), STATUS_INTERNAL);
-    job_end(&job);
-    objects[1].status = STATUS_OK;
-    sweep();
-    assert_int_equal(objects[1].passes, 2);
-}
-
 static void only_a_leader_runs_passes(void **state)
 {
     term = 0;
@@ -220,7 +209,6 @@ int main(void)
         cmocka_unit_test_setup(a_pass_waits_for_its_job, reset),
         cmocka_unit_test_setup(lower_priorities_wait, reset),
         cmocka_unit_test_setup(failures_are_repeated_and_reported, reset),
-        cmocka_unit_test_setup(a_failed_pass_under_the_callers_job_is_queued, reset),
         cmocka_unit_test_setup(only_a_leader_runs_passes, reset),
     };
     alarm(TEST_SECONDS_MAX); /* a pass that never comes would hang the test */
