@@ -20,6 +20,7 @@
 #include "server/core/operations/operations.h"
 #include "server/ha/evacuation/host_shutdown.h"
 #include "server/services/ceph/ceph.h"
+#include "server/ha/incidents/reboots.h"
 #include "server/ha/recovery/offline.h"
 #include "server/ha/recovery/recovery.h"
 #include "server/ha/replicas/guard.h"
@@ -343,8 +344,13 @@ static void stop(struct daemon *daemon, int signal)
     if (how.instances) {
         replicas_shutdown_begin();
     }
-    if (how.instances && how.wait) { /* while this member still serves */
+    if (how.instances && how.wait) {
         ceph_announce_shutdown();
+    }
+    if (how.instances) {
+        reboot_announce();
+    }
+    if (how.instances && how.wait) { /* while this member still serves */
         how.wait = host_shutdown_evacuate(daemon, stop_signalled_again);
     }
     if (how.instances && how.wait) {
