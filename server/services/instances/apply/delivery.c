@@ -10,11 +10,6 @@
 /* The reconciler has claimed the instance, so it must not wait long for work that only the host knows of. */
 enum { HOST_BUSY_MS = 1000 };
 
-bool delivery__member_is_absent(const struct error *err)
-{
-    return err->cause == CAUSE_NOT_CONNECTED || err->cause == CAUSE_NOBODY_THERE || err->cause == CAUSE_MEMBER_OFFLINE;
-}
-
 static struct agent_route route(const struct delivery *delivery)
 {
     return to_agent_as_leader(delivery->instance->member, delivery->arena, APPLY_CALL_MS);
@@ -25,14 +20,13 @@ static uint32_t busy_wait_ms(const struct delivery *delivery)
     return delivery->may_be_withdrawn ? APPLY_CALL_MS / 4 * 3 : HOST_BUSY_MS;
 }
 
+/* A lost call is repeated, so no error proves that the host has done nothing. */
 static void note_failed_call(struct delivery *delivery, unsigned parts, const struct error *err)
 {
     const bool is_lost = err->code == STATUS_UNAVAILABLE || err->code == STATUS_DEADLINE_EXCEEDED ||
                          err->code == STATUS_UNKNOWN || err->code == STATUS_CANCELLED;
-    if (is_lost && err->cause != CAUSE_BUSY && !delivery__member_is_absent(err)) {
-        delivery->is_unanswered = true;
-        delivery->touched |= parts;
-    }
+    delivery->touched |= parts;
+    delivery->is_unanswered |= is_lost && err->cause != CAUSE_BUSY;
 }
 
 static int send_to_current_version(struct delivery *delivery, unsigned parts, struct error *err)
@@ -94,9 +88,6 @@ static int send_part(struct delivery *delivery, enum change_part part, struct er
                              "%s of running instances can be changed when member \"%s\" is upgraded",
                              part == CHANGE_DEVICES ? "Devices" : "Limits", instance->member_name);
     }
-    if (err->cause != CAUSE_BUSY && !delivery__member_is_absent(err)) {
-        delivery->touched |= part;
-    }
     if (status != STATUS_OK && status != STATUS_UNIMPLEMENTED) {
         note_failed_call(delivery, part, err);
         return status;
@@ -105,6 +96,7 @@ static int send_part(struct delivery *delivery, enum change_part part, struct er
         changes_from_map(&delivery->keys, keys->volatile_, keys->n_volatile_, delivery->arena);
     }
     delivery->applied |= part;
+    delivery->touched |= part;
     return STATUS_OK;
 }
 

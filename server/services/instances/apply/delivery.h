@@ -23,7 +23,5 @@ struct delivery {
 
 /* Returns the first failure. */
 int delivery__send(struct delivery *delivery, struct error *err);
-/* Whether the call never reached the member. */
-bool delivery__member_is_absent(const struct error *err);
 
 #endif

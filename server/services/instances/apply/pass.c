@@ -164,7 +164,7 @@ static int run_step(struct pass *step, struct error *err)
         step->outcome = PASS_BUSY;
         return STATUS_OK;
     }
-    if (delivery__member_is_absent(&why)) {
+    if (why.cause == CAUSE_MEMBER_OFFLINE || why.cause == CAUSE_NOT_CONNECTED || why.cause == CAUSE_NOBODY_THERE) {
         step->outcome = PASS_AWAITS_MEMBER;
         return STATUS_OK;
     }
