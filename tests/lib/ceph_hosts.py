@@ -250,7 +250,7 @@ class CephHost(HostMember):
                 if pathlib.Path(f"/proc/{pid}/comm").read_text().strip() in ("rbd-fuse", "systemd", "unshare"):
                     os.kill(pid, signal.SIGKILL)
         if self.alive():
-            leftovers.power_off(self)
+            leftovers.kill_host_processes(self)
         leftovers.kill_all(self.dir)
         for pid in set(map(int, subprocess.check_output(["ip", "netns", "pids", self.namespace]).split())) - own:
             with contextlib.suppress(ProcessLookupError):

@@ -366,7 +366,7 @@ def check_old_write_is_refused(cluster, asked, frozen, addresses):
     logs = list(pathlib.Path(frozen.dir, "logs").glob("*/qemu.log"))
     wait_until(lambda: any(REFUSED.search(log.read_text()) for log in logs), SECONDS, "the old write", every=1)
     assert machines.shell(asked, "v1", "dd if=/root/block bs=4096 iflag=direct 2>/dev/null | sort -u") == "new"
-    leftovers.power_off(frozen)
+    leftovers.kill_host_processes(frozen)
     frozen.start()
     cluster.wait_online(SECONDS)
     wait_for_settlement(asked)

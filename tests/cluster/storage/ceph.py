@@ -249,7 +249,7 @@ def output_lines(*command):
 
 def switch_off(member):
     """Simulates a power loss of the member's host."""
-    leftovers.power_off(member)
+    leftovers.kill_host_processes(member)
     # Remove its mounts and devices too. tests/vm/rbd keeps them in a directory that is named after the member.
     own = (f"{member.dir}/", f"/run/covey-rbd/{member.dir.replace('/', '_')}/")
     for line in output_lines("losetup", "--noheadings", "--raw", "--output", "NAME,BACK-FILE"):

@@ -197,9 +197,10 @@ def ceph_recovers_from_the_loss_of_all_monitors():
 
 
 def two_hosts_are_lost(lab):
+    names = sorted(one["name"] for one in lab[1].ceph("mon", "dump")["mons"])
     for host in lab.members[1:]:
         host.power_off()
-    follow_manual(lab[1], "--extract-monmap")
+    follow_manual(lab[1], "--extract-monmap", {"node2-m2": names[1], "node3-m3": names[2]})
     wait_until(lambda: lab[1].admin("cluster", "rescue", "-q", check=False, seconds=SECONDS).returncode == 0, SECONDS,
                "the rescue, which is refused while the member still knows a leader", every=2)
 

@@ -265,7 +265,7 @@ def volumes_outlive_their_member(cluster):
             f"{VOLUMES}?target=node3", {"name": "half", "source": {"type": "copy", "pool": "shared", "name": "last"}},
             wait=False)):
         third.expected_down = True
-        leftovers.power_off(third)
+        leftovers.kill_host_processes(third)
     subprocess.run(["umount", "--lazy", *mounts_of(third)], check=True)
     wait_until(lambda: first.members()["node3"]["status"] == "Offline", 60, "node3 to be offline", every=1)
     covey(first, "cluster", "remove", "node3", "--force", "--yes")
