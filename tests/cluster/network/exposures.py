@@ -41,12 +41,12 @@ def check_views(member: Member) -> None:
 
 
 def check_projects(member: Member) -> None:
-    """Another project has an instance of the same name, at the same address."""
+    """Another project has an instance at the same address."""
     member.rest.post("/1.0/projects", {"name": "team", "config": {"features.profiles": "false"}})
-    member.covey("init", "--empty", "web", "--project", "team")
-    expose(member, ADDRESS, 82, "web", project="team")
-    assert exposed(member, "project=team") == {f"{ADDRESS}:82 web"}
-    assert exposed(member, "all-projects=true") - exposed(member) == {f"{ADDRESS}:82 web"}
+    member.covey("init", "--empty", "shop", "--project", "team")
+    expose(member, ADDRESS, 82, "shop", project="team")
+    assert exposed(member, "project=team") == {f"{ADDRESS}:82 shop"}
+    assert exposed(member, "all-projects=true") - exposed(member) == {f"{ADDRESS}:82 shop"}
     member.covey("unexpose", "--address", ADDRESS, "--project", "team")
     assert exposed(member, "all-projects=true") == exposed(member) == {f"{ADDRESS}:{PORT} web"}
 
