@@ -3,6 +3,7 @@
 #include "cluster.h"
 #include "introductions.h"
 
+#include "proto/core/time_text.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
 #include <inttypes.h>
@@ -42,9 +43,9 @@ void liveness_check(struct daemon *daemon)
             continue;
         }
         struct transition t = {member->id, online, 0, ""};
-        char silence[64], since[40];
+        char silence[64], since[TIME_TEXT_SIZE];
         duration_text(attach_silence_ms(member->id, &t.seen_ns) * 1000000, silence, sizeof silence);
-        time_rfc3339_parts(t.seen_ns / 1000000000, 0, since, sizeof since);
+        time_text_utc(t.seen_ns / 1000000000, since);
         snprintf(t.message, sizeof t.message, "No heartbeat for %s or longer, since %s", silence, since);
         struct error err = ERROR_INIT;
         log_info("member.transition", "member=%s online=%d", member->name, online);

@@ -42,7 +42,20 @@ static char *col_architecture(const json_t *member) { return xstrdup(json_text(m
 static char *col_domain(const json_t *member) { return xstrdup(json_text(member, "failure_domain")); }
 static char *col_description(const json_t *member) { return xstrdup(json_text(member, "description")); }
 static char *col_state(const json_t *member) { return text_upper(json_text(member, "status")); }
-static char *col_message(const json_t *member) { return xstrdup(json_text(member, "message")); }
+
+/* The API ends an offline member's message as LXD does, with a time such as "(2026-11-21 08:45:54.17 +0000 UTC)". */
+static char *col_message(const json_t *member)
+{
+    const char *message = json_text(member, "message"), *open = strrchr(message, '(');
+    char date[11], clock[19], shown[CLI_SHORT_TIME_SIZE];
+    if (!open || !strstr(open, " +0000 UTC)") || sscanf(open, "(%10s %18s", date, clock) != 2)
+        return xstrdup(message);
+    char *time = xasprintf("%sT%sZ", date, clock);
+    const bool for_people = cli_plain_time(time, shown) == shown && *shown;
+    free(time);
+    return for_people ? xasprintf("%.*s(%s)", (int)(open - message), message, shown) : xstrdup(message);
+}
+
 
 int run_cluster_list(struct cli *cli, struct error *err)
 {

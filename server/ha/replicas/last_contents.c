@@ -352,7 +352,7 @@ static struct condition describe(const struct instance *instance, const struct v
     const char *project =
         str_eq(instance->project, default_project) ? "" : arena_printf(arena, " --project %s", instance->project);
     const char *restore = volume == NULL
-                              ? arena_printf(arena, "covey restore %s", instance->name)
+                              ? arena_printf(arena, "covey snapshot restore %s", instance->name)
                               : arena_printf(arena, "covey storage volume restore %s %s", volume->pool, volume->name);
     return (struct condition){
         .kind = WARNING_REPLICA_EMPTIED,

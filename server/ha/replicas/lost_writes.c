@@ -1,6 +1,7 @@
 /* The warning about a failover. If writes were lost, it lasts as long as the instance that has them. */
 #include "failover.h"
 
+#include "proto/core/time_text.h"
 #include "server/core/warnings/warnings.h"
 
 #define NS_PER_S INT64_C(1000000000)
@@ -19,8 +20,8 @@ static const char *name_left_volumes(const struct changed_volumes *volumes, stru
 static const char *describe(const struct failover_switch *over, const struct replica_status *chosen)
 {
     struct arena *arena = over->arena;
-    char taken[40];
-    time_rfc3339(replica_date_ns(chosen->replica) / NS_PER_S * NS_PER_S, taken, sizeof taken);
+    char taken[TIME_TEXT_SIZE];
+    time_text_utc(replica_date_ns(chosen->replica) / NS_PER_S, taken);
     const char *doubt = chosen->in_future ? " by a clock that ran ahead" : "";
     const char *moved =
         arena_printf(arena, "Instance \"%s\" moved to %s with %s", over->was->name, chosen->replica->location,

@@ -2,13 +2,14 @@
 #include "acme.h"
 
 #include "proto/core/speedup.h"
+#include "proto/core/time_text.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/acme_rules.h"
 #include <stdatomic.h>
 #include <string.h>
 
-enum { CHECK_MS = 60000, DELIVERY_RETRY_MS = 5000, NS_PER_S = 1000000000, TIME_BYTES = 40 };
+enum { CHECK_MS = 60000, DELIVERY_RETRY_MS = 5000, NS_PER_S = 1000000000 };
 
 #define INTERRUPTED "The order was interrupted"
 
@@ -83,8 +84,8 @@ static void report(const struct acme_row *row, const char *undelivered, struct a
     if (*row->error != '\0') {
         const char *state = "There is no ACME certificate";
         if (cert_dates(row->certificate, &from_s, &until_s, ERROR_IGNORED) == STATUS_OK) {
-            char until[TIME_BYTES];
-            time_rfc3339_parts(until_s, 0, until, sizeof until);
+            char until[TIME_TEXT_SIZE];
+            time_text_utc(until_s, until);
             state = arena_printf(arena, "The ACME certificate is valid until %s, and was not renewed", until);
         }
         found[count++] = (struct condition){.part = "order", .cause = arena_printf(arena, "%s: %s", state, row->error)};

@@ -5,6 +5,7 @@
 #include "ages.h"
 #include "bucket.h"
 #include "policy.h"
+#include "proto/core/time_text.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/scheduler.h"
@@ -258,8 +259,8 @@ static const char *check_object(struct round *round, struct watched *one)
         return daemon_clustered(the_daemon) ? arena_printf(arena, "%s (on %s)", state.unlisted, leader)
                                             : state.unlisted;
     }
-    char date[40];
-    time_rfc3339_parts(since_ms / 1000, 0, date, sizeof date);
+    char date[TIME_TEXT_SIZE];
+    time_text_utc(since_ms / 1000, date);
     return one->is_late ? arena_printf(arena, "%s has received no backup since %s.", bucket.label, date) : NULL;
 }
 
