@@ -1,13 +1,14 @@
 /* See ceph_late.h. */
 #include "ceph_late.h"
 
+#include "server/agent/system/host_context.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 static char *marker_of(const struct pool *pool)
 {
-    return xasprintf("%s/.covey-unregistered", pool->folder);
+    return xasprintf("%s/disks/ceph-unregistered-%s", pool->host->state_dir, pool->spec->name);
 }
 
 bool ceph_late__is_requested(const struct pool *pool, const char *cluster)
@@ -17,13 +18,12 @@ bool ceph_late__is_requested(const struct pool *pool, const char *cluster)
 
 int ceph_late__mark(const struct pool *pool, struct error *err)
 {
-    if (dir_make(pool->folder, 0711, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    char *marker = marker_of(pool);
-    const int status = file_write_atomic(marker, "", 0, 0600, err);
+    char *parent = xasprintf("%s/disks", pool->host->state_dir), *marker = marker_of(pool);
+    const bool marked = dir_make(pool->folder, 0711, err) == STATUS_OK && dir_make(parent, 0700, err) == STATUS_OK &&
+                        file_write_atomic(marker, "", 0, 0600, err) == STATUS_OK;
     free(marker);
-    return status;
+    free(parent);
+    return marked ? STATUS_OK : (int)err->code;
 }
 
 bool ceph_late__is_marked(const struct pool *pool)

@@ -161,7 +161,10 @@ static int claim_path(const struct pool *pool, struct cephfs *fs, struct error *
         }
     }
     const char *member = cephfs__path(fs, "members", fs->member);
-    return dir_make(member, 0700, err) == STATUS_OK ? file_sync_parent(member, err) : (int)err->code;
+    if (dir_make(member, 0700, err) != STATUS_OK || file_sync_parent(member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return ceph_late__unmark(pool, err);
 }
 
 /* A user whose permissions are limited to the path cannot mount its parent, so the path itself is tried first. */
@@ -272,7 +275,7 @@ int cephfs__space(const struct pool *pool, int64_t *used, int64_t *total, struct
     int status =
         cephfs__from_pool(pool, &fs, err) == STATUS_OK ? cephfs__connect(&fs, pool->host, err) : (int)err->code;
     if (status == STATUS_OK && ceph_late__is_marked(pool)) {
-        status = claim_path(pool, &fs, err) == STATUS_OK ? ceph_late__unmark(pool, err) : (int)err->code;
+        status = claim_path(pool, &fs, err);
     }
     if (status == STATUS_OK && statvfs(fs.mount, &space) != 0) {
         status = error_errno(err, errno, "Failed to inspect CephFS \"%s\"", fs.name);
