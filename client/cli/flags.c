@@ -241,8 +241,7 @@ const struct flag_meaning flag_meanings[] = {
     {"all-warnings", "warning delete", "Delete all warnings"},
     {"expose-address", "unexpose", "Withdraw only the ports of this address"},
     {"expose-port", "unexpose", "Withdraw only this port, given as PORT[/udp] (repeatable)"},
-    {"format", "snapshot,expose", "Output format of \"list\": table, compact, csv, csv-safe, json or yaml"},
-    {"all-projects", "expose", "Include all projects in \"list\""},
+    {"format", "snapshot", "Output format of \"list\": table, compact, csv, csv-safe, json or yaml"},
     {"backup-member", "backup restore", "Without a name: as in \"covey backup restore-cluster\""},
 };
 const size_t flag_meaning_count = sizeof flag_meanings / sizeof *flag_meanings;

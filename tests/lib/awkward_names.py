@@ -257,8 +257,7 @@ class Names:
         kind = next((kind for start, kind in NEW_NAMES.items() if f"{command} ".startswith(start + " ")), "")
         head, positions = self._flags(command, words[:end])
         positions = positions[len(command.split()):]
-        if len(positions) > 2 and (command, head[positions[0]]) == ("snapshot", "restore") or \
-                positions and (command, head[positions[0]]) == ("expose", "list"):
+        if len(positions) > 2 and (command, head[positions[0]]) == ("snapshot", "restore"):
             positions = positions[1:]  # a verb, and no name
         if command.startswith("storage volume attach") and len(positions) > 2 and \
                 all(head[index].startswith("/") for index in positions[3:]):  # A volume's name may suit no device.

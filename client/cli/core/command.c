@@ -166,6 +166,19 @@ static const struct command *next_word(struct cli *cli, const char *group, const
     return command_below(group, word);
 }
 
+/* A command with arguments can have subcommands too, as `expose` has `list`. The word is an argument instead if the line
+ * has a long flag that only the command itself takes. */
+static const struct command *subcommand_of(const struct cli *cli, const struct command *command, const char *word, int argc, char **argv)
+{
+    const struct command *below = cli->argc == 0 ? command_below(command->path, word) : NULL;
+    for (int i = 0; below && i < argc; i++) {
+        const size_t len = str_prefix(argv[i], "--") ? strcspn(argv[i] + 2, "=") : 0;
+        if (len && flag_of(command, argv[i] + 2, len, 0) && !flag_of(below, argv[i] + 2, len, 0))
+            return NULL;
+    }
+    return below;
+}
+
 int command_parse(struct cli *cli, int argc, char **argv, const char **where, struct error *err)
 {
     const struct command *command = NULL;
@@ -189,7 +202,7 @@ int command_parse(struct cli *cli, int argc, char **argv, const char **where, st
             int status = add_flag(cli, flag_find("help"), "true", err);
             if (status)
                 return status;
-        } else if (!resolved) {
+        } else if (!resolved || subcommand_of(cli, command, arg, argc, argv)) {
             const struct command *next = next_word(cli, *where, arg);
             if (!next)
                 return command_unknown(cli->program, *where, arg, i + 1 < argc ? argv[i + 1] : NULL, err);

@@ -156,6 +156,7 @@ void command_help(const struct cli *cli, const char *path, FILE *out)
     if (command != NULL && command->run != NULL) {
         command_usage(cli, command, out);
         print_command_details(command, out);
+        print_subcommands(path, out);
     } else {
         const bool daemon = cli->daemon_grammar && command == NULL;
         fprintf(out, "Usage:\n  %s%s%s <command> [flags]\n", cli->program, command != NULL ? " " : "", words);

@@ -195,7 +195,7 @@
                 "cluster are reset when no protected instance needs them any more. Replicas are deleted, but existing "
                 "backups stay.",
  .examples = "covey unprotect db"},
-{"expose", "", "[<remote>:]<instance>...", 1, -1, "expose-address,expose-port,expose-network,force,format,all-projects",
+{"expose", "", "[<remote>:]<instance>...", 1, -1, "expose-address,expose-port,expose-network,force",
  "Make ports of instances reachable from outside, or list such ports", run_expose,
  .description = "Clients connect to the address, which moves to another member when a host fails. The instances that "
                 "pass a health check share the connections. On an overlay network, choose a free address of the hosts' "
@@ -203,8 +203,10 @@
                 "\"covey expose list\" shows the exposed ports and their health, and \"covey unexpose\" withdraws "
                 "them. The ports are stored in a load balancer, which \"covey network load-balancer\" can tune.",
  .examples = "covey expose web1 web2 --address 192.0.2.50 --port 80:8080 --port 443:8443\n"
-             "covey expose dns --address 192.0.2.53 --port 53 --port 53/udp\n"
-             "covey expose list\n"
+             "covey expose dns --address 192.0.2.53 --port 53 --port 53/udp"},
+{"expose list", "ls", "[<remote>:][<instance>]", 0, 1, "format,all-projects",
+ "List exposed ports, with their instances and their health", run_expose_list,
+ .examples = "covey expose list\n"
              "covey expose list web1"},
 {"unexpose", "", "[<remote>:][<instance>...]", 0, -1, "expose-address,expose-port",
  "Undo \"covey expose\"", run_unexpose,

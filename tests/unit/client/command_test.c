@@ -114,6 +114,19 @@ static void parses(void **state)
     done(&line);
 }
 
+static void an_instance_can_be_named_like_a_subcommand(void **state)
+{
+    struct line line = parse("covey", "expose list -f csv");
+    assert_string_equal(line.where, "expose list");
+    assert_string_equal(cli_flag(&line.cli, "format"), "csv");
+    done(&line);
+    line = parse("covey", "expose list -f --address=192.0.2.50 --port 80");
+    assert_string_equal(line.where, "expose");
+    assert_string_equal(line.cli.argv[0], "list");
+    assert_true(cli_switch(&line.cli, "force"));
+    done(&line);
+}
+
 static void help_as_a_word(void **state)
 {
     struct line line = parse("covey", "help cluster list");
@@ -219,7 +232,7 @@ static void completes(void **state)
 int main(void)
 {
     registry_init();
-    const struct CMUnitTest tests[] = {cmocka_unit_test(table_is_sound), cmocka_unit_test(parses), cmocka_unit_test(help_as_a_word), cmocka_unit_test(refuses),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(table_is_sound), cmocka_unit_test(parses), cmocka_unit_test(help_as_a_word), cmocka_unit_test(an_instance_can_be_named_like_a_subcommand), cmocka_unit_test(refuses),
                                        cmocka_unit_test(daemon_grammar), cmocka_unit_test(completes), cmocka_unit_test(the_last_switch_counts)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

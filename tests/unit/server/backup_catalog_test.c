@@ -656,7 +656,7 @@ static void a_shared_volume_gets_the_later_set(void **state)
     store(name_of(STORED_INSTANCE, "db", DB, 1), (struct backup_facts){.volumes = 1, .other_volumes = 1});
     const struct restore_choice choice = restore(0);
     assert_days(&choice, 1, 0, 0);
-    assert_note(&choice.objects[OF_WEB].notes, "volume local/data is restored from the backup of 2026-01-02", false);
+    assert_note(&choice.objects[OF_WEB].notes, "volume local/data is restored from the backup of 2026/01/02", false);
     assert_note(&choice.objects[OF_DB].notes, "1 of its volumes did not go", false);
 }
 

@@ -209,25 +209,16 @@ static int expose(struct exposing *in, struct error *err)
     return STATUS_OK;
 }
 
-/* With --address or --port, "list" is the name of an instance. */
 int run_expose(struct cli *cli, struct error *err)
 {
     struct exposing in = {.cli = cli};
     const bool has_address = !str_empty(cli_flag(cli, "expose-address")),
                has_port = cli_flag(cli, "expose-port") != NULL;
-    if (!has_address && !has_port && (str_eq(cli->argv[0], "list") || str_eq(cli->argv[0], "ls"))) {
-        cli->argc--;
-        memmove((void *)cli->argv, (void *)(cli->argv + 1), (size_t)cli->argc * sizeof *cli->argv);
-        return run_expose_list(cli, err);
-    }
     if (!has_address || !has_port) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "%s required, as in --address 192.0.2.50 --port 80:8080",
                          has_address ? "--port is"
                          : has_port  ? "--address is"
                                      : "--address and --port are");
-    }
-    if (cli_flag(cli, "format") != NULL || cli_switch(cli, "all-projects")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "--format and --all-projects are flags of \"expose list\"");
     }
     return end_run(&in, expose(&in, err));
 }

@@ -103,9 +103,6 @@ int run_expose_list(struct cli *cli, struct error *err)
     struct covey_client *client = NULL;
     json_t *exposures = NULL;
     char *name = NULL;
-    if (cli->argc > 1) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "\"expose list\" takes at most one instance");
-    }
     const bool done = cli_check_format(cli, err) == STATUS_OK &&
                       cli_resolve(cli, cli->argc > 0 ? cli->argv[0] : NULL, &client, &name, err) == STATUS_OK &&
                       read_exposures(cli, client, name, &exposures, err) == STATUS_OK &&
