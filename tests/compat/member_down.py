@@ -24,12 +24,13 @@ CRASH = re.compile(r"^panic|^goroutine \d+|Sanitizer|Assertion", re.MULTILINE)
 READS = """access audit doctor files get get-current get-default get-property info list list-allocations list-database
     list-failover list-leases list-tokens logs pull query show show-log sql status top version waitready
     what-if""".split()
-OTHERS = """acknowledge activateifneeded add add-cephfs add-certificate assign attach attach-profile backup block
-    cluster completion confirm console copy create decrypt delete detach detach-profile dump-memory edit enable evacuate
-    exec export expose form generate-certificate import init launch manpage migrate-from monitor mount move override
-    pause promote protect proxy prune publish push rebalance rebuild recover recover-from-quorum-loss refresh rehearse
-    remove remove-host remove-raft-node rename renew replace rescue restart restore resume revoke revoke-token rpc set
-    set-address set-default set-property set-url shell shutdown snapshot start stop switch test try-scriptlet ui unblock
+OTHERS = """acknowledge activateifneeded add add-cephfs add-certificate assign attach attach-profile backup
+    block cluster completion confirm console copy create decrypt delete detach detach-profile dump-memory
+    edit enable evacuate exec export expose form generate-certificate import init launch manpage
+    migrate-from monitor mount move override pause promote protect proxy prune publish push rebalance
+    rebuild recover recover-from-quorum-loss refresh rehearse remove remove-host remove-raft-node rename
+    renew replace rescue restart restore restore-cluster resume revoke revoke-token rpc set set-address
+    set-default set-property set-url shell shutdown snapshot start stop switch test try-scriptlet ui unblock
     unexpose unprotect unset unset-property update update-certificate verify wait webui""".split()
 
 # The arguments of reading commands; the default is none. {instance}, {volume} and {member} are replaced once with an
@@ -157,6 +158,7 @@ def start_cluster() -> HostCluster:
     """LOST has just lost power, and counts as online until wait_until_offline()."""
     use_restic()
     cluster = HostCluster(3, config={"cluster.offline_threshold": "600"})
+    cluster[1].covey("config", "unset", "core.trust_password")  # Incus has no such key.
     cluster.import_image()
     os.mkdir(os.path.join(harness.CURRENT.dir, "nas"))
     script = SETUP.format(directory=harness.CURRENT.dir)
@@ -179,8 +181,9 @@ def run(member: Member, client: str, words: list[str]) -> subprocess.CompletedPr
     """The clients use the local socket, so they need not enter the member's namespaces."""
     variables = {"INCUS_DIR": member.dir, "INCUS_CONF": f"{harness.CURRENT.dir}/incus-conf",
                  "LXD_CONF": f"{harness.CURRENT.dir}/lxc-conf"}
-    return Member.run(member, [program(client) if client == "covey" else client, *words], stdin="", check=False,
-                      env=variables)
+    command = [program(client) if client == "covey" else client, *words]
+    limit = ["timeout", "5"] if command == ["incus", "top"] else []  # it never ends
+    return Member.run(member, limit + command, stdin="", check=False, env=variables)
 
 
 def reading_commands(member: Member, client: str) -> list[str]:

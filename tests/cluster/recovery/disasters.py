@@ -41,7 +41,7 @@ def start_empty(member: Member) -> Member:
     return member.start()
 
 
-def assert_whole(cluster: HostCluster, alias: str = "busybox") -> None:
+def assert_whole(cluster: HostCluster) -> None:
     """Three voters have the same state, the doctor finds nothing, and each member can run a new instance."""
     asked = cluster[1]
     asked.covey("cluster", "wait", "--timeout", str(SECONDS), seconds=2 * SECONDS)
@@ -49,7 +49,7 @@ def assert_whole(cluster: HostCluster, alias: str = "busybox") -> None:
     wait_until(lambda: cluster.role_counts() == (3, 0, 0), SECONDS, "three voters")
     cluster.assert_equal_state(SECONDS)
     for member in cluster:
-        asked.covey("launch", alias, "probe", "--target", member.name)
+        asked.covey("launch", "busybox", "probe", "--target", member.name)
         asked.covey("delete", "--force", "probe")
 
     def is_healthy() -> bool:
@@ -153,7 +153,7 @@ def disaster_damaged_member_is_replaced() -> None:
 
 @test(600)
 def disaster_database_is_restored_on_a_new_host() -> None:
-    """Only the backup is left. It lists an image whose file no longer exists."""
+    """Only the backup is left. It lists a pool and an image whose files no longer exist."""
     first, second = cluster = start_cluster(2)
     backup = os.path.join(harness.CURRENT.dir, "cluster.backup")
     first.covey("profile", "create", "kept", stdin="")
@@ -170,6 +170,12 @@ def disaster_database_is_restored_on_a_new_host() -> None:
         start_empty(member).join(first, "token")
     fails(first, "delete the image and import it again", "launch", "busybox", "web")
     first.covey("image", "delete", "busybox")
+
+    # The first host lacks the disk of its pool, so it is replaced too.
+    wait_until(lambda: cluster.role_counts() == (3, 0, 0), SECONDS, "three voters")
+    first.stop()
+    second.covey("cluster", "remove", "--force", "--yes", first.name)
+    start_empty(first).join(second, "token")
     cluster.import_image()
     assert_whole(cluster)
     assert late.rest.get("/1.0/profiles/kept")["name"] == "kept"
@@ -199,6 +205,7 @@ def disaster_damaged_instance_uses_its_replica() -> None:
     first.covey("delete", "db-lost")
     first.covey("cluster", "restore", home.name, "--force", seconds=2 * SECONDS)
     assert shell(first, "db", "cat /order") == "paid"
+    first.covey("delete", "--force", "db")  # The doctor would advise turning healing on.
     assert_whole(cluster)
 
 
