@@ -36,12 +36,14 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .fix =
              "Repair the network's interfaces and programs on {member}; \"journalctl -u covey\" there has the details.",
          .severity = WARNING_HIGH},
-    [WARNING_POOL_UNAVAILABLE] =
-        {.check = "pool-unavailable",
-         .name = "Storage pool unavailable",
-         .fix = "Attach and mount the source that \"covey storage show {name} --target {member}\" names.",
-         .severity = WARNING_HIGH,
-         .periodic = true},
+    [WARNING_POOL_UNAVAILABLE] = {.check = "pool-unavailable",
+                                  .name = "Storage pool unavailable",
+                                  .fix = "Attach and mount the source that \"covey storage show {name} --target "
+                                         "{member}\" names. " CONDITION_LAST_RESORT
+                                         "If the disk is lost for good, replace the member. That deletes its instances "
+                                         "and volumes that have no other copy.",
+                                  .severity = WARNING_HIGH,
+                                  .periodic = true},
     [WARNING_ADDRESS_UNAVAILABLE] = {.check = "address",
                                      .name = "Address unavailable",
                                      .fix = "Give the host that address and free the port, or choose another with "
@@ -55,8 +57,8 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_REPLICA_STARTED] =
         {.check = "failover",
          .name = "Instance was started from a replica",
-         .fix = "When the former host is back, copy what you need out of the old instance, and delete that instance. "
-                "To close this report without deleting anything, run \"covey warning ack {uuid}\".",
+         .fix = "While the former member is online, copy what you need out of the old instance, and then delete that "
+                "instance. To close this report instead, run \"covey warning ack {uuid}\".",
          .severity = WARNING_MODERATE,
          .names_object = true,
          .event = true},

@@ -129,7 +129,7 @@ static void tell_done(struct story *story)
     if (member->moved.count > 0) {
         story__add_done(story, story->parts[0],
                         arena_printf(story->arena, "covey has moved %s to %s.",
-                                     story__join_names(&member->moved, story->arena),
+                                     name_list_join(&member->moved, story->arena),
                                      member->moved.count == 1 ? "another member" : "other members"));
     }
     if (member->failed_over && member->evacuated) {
@@ -187,7 +187,7 @@ static const char *describe_cost(const struct scene_member *member, struct arena
     if (member->local.count == 0 && member->local_volumes == 0) {
         return "The host can then join again only as a new, empty member.";
     }
-    const char *instances = story__join_names(&member->local, arena);
+    const char *instances = name_list_join(&member->local, arena);
     return arena_printf(arena, "That deletes what exists only there: %s%s%s. Only backups can bring that back.",
                         instances, member->local.count > 0 && member->local_volumes > 0 ? ", and " : "",
                         member->local_volumes > 0 ? volumes : "");
@@ -216,7 +216,7 @@ void absence__conclude(struct story *story)
                                      CONDITION_LAST_RESORT "If %s cannot wait, switch the host off, and run \"covey "
                                                            "replica promote NAME --host-is-off\". That gives up the "
                                                            "changes since the last replica.",
-                                     story__join_names(&member->replicated, arena)));
+                                     name_list_join(&member->replicated, arena)));
     }
     story__add_step(
         story, story->parts[0],

@@ -10,6 +10,8 @@ struct name_list {
     const char **items;
     size_t count;
 };
+/* "a, b and c", or the first names and the number of the others. */
+const char *name_list_join(const struct name_list *names, struct arena *arena);
 
 /* Times are Unix nanoseconds, and 0 if unknown. */
 struct scene_member {

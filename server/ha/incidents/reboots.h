@@ -3,7 +3,8 @@
 #ifndef COVEY_SERVER_HA_INCIDENTS_REBOOTS_H
 #define COVEY_SERVER_HA_INCIDENTS_REBOOTS_H
 
-/* Call in a shutdown that stops the instances, before the evacuation. Blocks for a few seconds at most, and logs a failure. */
+/* Call in a shutdown that stops the instances, before the evacuation. Blocks for a few seconds at most, and logs a
+ * failure. */
 void reboot_announce(void);
 
 #endif

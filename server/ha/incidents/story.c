@@ -21,7 +21,7 @@ static void add_name(struct name_list *names, const char *name, struct arena *ar
     }
 }
 
-const char *story__join_names(const struct name_list *names, struct arena *arena)
+const char *name_list_join(const struct name_list *names, struct arena *arena)
 {
     const size_t shown = names->count <= NAMES_SHOWN ? names->count : NAMES_SHOWN - 1;
     const char *text = "";
@@ -44,7 +44,7 @@ static const char *name_objects(struct part *const *parts, size_t count, struct 
         const char *name = condition_object_name(problem->entity_url, arena);
         add_name(&names, str_empty(name) ? problem->location : name, arena);
     }
-    return story__join_names(&names, arena);
+    return name_list_join(&names, arena);
 }
 
 static const char *kind_name(const struct scene_condition *condition)

@@ -34,8 +34,6 @@ void story__add_next(struct story *story, const char *text);
  * of it, is destructive. */
 void story__add_done(struct story *story, const struct part *part, const char *text);
 void story__add_step(struct story *story, const struct part *part, const char *text);
-/* "a, b and c", or the first names and the number of the others. */
-const char *story__join_names(const struct name_list *names, struct arena *arena);
 
 /* ---- absence.c: for a story with a member ---- */
 /* Sets the title, and adds what covey has done and will do, and the first steps. */

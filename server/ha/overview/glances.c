@@ -10,9 +10,10 @@
 #include <unistd.h>
 
 enum {
-    GLANCE_MS = 1000,
-    ELECTION_MS = 1400, /* the voters have given up a silent leader by then, so one that they still name is only slow */
-    SEARCH_MS = 3000,   /* for a leader, while most voters answer */
+    GLANCE_MS = 800,
+    ELECTION_MS =
+        1400,         /* the voters have given up a silent leader by then, so one that they still name is asked again */
+    SEARCH_MS = 3000, /* for a leader, while most voters answer */
     SEARCH_PAUSE_MS = 100,
     LEADER_MS = 10000,
     MEMINFO_BYTES_MAX = 64 << 10,
@@ -171,7 +172,7 @@ void glances__count_voters(const struct glances *glances, size_t *voters, size_t
     }
 }
 
-static const struct glance *find_member(const struct glances *glances, uint64_t id)
+static struct glance *find_member(const struct glances *glances, uint64_t id)
 {
     for (size_t i = 0; i < glances->count; i++) {
         if (glances->list[i].id == id) {
@@ -182,11 +183,11 @@ static const struct glance *find_member(const struct glances *glances, uint64_t 
 }
 
 /* A member's word about itself goes before that of the others. Members of earlier versions name no leader. */
-static const struct glance *find_named_leader(const struct glances *glances)
+static struct glance *find_named_leader(const struct glances *glances)
 {
-    const struct glance *named = NULL;
+    struct glance *named = NULL;
     for (size_t i = 0; i < glances->count; i++) {
-        const struct glance *member = &glances->list[i];
+        struct glance *member = &glances->list[i];
         const uint64_t leader = member->answer != NULL ? member->answer->leader : 0;
         if (leader == member->id) {
             return member;
@@ -200,12 +201,10 @@ int glances__call_leader(struct glances *glances, const char *method, const Prot
                          ProtobufCMessage **response, struct error *err)
 {
     for (;;) {
-        const struct glance *leader = find_named_leader(glances);
-        const int64_t elapsed_ms = time_mono_ms() - glances->began_ms;
-        const bool is_called = leader != NULL && (leader->answers || elapsed_ms >= ELECTION_MS);
+        struct glance *leader = find_named_leader(glances);
         struct error why = ERROR_INIT;
         size_t voters = 0, answering = 0;
-        if (is_called) {
+        if (leader != NULL && leader->answers) {
             glances->leader = leader;
             const int status = call_member(leader->id, method, request, response, LEADER_MS, glances->arena, &why);
             if (status == STATUS_OK) {
@@ -217,9 +216,13 @@ int glances__call_leader(struct glances *glances, const char *method, const Prot
             }
         }
         glances__count_voters(glances, &voters, &answering);
-        if (elapsed_ms >= SEARCH_MS || (2 * answering <= voters && (leader == NULL || is_called))) {
+        const int64_t elapsed_ms = time_mono_ms() - glances->began_ms;
+        if (elapsed_ms >= SEARCH_MS || 2 * answering <= voters) {
             glances->leader = NULL;
             return error_set(err, STATUS_UNAVAILABLE, "No leader with a quorum answers");
+        }
+        if (leader != NULL && elapsed_ms >= ELECTION_MS) {
+            leader->failure = NULL;
         }
         usleep(SEARCH_PAUSE_MS * 1000);
         ask_members(glances);

@@ -28,7 +28,7 @@ struct glances {
     int64_t began_ms;
 };
 
-/* Asks the members. Blocks for a second if one is silent that does not count as offline. */
+/* Asks the members. Blocks for almost a second if one is silent that does not count as offline. */
 struct glances glances__take(struct arena *arena);
 /* Calls a method of OVERVIEW_PARTS on the leader. Waits for an election only while most voters answer, and fails with
  * UNAVAILABLE without a leader, or with UNIMPLEMENTED if the leader runs an earlier version. */

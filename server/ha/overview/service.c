@@ -12,8 +12,8 @@
 #include <string.h>
 
 enum {
-    ANSWER_MS = 1500,   /* pools that have not answered by then are left out */
-    POOLS_MS_MIN = 300, /* although silent members or an election have used that time up */
+    POOLS_MS = 1500,        /* pools that have not answered by then are left out */
+    POOLS_HURRIED_MS = 250, /* the same if a silent member has taken most of the time, and would take the rest */
     NAME_BYTES_MAX = 256,
 };
 
@@ -212,6 +212,18 @@ static void restrict_status(Covey__V1__ClusterStatus *status, const struct calle
     }
 }
 
+/* The members that have not answered, although they count as online. */
+static struct name_list list_late(const struct glances *glances)
+{
+    struct name_list late = {arena_alloc(glances->arena, (glances->count + 1) * sizeof(void *))};
+    for (size_t i = 0; i < glances->count; i++) {
+        if (glances->list[i].online && !glances->list[i].answers) {
+            late.items[late.count++] = glances->list[i].name;
+        }
+    }
+    return late;
+}
+
 static int get_cluster_status(struct rpc_call *call, const Covey__V1__GetClusterStatusRequest *request,
                               Covey__V1__ClusterStatus **response, struct error *err, void *ud)
 {
@@ -222,8 +234,7 @@ static int get_cluster_status(struct rpc_call *call, const Covey__V1__GetCluster
     Covey__Internal__V1__SurveyClusterRequest question = COVEY__INTERNAL__V1__SURVEY_CLUSTER_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
     struct error why = ERROR_INIT;
-    const int64_t left_ms = glances.began_ms + ANSWER_MS - time_mono_ms();
-    question.pools_ms = left_ms > POOLS_MS_MIN ? left_ms : POOLS_MS_MIN;
+    question.pools_ms = list_late(&glances).count > 0 ? POOLS_HURRIED_MS : POOLS_MS;
     const int asked = glances__call_leader(&glances, "SurveyCluster", &question.base, &answer, &why);
     const ClusterSurvey *survey = asked == STATUS_OK ? (const ClusterSurvey *)answer : NULL;
     Covey__V1__ClusterStatus *status = survey != NULL ? survey->status : arena_alloc(arena, sizeof *status);
@@ -248,7 +259,12 @@ static int get_cluster_status(struct rpc_call *call, const Covey__V1__GetCluster
     }
     complete_members(status, &glances, survey != NULL);
     if (survey != NULL) {
+        const struct name_list late = list_late(&glances);
         count_instances(status, survey, caller, arena);
+        if (late.count > 0) {
+            status->incomplete = arena_printf(arena, "No answer has come from %s, so the numbers may be incomplete.",
+                                              name_list_join(&late, arena));
+        }
     }
     if (restricted) {
         restrict_status(status, caller);

@@ -83,7 +83,7 @@ def incident_of_a_dead_host_ends_by_its_advice():
     assert shown["health"] == "attention" and states(shown)[dead.name] == "offline", shown
     assert '"db" moved to' in incident["lost"][0]["text"] and "moved db to" in incident["done"][0]["text"], incident
     *steps, last = incident["steps"]
-    assert last["destructive"] and "only there: web." in last["text"], last
+    assert last["destructive"] and "only there: db-lost and web." in last["text"], last
     assert not any(step["destructive"] or "replica update" in step["text"] for step in steps), steps
     printed(asked, "status")
     wait_until(lambda: only_incident_has({"member", "quorum"})(asked.rest.get("/1.0/incidents")), SECONDS, "the doctor")

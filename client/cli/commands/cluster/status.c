@@ -53,8 +53,10 @@ static void print_verdict(const json_t *status)
     while (*verdicts[at].health != '\0' && !str_eq(verdicts[at].health, json_text(status, "health"))) {
         at++;
     }
-    printf("The %s %s.\n", is_set(status, "clustered") ? "cluster" : "server", verdicts[at].text);
-    if (*json_text(status, "incomplete") != '\0') {
+    const bool is_incomplete = *json_text(status, "incomplete") != '\0';
+    printf("The %s %s.\n", is_set(status, "clustered") ? "cluster" : "server",
+           is_incomplete && str_eq(verdicts[at].health, "healthy") ? "reports no incident" : verdicts[at].text);
+    if (is_incomplete) {
         printf("%s\n", json_text(status, "incomplete"));
     }
 }
