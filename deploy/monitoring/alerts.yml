@@ -61,4 +61,4 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "covey admin doctor reports a problem of the kind {{ $labels.check }}, with its fix."
+          summary: "covey doctor reports a problem of the kind {{ $labels.check }}, with its fix."

@@ -51,7 +51,7 @@ DIFFERENCES = {
     "Location of a pool": (LXD_ONLY, [r"pool volatile\.initial_source=.*"]),
     "Additional keys": (COVEY_ONLY, [
         r"server (cluster\.healing_threshold|core\.timezone|instances\.[\w.]+)=(?s:.*)",
-        r"server cluster\.(evacuation_parallelism|healing_restore_delay|shutdown_\w+)=.*",
+        r"server cluster\.(evacuation_parallelism|healing_restore_delay|reboot_timeout|shutdown_\w+)=.*",
         r"(server backups\.(concurrency|database\.|target\.|unconfirmed_restore)|volume backups\.).*",
         r"profile (backups\.|placement\.|replica\.|volumes\.|boot\.autorestart|boot\.host_shutdown_action).*",
         r"(profile|volume) protection\.keep_last_contents=.*",
