@@ -158,7 +158,7 @@ static const struct column columns[] = {
     {'M', "MEMORY USAGE%", col_memory_share, true},
     {'N', "PROCESSES", col_processes, true},
     {'u', "CPU USAGE", col_cpu, true},
-    {'x', "EXPOSED", col_exposed, false},
+    {'E', "EXPOSED", col_exposed, false},
 };
 
 /* Fills the column of exposed ports. The default table gets that column if it has such an instance. */

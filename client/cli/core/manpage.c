@@ -90,11 +90,12 @@ static void add_options(struct buf *out, const struct command *command)
 
 static void add_subcommands(struct buf *out, const char *group)
 {
-    buf_puts(out, ".SH COMMANDS\n");
+    const char *heading = ".SH COMMANDS\n";
     for (size_t i = 0; i < command_count; i++) {
         const struct command *command = &command_table[i];
         if (command_word_below(command, group) != NULL) {
-            buf_puts(out, ".TP\n");
+            buf_printf(out, "%s.TP\n", heading);
+            heading = "";
             add_reference(out, command->path, strlen(command->path), " (1)");
             add_line(out, "", command->summary, "");
         }
@@ -116,9 +117,7 @@ static void render_page(struct buf *out, const struct command *command, const ch
     if (*command->aliases != '\0') {
         add_line(out, ".PP\nAliases: ", command->aliases, "");
     }
-    if (command->run == NULL) {
-        add_subcommands(out, command->path);
-    }
+    add_subcommands(out, command->path);
     add_options(out, command);
     if (command->examples != NULL) {
         buf_puts(out, ".SH EXAMPLES\n.EX\n");

@@ -27,7 +27,7 @@
                 "Column letters: n name, s state, 4 IPv4 addresses, 6 IPv6 addresses, t type, S number of snapshots, "
                 "L location, p PID, a architecture, d description, e project, P profiles, l last used, c created, b "
                 "storage pool, f and F base image (short and full fingerprint), D disk usage, m and M memory usage "
-                "(bytes and percent), N number of processes, u CPU usage, x exposed ports. A column can also show "
+                "(bytes and percent), N number of processes, u CPU usage, E exposed ports. A column can also show "
                 "a configuration key or a device option: [config:|devices:]KEY[:HEADER][:WIDTH].",
  .examples = "covey list status=running location=node1\n"
              "covey list -c ns4,limits.memory:MEMORY --format csv"},

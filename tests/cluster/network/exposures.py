@@ -33,7 +33,7 @@ def check_views(member: Member) -> None:
     endpoint = f"{ADDRESS}:{PORT}"
     assert f"Exposed:\n  {endpoint} leads to port {PORT}\n" in member.covey("info", "web").stdout
     assert endpoint in member.covey("list").stdout and "EXPOSED" not in member.covey("list", "idle").stdout
-    assert member.covey("list", "-f", "csv", "-c", "nx").stdout == f"idle,\nweb,{endpoint}\n"
+    assert member.covey("list", "-f", "csv", "-c", "nE").stdout == f"idle,\nweb,{endpoint}\n"
     assert ADDRESS not in member.covey("list", "-f", "csv").stdout + member.covey("list", "-f", "json").stdout
     row = f"{endpoint},web,{PORT},{NAME},online\n"
     wait_until(lambda: member.covey("expose", "list", "-f", "csv").stdout == row, SECONDS, "a healthy port")
