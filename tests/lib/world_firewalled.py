@@ -1,6 +1,6 @@
 """The world "firewalled": each host with a network namespace of its own has ufw's default rules, Docker's forward
-policy, and no br_netfilter. Its administrator has opened the manual's ports, and allows each bridge as the manual says
-before the scenario creates it."""
+policy, and no br_netfilter. Its administrator has opened the manual's ports, and allows each bridge and each overlay's
+port before the scenario uses it."""
 import re
 import threading
 from typing import Any
@@ -21,7 +21,8 @@ class Firewalled(worlds.World):
     def __init__(self) -> None:
         self.lock = threading.Lock()
         self.hosts: dict[str, HostFirewall] = {}
-        self.bridges = {"coveynet0", "lxdbr0"}  # the default names
+        self.commands = [*(f"ufw allow {port}" for port in PORTS), "ufw allow proto esp from any",
+                         *bridge_commands("coveynet0"), *bridge_commands("lxdbr0")]
 
     def host_created(self, cluster: Any, index: int, namespace: str) -> None:
         host = HostFirewall(namespace)
@@ -29,32 +30,43 @@ class Firewalled(worlds.World):
         host.enable_ufw()
         host.start_docker(with_bridges=False)
         with self.lock:
-            host.ufw(*(f"ufw allow {port}" for port in PORTS), "ufw allow proto esp from any",
-                     *(command for name in self.bridges for command in bridge_commands(name)))
+            host.ufw(*self.commands)
             self.hosts[namespace] = host
 
-    def _allow(self, name: object) -> None:
+    def _allow(self, name: object, tunnel_port: object) -> None:
+        commands = bridge_commands(name) if isinstance(name, str) and re.fullmatch(NAME, name, re.ASCII) else []
+        if re.fullmatch(r"[1-9]\d{3}", str(tunnel_port)):
+            commands.append(f"ufw allow {tunnel_port}/udp")
         with self.lock:
-            if isinstance(name, str) and re.fullmatch(NAME, name, re.ASCII) and name not in self.bridges:
-                self.bridges.add(name)
+            if new := [command for command in commands if command not in self.commands]:
+                self.commands += new
                 for host in self.hosts.values():
-                    host.ufw(*bridge_commands(name))
+                    host.ufw(*new)
+
+    def _allow_network(self, network: Any) -> None:
+        if isinstance(network, dict):
+            config = network.get("config")
+            self._allow(network.get("name"), config.get("overlay.port") if isinstance(config, dict) else None)
 
     def request(self, method: str, path: str, body: Any) -> tuple[str, str, Any]:
-        if method == "POST" and re.fullmatch(r"/1\.0/networks(/[^/]+)?", path.partition("?")[0]) \
-                and isinstance(body, dict):
-            self._allow(body.get("name"))
+        if re.fullmatch(r"/1\.0/networks(/[^/]+)?", path.partition("?")[0]):
+            self._allow_network(body)
         return method, path, body
 
     def command(self, words: Any, stdin: Any) -> tuple[Any, Any]:
-        if found := re.search(r" network (?:create|rename \S+) (\S+)", " ".join(map(str, words))):
-            self._allow(found.group(1))
+        line = " ".join(map(str, words))
+        name, port = re.search(r" network (?:create|rename \S+) (\S+)", line), re.search(r"overlay\.port.(\d+)", line)
+        self._allow(name and name.group(1), port and port.group(1))
         return words, stdin
 
     def preseed(self, document: Any) -> Any:
         for network in document.get("networks") or ():
-            self._allow(network.get("name"))
+            self._allow_network(network)
         return document
+
+    def host_text(self, text: str) -> str:
+        """Scenarios expect only covey's tables in `nft list tables`."""
+        return re.sub(r"^table ip6? filter\n", "", text, flags=re.MULTILINE)
 
 
 WORLD = Firewalled()
