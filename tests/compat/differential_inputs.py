@@ -91,6 +91,7 @@ SERVER = {
     # Both refuse these, because a single key is no complete receiver.
     **each(("text",), " ".join(f"alerts.receiver.ops.{key}" for key in (
         "ca_cert from interval password security server severity to token type url username").split())),
+    "cluster.reboot_timeout": ("2", "-1"),
     "backups.target.off.addressing": ("virtual-host", "dns"),
     "backups.target.off.bandwidth_limit": ("10MiB", "fast"),
     "backups.target.off.directory": ("/mnt/backups", "backups"),

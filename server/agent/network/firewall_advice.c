@@ -320,9 +320,13 @@ static struct texts find_entrances(const struct inquiry *inquiry, const struct s
     return owner;
 }
 
-/* `traffic` has all but the source. One peer that cannot connect is enough. */
+/* `traffic` has all but the source. One peer that cannot connect is enough. Only a tunnel has a fixed source; other
+ * traffic may come from any address of the peer's subnet. */
 static void examine_peers(struct inquiry *inquiry, const struct firewall_needs *needs, struct traffic traffic)
 {
+    const bool has_exact_source =
+        str_eq(traffic.packet.protocol, "esp") ||
+        (str_eq(traffic.packet.protocol, "udp") && traffic.packet.destination_port == needs->tunnel_port);
     bool has_peer = false;
     for (size_t i = 0; i < needs->peer_count; i++) {
         traffic.packet.source = known_address(needs->peers[i]);
@@ -330,7 +334,7 @@ static void examine_peers(struct inquiry *inquiry, const struct firewall_needs *
             continue;
         }
         has_peer = true;
-        if (str_eq(traffic.packet.protocol, "tcp")) { /* the peer may connect from another address of its subnet */
+        if (!has_exact_source) {
             traffic.packet.source.prefix = traffic.packet.ipv6 ? 64 : 24;
         }
         if (examine(inquiry, &traffic)) {

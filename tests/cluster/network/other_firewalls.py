@@ -106,6 +106,7 @@ def form_opens_other_firewalls():
         host.set_br_netfilter(False)
         host.enable_ufw()
         host.start_docker()
+        host.run("iptables", "-A", "ufw-user-input", "-s", "192.168.1.0/24", "-j", "ACCEPT")  # another subnet
     before = [state(member) for member in cluster.members]
 
     first = unattended(one, "--expect", "2", "--yes", "--member-address", one.host)

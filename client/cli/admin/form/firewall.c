@@ -32,6 +32,9 @@ void form_firewall_warn_of_session(struct form *form)
         form->member_address != NULL ? ip_parse(form->member_address, 0, &own) : own_address_default(&own);
     json_t *request = json_pack("{s:s, s:i}", "address", is_known ? ip_text(&own, 0, &form->arena) : "",
                                 "discovery_port", form->first_address == NULL ? FORM_PORT : 0);
+    if (is_known && form->first_address == NULL) { /* hosts that use discovery are in this host's subnet */
+        json_object_set_new(request, "peers", json_pack("[O]", json_object_get(request, "address")));
+    }
     union ip_address session;
     if (!form->joining) {
         const bool is_given = form->first_address != NULL && ip_parse(form->first_address, FORM_PORT, &session);
