@@ -62,7 +62,8 @@ bool ceph_quorum_survives_removal(const struct ceph_state *state, uint64_t leavi
 /* ---- faults.c ---- */
 
 #define CEPH_SILENT_FIX                                                                                                \
-    "Start the hosts, and run \"systemctl start ceph.target\" on each. If most monitors are lost for good, follow "    \
+    "Start the hosts, and run \"systemctl start --all 'ceph-*.target'\" on each. If most monitors are lost for good, " \
+    "follow "                                                                                                          \
     "\"Lost monitors and hosts\" in the manual's page on Ceph."
 
 const struct ceph_host *ceph_hosts_find(const struct ceph_hosts *hosts, uint64_t member); /* NULL for 0 */

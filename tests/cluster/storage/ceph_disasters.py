@@ -100,11 +100,13 @@ def all_hosts_shut_down(lab):
 
 def network_is_late(lab):
     """Ceph's own unit gives the monitor five starts."""
-    addresses = {host: host.addresses("eth0") for host in lab}
+    addresses = {}
     for host in lab:
+        host.boot(systemd=False)
+        addresses[host] = host.addresses("eth0")
         for address in reversed(addresses[host]):
             host.shell("ip", "address", "delete", address, "dev", "eth0")
-        host.boot()
+        host.start_systemd()
 
     def restarts(host):
         return int(host.systemctl("show", "-P", "NRestarts", "ceph-mon@*").stdout or 0)
@@ -175,7 +177,10 @@ def all_monitors_are_lost(lab):
         follow_manual(host, "update-mon-db")
     follow_manual(lab[3], "ceph-monstore-tool")
     for host in lab:
-        run_as_root(host, "systemctl start ceph.target")
+        run_as_root(host, "systemctl start --all 'ceph-*.target'")
+    for host in lab:
+        host.wait_ready()
+    lab.wait_online(SECONDS)
     change(lab[1], "add", "node1=/dev/sdb", "--yes")
     (command,) = advice(lab[1], "do not know the file system")
     run_as_root(lab[1], command + " --yes")
