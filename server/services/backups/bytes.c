@@ -7,6 +7,7 @@
 #include "server/agent/transfer/backup_files.h"
 #include "server/agent/transfer/uploaded_disk.h"
 #include "server/cluster/members.h"
+#include "server/cluster/offline.h"
 #include "server/core/base/bytes.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
@@ -44,8 +45,7 @@ int locate_backup(struct rpc_call *call, const Covey__Internal__V1__LocateBackup
         return (int)err->code;
     }
     if (!member_online(the_daemon, in.backup->member)) {
-        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE,
-                             "The cluster member that has the backup is offline");
+        return member_refuse_offline(err, in.backup->member, "The cluster member that has the backup is offline");
     }
     Covey__Internal__V1__LocateBackupResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__internal__v1__locate_backup_response__init(out);

@@ -2,6 +2,7 @@
 #include "set.h"
 
 #include "server/cluster/members.h"
+#include "server/cluster/offline.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/base/timestamp.h"
@@ -191,8 +192,9 @@ static int check_request(struct backup_request *in, ProtobufCMessage *stored, st
         return (int)err->code;
     }
     if (!member_online(the_daemon, in->owner.member)) {
-        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE,
-                             "The cluster member that has \"%s\" is offline", in->owner.name);
+        return member_refuse_offline(
+            err, in->owner.member,
+            arena_printf(in->arena, "The cluster member that has \"%s\" is offline", in->owner.name));
     }
     return codec_set_text(stored, "compression_algorithm", in->compression, in->arena, err);
 }

@@ -5,6 +5,7 @@
 #include "routes.h"
 
 #include "server/cluster/members.h"
+#include "server/cluster/offline.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/operations/typed.h"
@@ -82,8 +83,7 @@ int image_make(struct op *op, uint64_t member, const struct image_work *work, co
 {
     *facts = NULL;
     if (!member_online(the_daemon, member)) {
-        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE,
-                             "The cluster member that has to create the image is offline");
+        return member_refuse_offline(err, member, "The cluster member that has to create the image is offline");
     }
     struct rpc_channel *channel = member_channel(the_daemon, member, err);
     if (channel == NULL) {

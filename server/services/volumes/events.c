@@ -3,6 +3,7 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/cluster/offline.h"
 #include "server/core/events/events.h"
 
 enum { ABOUT_MS = 60000 };
@@ -38,7 +39,7 @@ int volume_about(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume,
     Covey__Internal__V1__VolumeDescription *answer = NULL;
     *about = NULL;
     if (!member_online(the_daemon, member)) {
-        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "The member of the volume is offline");
+        return member_refuse_offline(err, member, "The member of the volume is offline");
     }
     int status = agent_get_volume_description(to_agent(member, arena, ABOUT_MS), volume, &answer, err);
     if (status == STATUS_OK) {

@@ -9,6 +9,7 @@
 #include "server/agent/system/limits.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/cluster/offline.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
@@ -102,8 +103,9 @@ static int locate_volume(struct rpc_call *call, const Covey__Internal__V1__Locat
                          "Storage volume \"%s\" is being moved or changed: try again afterwards", in.volume->name);
     }
     if (!member_online(the_daemon, in.volume->member)) {
-        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE,
-                             "The cluster member that has storage volume \"%s\" is offline", in.volume->name);
+        return member_refuse_offline(
+            err, in.volume->member,
+            arena_printf(in.arena, "The cluster member that has storage volume \"%s\" is offline", in.volume->name));
     }
     Covey__Internal__V1__LocateVolumeResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__internal__v1__locate_volume_response__init(out);
