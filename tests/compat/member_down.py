@@ -54,7 +54,7 @@ ARGUMENTS = {
     "cluster group show": ["default"],
     "cluster info": ["!{member}"],
     "cluster show": ["{member}"],
-    "cluster what-if": ["", "{member}"],
+    "cluster what-if": ["{member}"],
     "config device get": ["!{instance} data path"],
     "config device list": ["!{instance}"],
     "config device show": ["!{instance}"],
@@ -106,7 +106,7 @@ ARGUMENTS = {
     "storage volume get": ["default {volume} user.note"],
     "storage volume info": ["!default {volume}", "!default container/{instance}"],
     "storage volume list": ["default"],
-    "storage volume show": ["default {volume}", "default {volume}/snap0", "default container/{instance}"],
+    "storage volume show": ["default {volume}", "default container/{instance}"],
     "storage volume snapshot list": ["default {volume}"],
     "storage volume snapshot show": ["default {volume}/snap0"],
     "warning show": ["{warning}"],
@@ -118,7 +118,7 @@ WITHOUT_OBJECTS = {
     "network peer get": "net0 x x", "network peer list": "net0", "network peer show": "net0 x",
     "storage bucket get": "default x x", "storage bucket key list": "default x", "storage bucket list": "default",
     "storage bucket key show": "default x x", "storage bucket show": "default x"}
-REPORT_PROBLEMS = ("admin doctor", "doctor", "status", "cluster what-if")  # with their exit status
+REPORT_PROBLEMS = ("admin doctor", "audit", "doctor", "status", "cluster what-if")  # with their exit status
 AVAILABLE = {"instance": "here", "volume": "here-data", "member": "node2"}
 ON_LOST = {"instance": "away", "volume": "away-data", "member": LOST}
 
