@@ -125,7 +125,7 @@ static void add_effects(struct story *story, struct part *const *parts, size_t c
         arena_printf(story->arena, "%s: %s", kind_name(parts[0]->condition), name_objects(parts, count, story->arena)));
 }
 
-/* Failovers say what was lost, or else what covey has done. */
+/* Failovers say what was lost, or else what covey has done. Their fixes become one step. */
 static void add_failovers(struct story *story, struct part *const *parts, size_t count)
 {
     struct part **lost = arena_alloc(story->arena, count * sizeof(void *));
@@ -140,6 +140,14 @@ static void add_failovers(struct story *story, struct part *const *parts, size_t
     }
     add_descriptions(story, FACTS(story, lost), lost, lost_count);
     add_descriptions(story, FACTS(story, done), saved, saved_count);
+    if (lost_count == 1) {
+        story__add_step(story, lost[0], lost[0]->condition->problem->fix);
+    } else if (lost_count > 1) {
+        story__add_step(story, lost[0],
+                        "While the former member is online, copy what you need out of the old instances, and then "
+                        "delete those instances. To close these reports instead, acknowledge their warnings, which "
+                        "\"covey warning list\" shows.");
+    }
     if (story->incident->n_failed == 0) {
         add_fact(story, FACTS(story, failed), parts[0], "",
                  arena_printf(story->arena, "%s was unavailable, so %s failed over.",
@@ -295,7 +303,9 @@ static void tell_kind(struct story *story, struct part *const *parts, size_t cou
     const struct condition_kind *kind = condition_kind(parts[0]->condition->kind);
     if (parts[0]->condition->kind == WARNING_REPLICA_STARTED) {
         add_failovers(story, parts, count);
-    } else if (parts[0] == story->parts[0]) {
+        return;
+    }
+    if (parts[0] == story->parts[0]) {
         add_descriptions(story, FACTS(story, failed), parts, count);
     } else {
         add_effects(story, parts, count);

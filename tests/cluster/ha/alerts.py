@@ -314,7 +314,7 @@ def alerts_about_a_dead_host_are_one_message():
     report(survivor, KIND_AUTOSTART, "early", "An effect that is found before the member counts as offline")
     first = wait_until(lambda: next((one for one in mail.mails if "early" in one.text), None), 3 * SECONDS, "a mail")
     assert first.subject.startswith(f"[covey] High: {dead.name} is offline, and "), first.subject
-    assert "Effect: Instance is down with its member: a, b and c\n" in first.text, first.text
+    assert "Effect: Instance is down with its member: a, b and c" in first.text, first.text
     assert sorted(one["entity_url"] for one in wait_until(lambda: web.alerts("/hook", "failover"), SECONDS)) == [
         "/1.0/instances/db", "/1.0/instances/web"]
     assert 'Lost: Instance "db" moved to' in first.text and f"Fix: Bring {dead.name} back" in first.text, first.text

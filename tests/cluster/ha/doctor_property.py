@@ -49,7 +49,8 @@ def read(path):
 def every_condition_has_a_fault_and_a_row_in_the_manual():
     kinds = sorted(re.findall(r'\.check = "(.+)",\s+\.name = "(.+)",', read("server/model/conditions.c")))
     assert len(kinds) == len(re.findall(r"^    WARNING_\w+ = ", read("server/model/conditions.h"), re.M)) > 0, kinds
-    rows = sorted(re.findall(r"^\| `([a-z-]+)` \| (.+?) \|", read("docs/reference/conditions.md"), re.M))
+    table = read("docs/reference/conditions.md").partition("\n## ")[0]
+    rows = sorted(re.findall(r"^\| `([a-z-]+)` \| (.+?) \|", table, re.M))
     assert rows == kinds, set(rows) ^ set(kinds)
     without = {check for check, _ in kinds} ^ {check for one in load_faults() for check in one.checks}
     assert not without, f"kinds without a fault, or faults without a kind: {sorted(without)}"
