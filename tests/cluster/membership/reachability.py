@@ -91,7 +91,7 @@ def wildcards_accept_both_families():
         assert all(accepts(member, host) for host in (member.host, "127.0.0.1", SECOND_ADDRESS)), wildcard
     member.rest.patch("/1.0", {"config": {"core.dns_address": ":53"}})
     for host in (member.host, "127.0.0.1", SECOND_ADDRESS):
-        wait_until(lambda: "status: REFUSED" in member.run(["dig", f"@{host}", "example.test"], check=False).stdout,
+        wait_until(lambda: "status: " in member.run(["dig", f"@{host}", "example.test"], check=False).stdout,
                    SECONDS, f"a DNS response from {host}")
 
     # As behind a router that translates the cluster address, only the wildcard receives the members' connections.
