@@ -1,11 +1,13 @@
 """Other programs' firewalls in the network namespace of a test's host, and the commands that open them.
 
 ufw and Docker are represented by iptables rules with the effect of their defaults, in chains with their names."""
+import os
 import re
 import shlex
 import subprocess
 
 SECONDS = 60
+HAS_BR_NETFILTER = os.path.exists("/proc/sys/net/bridge")
 FAMILIES = {"iptables": "ufw", "ip6tables": "ufw6"}
 REPLIES = "-m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT"
 DOCKER_BRIDGES = {"docker0": "172.17.0.1/16", "br-5f3c1d2e9a7b": "172.18.0.1/16"}  # the second is a Compose project's
@@ -27,8 +29,8 @@ class HostFirewall:
 
     def set_br_netfilter(self, on: bool) -> None:
         """A host without the module behaves like one with its switches off."""
-        self.run("sh", "-ec", "for file in /proc/sys/net/bridge/bridge-nf-call-ip*tables; do "
-                              f"[ {int(on)} = 0 -a ! -e $file ] || echo {int(on)} >$file; done")
+        if on or HAS_BR_NETFILTER:
+            self.run("tee", *(f"/proc/sys/net/bridge/bridge-nf-call-{name}" for name in FAMILIES), stdin=f"{int(on)}\n")
 
     def enable_ufw(self) -> None:
         """Drops incoming and routed packets, except replies, ICMP and SSH."""

@@ -4,7 +4,7 @@ import json
 import socket
 import types
 
-from firewalls import HostFirewall
+from firewalls import HAS_BR_NETFILTER, HostFirewall
 from harness import busybox_image, main, refused, test, wait_until
 from namespaces import inside
 from host_cluster import HostCluster, pid_of, run_inside
@@ -180,7 +180,7 @@ def check_br_netfilter(member, packets):
     member.lxc("start", "c3")
     wait_for_route(member, "c3")
     member.rest.patch("/1.0/networks/br0", {"config": {"ipv4.nat": "true"}})
-    for module in (False, True):
+    for module in (False, True) if HAS_BR_NETFILTER else (False,):
         HostFirewall(member.namespace).set_br_netfilter(module)
         member.lxc("config", "device", "add", "c1", "web", "proxy", "nat=true", f"listen=tcp:{member.host}:81",
                    f"connect=tcp:{OWN}:8080")

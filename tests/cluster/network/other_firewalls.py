@@ -1,11 +1,11 @@
 """covey names the commands that open a host's other firewall, and real packets pass once they have been run."""
 import re
 
-from firewalls import HostFirewall
+from firewalls import HAS_BR_NETFILTER, HostFirewall
 from forming import assert_formed, state, unattended
-from harness import main, test
+from harness import main, test, wait_until
 from host_cluster import pid_of
-from overlay_cluster import OUTSIDE, OverlayCluster, Place
+from overlay_cluster import OUTSIDE, SECONDS, OverlayCluster, Place
 
 BRIDGE, GATEWAY, PUBLISHED = "lan", "10.99.0.1", "10.97.0.1"  # nft needs quotes around some names without a digit
 PLAIN_NFTABLES = """table inet filter {
@@ -23,8 +23,14 @@ PLAIN_NFTABLES = """table inet filter {
 """
 
 
-def findings(member, check="firewall"):
-    return [one for one in member.rest.get("/1.0/cluster/problems") if one["check"] == check]
+def expect(member, count, check="firewall"):
+    """Returns the doctor's problems of this kind once it has so many. A check that times out keeps its last result."""
+    def listed():
+        found = [one for one in member.rest.get("/1.0/cluster/problems") if one["check"] == check]
+        if len(found) != count:
+            raise ValueError(found)
+        return [found]
+    return wait_until(listed, SECONDS, f"{count} problems of the kind {check}", every=0.5)[0]
 
 
 def place_of(member, name, address):
@@ -56,18 +62,20 @@ def doctor_opens_other_firewalls():
     web.run("ip", "route", "add", "default", "via", GATEWAY)
     member.covey("network", "forward", "create", BRIDGE, PUBLISHED, f"target_address={web.ipv4}")
     cluster.outside.run("ip", "route", "add", PUBLISHED, "via", member.host)
-    assert not findings(member) and not findings(member, "forwarding")
+    expect(member, 0)
 
     def check(*words):
-        blocked, = findings(member)
+        blocked, = expect(member, 1)
         assert all(word in f"{blocked['description']} {blocked['fix']}" for word in words), blocked
         assert blocked["entity_url"] == f"/1.0/networks/{BRIDGE}" and web.attempt(cluster.outside, seconds=0.3) is None
-        unpublished, = findings(member, "forwarding")
+        unpublished, = expect(member, 1, "forwarding")
         host.follow(blocked["fix"])
-        assert not findings(member) and web.lease("eth1") == web.ipv4 and web.resolve("web.lxd") == [web.ipv4]
+        expect(member, 0)
+        assert web.lease("eth1") == web.ipv4 and web.resolve("web.lxd") == [web.ipv4]
         assert web.reach(cluster.outside) == member.host
         host.follow(unpublished["fix"])
-        assert not findings(member, "forwarding") and cluster.outside.reach(web, PUBLISHED) == OUTSIDE
+        expect(member, 0, "forwarding")
+        assert cluster.outside.reach(web, PUBLISHED) == OUTSIDE
 
     host.enable_ufw()
     check("(ufw) blocks DHCP requests, DNS queries and outgoing connections", f'"ufw allow in on {BRIDGE}"')
@@ -79,15 +87,19 @@ def doctor_opens_other_firewalls():
         host.start_docker(program)
         check("(Docker's rules) blocks outgoing connections", f'"{program} -I DOCKER-USER -o {BRIDGE} -j ACCEPT"')
 
+    if not HAS_BR_NETFILTER:
+        return
     # Docker loads br_netfilter, and then also stands between the instances on a bridge that covey does not manage.
     member.shell("ip", "link", "add", "own0", "up", "type", "bridge")
     one, two = (launch(member, f"c{n}", f"10.96.0.{n}", {"nictype": "bridged", "parent": "own0"}) for n in (1, 2))
-    assert one.reach(two) == one.ipv4 and not findings(member)
+    expect(member, 0)
+    assert one.reach(two) == one.ipv4
     host.set_br_netfilter(True)
-    blocked, = findings(member)
+    blocked, = expect(member, 1)
     assert "bridged traffic on own0" in blocked["description"] and one.attempt(two, seconds=0.3) is None, blocked
     host.follow(blocked["fix"])
-    assert one.reach(two) == one.ipv4 and not findings(member)
+    expect(member, 0)
+    assert one.reach(two) == one.ipv4
     assert web.reach(web, PUBLISHED), "its port was set up without br_netfilter"
 
 
@@ -126,12 +138,12 @@ def form_opens_other_firewalls():
     for command in commands:
         assert "firewall" not in command.ends(0).text, command.text
     assert_formed(cluster.members, one.rest.get("/1.0/storage-pools/local")["driver"])
-    assert not findings(one)
+    expect(one, 0)
     check_instances(cluster)
 
     for rule in (("tcp", "--dport", "8443"), ("udp", "--dport", "4789")):
         hosts[two.name].run("iptables", "-I", "ufw-user-input", "-p", *rule, "-j", "RETURN")
-    found = sorted(problem["fix"] for problem in findings(two) if problem["location"] == two.name)
+    found = sorted(problem["fix"] for problem in expect(two, 2) if problem["location"] == two.name)
     assert found == [f'Run "ufw allow {port}" on that host.' for port in ("4789/udp", "8443/tcp")], found
 
 
