@@ -77,7 +77,7 @@ def check_optimized_backup(member):
     assert b"btrfs-stream" in content and b"qemu.state" not in content
 
 
-def check_failover(host, other):
+def check_failover(cluster, host, other):
     """The replica of v1 is older than its stateful stop, and that of v2 is newer."""
     other.rest.patch("/1.0", {"config": {"cluster.offline_threshold": "10", "cluster.healing_threshold": "10"}})
     other.covey("snapshot", "v1", "warm", "--stateful")
@@ -86,11 +86,12 @@ def check_failover(host, other):
         other.covey("config", "set", name, "replica.members=1", "replica.schedule=0 0 1 1 *")
         wait_until(lambda name=name: other.rest.get(f"/1.0/instances/{name}/replicas"), SECONDS, "the first replica")
     other.covey("snapshot", "v1", "unsent", "--stateful")
-    other.covey("stop", "v1", "--stateful")
-    assert counted_states(other) == 4
-    check_optimized_backup(other)
-    host.kill()
-    wait_until(lambda: all(get(other, name)["location"] != host.name for name in NAMES), SECONDS, "the failover")
+    with waiting_at(cluster.leader(), "replica:fetched", lambda: other.covey("stop", "v1", "--stateful")):
+        assert counted_states(other) == 4
+        check_optimized_backup(other)
+        host.kill()
+    wait_until(lambda: get(other, "v2")["location"] != host.name, SECONDS, "the failover")
+    other.covey("replica", "promote", "v1", "--force", "--host-is-off", seconds=SECONDS)  # its replica misses the stop
     wait_until(lambda: (stateful(other), counted_states(other)) == (["v2"], 2), SECONDS, "the records of v2 and warm")
     assert not get(other, "v1-lost")["stateful"] and not get(other, "v2-lost")["stateful"]
     for name in NAMES:
@@ -115,6 +116,8 @@ def saved_state_through_shutdowns_and_failover():
     speed_up()
     cluster = Cluster(3)
     host, other = cluster[3], cluster[1]
+    for member in cluster:
+        allow_crashes(member)
     machines.allow_emulation(*cluster)
     config = machines.BIOS | {"limits.memory": str(MEMORY), "boot.host_shutdown_action": "stateful-stop",
                               "boot.autostart": "false"}
@@ -126,7 +129,7 @@ def saved_state_through_shutdowns_and_failover():
         start_paused(other, name)
     check_shutdown_with_leader(cluster, host, other)
     check_shutdown_without_leader(cluster, host, other)
-    check_failover(host, other)
+    check_failover(cluster, host, other)
     check_snapshots_of_lost_copy(host, other)
 
 
