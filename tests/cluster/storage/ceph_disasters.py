@@ -178,8 +178,6 @@ def all_monitors_are_lost(lab):
     follow_manual(lab[3], "ceph-monstore-tool")
     for host in lab:
         run_as_root(host, "systemctl start --all 'ceph-*.target'")
-    for host in lab:
-        host.wait_ready()
     lab.wait_online(SECONDS)
     change(lab[1], "add", "node1=/dev/sdb", "--yes")
     (command,) = advice(lab[1], "do not know the file system")
