@@ -9,9 +9,9 @@ const EXPECTED = ["#/instances/default/away/", "#/instances/default/here/", "/no
 /** Waits until the screen has all of its responses, and returns its links. */
 async function visit(page, hash, pending) {
   await page.evaluate(async (wanted) => {
-    location.hash = wanted;
-    await new Promise((resolve) => setTimeout(resolve)); // after the event of the change
-    await new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)));
+    globalThis.location.hash = wanted;
+    await new Promise((resolve) => globalThis.setTimeout(resolve)); // after the event of the change
+    await new Promise((resolve) => globalThis.requestAnimationFrame(() => globalThis.requestAnimationFrame(resolve)));
   }, hash);
   await until(async () => (await page.getByText("Loading…").count()) === 0 && pending.size === 0);
   return page.locator("a[href^='#/']").evaluateAll((all) => all.map((one) => one.getAttribute("href")));
