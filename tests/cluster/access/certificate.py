@@ -39,6 +39,7 @@ def installed(member):
 
 def presented(member):
     host, port = member.core_address.rsplit(":", 1)
+    host = host.strip("[]")
     return fingerprint(ssl.get_server_certificate((host, int(port))))
 
 

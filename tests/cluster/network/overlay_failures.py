@@ -21,7 +21,8 @@ def wait_offline(asked, member):
 def assert_works(cluster, instances):
     """Traffic, NAT, DHCP and DNS work for all of these instances."""
     for one in instances.values():
-        assert one.lease() == one.ipv4 and one.reach(cluster.outside) != "rejected"
+        assert one.lease() == one.ipv4
+        assert ":" in cluster[1].host or one.reach(cluster.outside) != "rejected"  # NAT needs a host with IPv4
         for name, other in instances.items():
             one.wait_for_name(f"{name}.lxd", [other.ipv4])
             assert other is one or one.reach(other) == one.ipv4
@@ -197,13 +198,16 @@ def overlay_follows_members():
     third.shell("ip", "link", "set", "dev", "eth0", "mtu", "1400")
     cluster.outside.run("ip", "link", "set", "dev", "port3", "mtu", "1500")
     third.join(first)
+    headers = 70 if ":" in first.host else 50
+    mtu = 1400 - headers
     wait_until(lambda: NAME in third.interfaces() and third.dns(NAME) and
-               [tunnel(member).mtu for member in cluster] == [1350] * 3, SECONDS, "the smaller MTU on all members")
+               [tunnel(member).mtu for member in cluster] == [mtu] * 3, SECONDS, "the smaller MTU on all members")
     c3 = cluster.launch("c3", third)
-    assert c3.link("eth0")["mtu"] == 1350 and c1.reach(c3, size=50000) == c1.ipv4 and c3.resolve("c2") == [c2.ipv4]
+    assert c3.link("eth0")["mtu"] == mtu and c1.reach(c3, size=50000) == c1.ipv4 and c3.resolve("c2") == [c2.ipv4]
     first.lxc("delete", "-f", "c3")
     first.rest.delete(f"/1.0/cluster/members/{third.name}")
-    wait_until(lambda: destinations(first) == [second.host] and tunnel(first).mtu == 1450, SECONDS, "the departure")
+    wait_until(lambda: destinations(first) == [second.host] and tunnel(first).mtu == 1500 - headers, SECONDS,
+               "the departure")
     assert third.host not in first.shell("nft", "list", "table", "inet", f"covey_{NAME}")
     wait_until(lambda: third.interfaces() == {"lo", "eth0"} and not third.tables(), SECONDS, "a clean former member")
     assert_works(cluster, {"c1": c1, "c2": c2})
