@@ -15,17 +15,11 @@ import { useResource } from "./data/resource";
 import { administers, operates, permissions, viewsServer } from "./data/roles";
 import { interruptedLink, link, route } from "./data/route";
 import {
-  continuationLink,
   identity,
   isAdministrator,
-  isDown,
-  isOwnMemberDown,
   logOut,
   loginDelay,
   loginError,
-  members,
-  otherMembers,
-  outage,
   selectedProject,
   server,
   startSession,
@@ -33,6 +27,7 @@ import {
   watchCluster,
   watchPermissions,
 } from "./data/session";
+import { StatusProvider } from "./data/status";
 import { useStore } from "./data/store";
 import type { Identity, Project } from "./data/types";
 import { forgetEdits } from "./data/unsaved";
@@ -41,6 +36,7 @@ import { ActivityScreen, OperationsBar } from "./screens/activity";
 import { AlertsScreen } from "./screens/alerts";
 import { AuditScreen } from "./screens/audit";
 import { BackupsScreen } from "./screens/backups";
+import { Banner } from "./screens/banner";
 import { ClusterScreen } from "./screens/cluster/cluster";
 import { ImagesScreen } from "./screens/images";
 import { InstanceScreen } from "./screens/instance/instance";
@@ -53,7 +49,7 @@ import { ProjectsScreen } from "./screens/projects";
 import { RolesScreen } from "./screens/roles";
 import { SettingsScreen } from "./screens/settings";
 import { StorageScreen } from "./screens/storage/storage";
-import { WarningsBanner, WarningsScreen } from "./screens/warnings";
+import { WarningsScreen } from "./screens/warnings";
 import "./style.css";
 
 interface Section {
@@ -177,35 +173,6 @@ function ProjectChoice(): JSX.Element {
   );
 }
 
-function ClusterProblems(): JSX.Element | null {
-  const reason = useStore(outage);
-  const offline = useStore(members)
-    .filter(isDown)
-    .map((member) => member.server_name);
-  if (reason) {
-    return (
-      <Notice>
-        <span>{reason}</span>
-        {isOwnMemberDown(reason) && (
-          <span class="actions">
-            {otherMembers.value.map(([name, origin]) => (
-              <a key={name} href={continuationLink(origin)}>
-                Continue on {name}
-              </a>
-            ))}
-          </span>
-        )}
-      </Notice>
-    );
-  }
-  return offline.length === 0 ? null : (
-    <Notice tone="warn">
-      <span>Offline: {offline.join(", ")}.</span>
-      <a href={link("cluster")}>Show members</a>
-    </Notice>
-  );
-}
-
 function Frame({ user }: { user: Identity }): JSX.Element {
   const [first, ...path] = useStore(route);
   // The instances are loaded once the event stream is open, so that must not wait for the first paint.
@@ -219,6 +186,9 @@ function Frame({ user }: { user: Identity }): JSX.Element {
   const serverName = server.value?.environment?.server_name;
   return (
     <div class="frame">
+      <button type="button" class="skip" onClick={() => document.querySelector("main")?.focus()}>
+        Skip to the content
+      </button>
       <aside>
         <a class="brand" href={link()}>
           <img src="/ui/icon.svg" alt="" />
@@ -254,10 +224,7 @@ function Frame({ user }: { user: Identity }): JSX.Element {
       </aside>
       <main tabIndex={0}>
         <Guard what="The state of the cluster">
-          <ClusterProblems />
-        </Guard>
-        <Guard what="The list of warnings">
-          {viewsServer() && !["Overview", "Warnings"].includes(current?.title ?? "") && <WarningsBanner />}
+          <Banner withIncidents={!["Overview", "Warnings"].includes(current?.title ?? "")} />
         </Guard>
         {current ? (
           <Guard what="This screen">
@@ -328,7 +295,13 @@ function Session({ user }: { user: Identity }): JSX.Element {
   const granted = useStore(permissions);
   useEffect(() => watchPermissions(), []);
   // With other roles, all lists and the event stream start again.
-  return granted.length > 0 ? <Frame key={JSON.stringify(granted)} user={user} /> : <NoRoleScreen user={user} />;
+  return granted.length > 0 ? (
+    <StatusProvider key={JSON.stringify(granted)}>
+      <Frame user={user} />
+    </StatusProvider>
+  ) : (
+    <NoRoleScreen user={user} />
+  );
 }
 
 function App(): JSX.Element | null {

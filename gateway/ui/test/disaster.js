@@ -15,6 +15,7 @@ import {
   hasStatus,
   host,
   inBrowser,
+  incident,
   loginLink,
   row,
   screenshot,
@@ -59,7 +60,7 @@ async function loseHost(page, lost) {
   await follow(page, "Overview");
   await sees(row(card(page, "Members"), lost), "would fail over");
   await host("cut_power", lost);
-  await row(card(page, "Health"), lost).first().waitFor();
+  await incident(page, lost).first().waitFor();
   await screenshot(page, "disaster-overview");
   await until(async () => (await host("mails")).some((text) => text.includes(lost) && /offline/i.test(text)));
   await until(async () => (await api("/instances/db")).location !== lost);

@@ -33,7 +33,7 @@ await inBrowser(async (open) => {
     await covey("config", "set", "cluster.offline_threshold=11");
     await sees(page, `Offline: ${leader}`);
     await row(page, "stranded").getByText("Offline").waitFor();
-    await sees(page, "Instance stranded: Its state is unknown");
+    await page.getByRole("link", { name: /^Show (the|\d+) incident/ }).waitFor();
     await screenshot(page, "member-offline");
 
     // Healing changes the member's status to Evacuated, but it is still down.
@@ -77,7 +77,7 @@ await inBrowser(async (open) => {
       .waitFor();
     await host("start", third);
     await row(page, "healthy").getByText("Stopped").waitFor();
-    await sees(page, `${leader} is back after a failure`);
+    await sees(page, `${leader} is back, and has not been restored`);
     await covey("cluster", "restore", leader, "--force");
 
     // Changes that are made while the page's own member is down appear when it returns.

@@ -6,32 +6,29 @@ import {
   act,
   api,
   button,
-  card,
   covey,
   follow,
   host,
   inBrowser,
+  incident,
   inside,
   loginLink,
-  row,
   screenshot,
   sees,
   showInstance,
   until,
 } from "./support.js";
 
-const problem = (page, text) => row(card(page, "Health"), text);
-
 /** Presses the button of a condition, and waits for its report and for the end of the condition. */
 async function repair(page, text, label, report) {
-  await button(problem(page, text), label).click();
+  await button(incident(page, text), label).click();
   await sees(page, report);
-  await problem(page, text).waitFor({ state: "detached" });
+  await incident(page, text).waitFor({ state: "detached" });
 }
 
 /** While the cause lasts, the button reports it. */
 async function failToRepair(page, text, label, cause) {
-  await button(problem(page, text), label).click();
+  await button(incident(page, text), label).click();
   const error = page.locator(".toasts .bad");
   await sees(error, cause);
   await button(error, "Dismiss").click();
@@ -49,8 +46,8 @@ async function repairBackup(page, path, text, report) {
 
 async function restart(page) {
   await host("ip", "link", "set", "db0", "nomaster");
-  await act(page, problem(page, "bridge lan0"), "Restart");
-  await problem(page, "bridge lan0").waitFor({ state: "detached" });
+  await act(page, incident(page, "bridge lan0"), "Restart");
+  await incident(page, "bridge lan0").waitFor({ state: "detached" });
   assert.match(await host("ip", "link", "show", "db0"), /master lan0/);
 
   // The same advice for a stopped instance, which cannot be restarted.

@@ -15,6 +15,7 @@ import {
   follow,
   host,
   inBrowser,
+  incident,
   loginLink,
   row,
   screenshot,
@@ -125,13 +126,13 @@ async function remedies(page) {
   const health = card(page, "Health");
   await host("crash", "db");
   await follow(page, "Overview");
-  await button(row(health, "instances/db"), "Start").waitFor();
-  await button(row(health, "is evacuated"), "Restore").waitFor();
+  await button(incident(page, "instances/db"), "Start").waitFor();
+  await button(incident(page, "is evacuated"), "Return to service").waitFor();
   await health.scrollIntoViewIfNeeded();
   await screenshot(page, "remedies");
   await button(health, "Start").click();
   await until(async () => (await api("/instances/db")).status === "Running");
-  await act(page, health, "Restore");
+  await act(page, health, "Return to service");
   assert.equal((await api("/cluster/members/node3")).status, "Online");
 
   // The volume does not follow, which prevents replicas.

@@ -300,7 +300,7 @@ async function cluster(page) {
   await fillDialog(page, {});
   await sees(page, "Moved 1 instance.");
   await row(page, "node3").getByText("Evacuated", { exact: true }).waitFor();
-  await act(page, row(page, "node3"), "Restore");
+  await act(page, row(page, "node3"), "Return to service");
   await row(page, "node3").getByText("Online").waitFor();
 }
 

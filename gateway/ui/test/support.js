@@ -111,6 +111,8 @@ export const row = (page, text) => page.getByRole("row").filter({ hasText: text 
 export const follow = (page, name) => page.getByRole("link", { name, exact: true }).first().click();
 export const tab = (page, name) => follow(page.getByRole("navigation", { name: "Sections" }), name);
 export const card = (page, name) => page.getByRole("region", { name, exact: true });
+/** The incidents on the overview that contain this text. */
+export const incident = (page, text) => card(page, "Health").getByRole("article").filter({ hasText: text });
 export const closed = (page) => page.locator("dialog").waitFor({ state: "detached" });
 export const closeDialog = (page) => button(page.locator("dialog"), "Close").click();
 export const hasStatus = (page, status) => page.locator(".page-header").getByText(status, { exact: true }).waitFor();
@@ -178,7 +180,10 @@ export async function inBrowser(test) {
     .map((directory) => `${directory}/chromium`)
     .find(existsSync);
   assert(executablePath, "chromium is not on PATH");
-  const browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
+  const browser = await chromium.launch({
+    executablePath,
+    args: ["--disable-gpu", "--disable-quic", "--disable-lcd-text"],
+  });
   const pages = [];
   const open = async (url, options = {}) => {
     const context = await browser.newContext({ ignoreHTTPSErrors: true, viewport: WINDOW, ...options });

@@ -17,6 +17,7 @@ import {
   hasStatus,
   host,
   inBrowser,
+  incident,
   loginLink,
   row,
   screenshot,
@@ -223,7 +224,7 @@ async function maintain(page) {
   await hasStatus(page, "Evacuated");
   await until(async () => (await instance("web")).location !== "node2" && (await answers(80)));
   await page.locator("dialog").waitFor({ state: "detached" });
-  await act(page, page, "Restore");
+  await act(page, page, "Return to service");
   await until(async () => (await instance("web")).location === "node2" && (await answers(80)));
 }
 
@@ -233,10 +234,10 @@ async function findFault(page) {
   await row(page, "tools").getByText("Replica").waitFor();
   await screenshot(page, "overview");
   await host("crash", "web", "shop");
-  const problem = row(page.getByRole("region", { name: "Health" }), "instances/web");
-  await problem.getByText(/should run/).waitFor();
+  const problem = incident(page, "instances/web");
+  await sees(problem, /should run/);
   await screenshot(page, "overview-fault");
-  await problem.getByRole("link").click();
+  await follow(problem, "instances/web");
   await sees(page, "Exit status");
   await act(page, page, "Stop"); // the remedy for an instance that is to stay stopped
   await button(page, "Start").click();

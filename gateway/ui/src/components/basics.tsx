@@ -1,10 +1,12 @@
 /** The building blocks of every screen. */
-import type { ComponentChildren, JSX } from "preact";
-import { useEffect } from "preact/hooks";
+import type { ComponentChildren, JSX, RefObject } from "preact";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 
 import type { Resource } from "../data/resource";
 import { link } from "../data/route";
 import { Guard } from "./guard";
+import { type Order, SortHeader, compareKeys, sortKeyOf } from "./sorting";
+import { useWritable } from "./writable";
 
 interface Titled {
   title: string;
@@ -152,10 +154,19 @@ export function Facts({ rows }: { rows: [string, ComponentChildren][] }): JSX.El
 
 export type Column<T> = [title: string, cell: (row: T) => ComponentChildren];
 
+/** Lets the user select rows, and act on all of them. */
+export interface Bulk<T> {
+  nameOf: (row: T) => string;
+  actions: (selected: T[]) => ComponentChildren;
+}
+
 interface TableProps<T> {
   rows: T[];
   columns: (Column<T> | false)[];
   actions?: (row: T) => ComponentChildren;
+  bulk?: Bulk<T>;
+  /** The number of rows that are shown at first, and that the user can add at a time. */
+  pageSize?: number;
   empty: [title: string, hint: string];
 }
 
@@ -191,43 +202,122 @@ function rowKeys(rows: unknown[]): string[] {
   });
 }
 
-export function Table<T>({ rows, columns, actions, empty }: TableProps<T>): JSX.Element {
+/**
+ * Rows are sorted by the text that their cells show, because many cells are components that load their own values.
+ * Returns the reference for the table's body, and that text for each row's key. A negative `cell` reads nothing.
+ */
+function useCellTexts(cell: number): [RefObject<HTMLTableSectionElement>, Record<string, string>] {
+  const body = useRef<HTMLTableSectionElement>(null);
+  const [texts, setTexts] = useState<Record<string, string>>({});
+  const read = (): void => {
+    const found = [...(cell < 0 ? [] : (body.current?.rows ?? []))].map(
+      (row) => [row.dataset.key ?? "", row.cells[cell]?.textContent ?? ""] as const,
+    );
+    if (found.some(([key, text]) => texts[key] !== text)) {
+      setTexts(Object.fromEntries(found));
+    }
+  };
+  useLayoutEffect(read);
+  return [body, texts];
+}
+
+function Checkbox({ label, checked, toggle }: { label: string; checked: boolean; toggle: () => void }): JSX.Element {
+  return <input type="checkbox" aria-label={label} checked={checked} onChange={toggle} />;
+}
+
+export function Table<T>({ rows, columns, actions, empty, pageSize = Infinity, ...props }: TableProps<T>): JSX.Element {
+  const bulk = useWritable() ? props.bulk : undefined;
+  const shown = columns.filter((column) => column !== false);
+  const [order, setOrder] = useState<Order>();
+  const [pages, setPages] = useState(1);
+  const [selection, setSelection] = useState(new Set<string>());
+  const sorted = shown.findIndex(([title]) => title === order?.column);
+  const [body, texts] = useCellTexts(sorted < 0 ? sorted : sorted + Number(Boolean(bulk)));
+  const keys = rowKeys(rows);
+  // A later object with the name of a deleted one must not inherit its selection.
+  const present = new Set(keys);
+  [...selection].filter((key) => !present.has(key)).forEach((key) => selection.delete(key));
   if (rows.length === 0) {
     return <Empty title={empty[0]}>{empty[1]}</Empty>;
   }
-  const shown = columns.filter((column) => column !== false);
-  const keys = rowKeys(rows);
+  const entries = rows.map((row, index) => {
+    const key = keys[index] ?? "";
+    return { row, key, value: sortKeyOf(texts[key] ?? "") };
+  });
+  if (order && sorted >= 0) {
+    entries.sort((a, b) => compareKeys(a.value, b.value, order.sign));
+  }
+  const visible = entries.slice(0, pages * pageSize);
+  const selected = visible.filter(({ key }) => selection.has(key)).map(({ row }) => row);
+  const allSelected = selected.length === visible.length;
+  const toggle = (key: string): void => {
+    const changed = new Set(selection);
+    setSelection(changed.delete(key) ? changed : changed.add(key));
+  };
   return (
-    <div class="table" tabIndex={0}>
-      <table>
-        <thead>
-          <tr>
-            {shown.map(([title]) => (
-              <th key={title}>{title}</th>
-            ))}
-            {actions && (
-              <th>
-                <span class="hidden-label">Actions</span>
-              </th>
-            )}
-          </tr>
-        </thead>
-        <tbody>
-          {rows.map((row, index) => (
-            <tr key={keys[index]}>
-              {shown.map(([title, cell]) => (
-                <td key={title}>{cell(row)}</td>
-              ))}
+    <>
+      <div class="table" tabIndex={0}>
+        <table>
+          <thead>
+            <tr>
+              {bulk && (
+                <th class="selector">
+                  <Checkbox
+                    label="Select all rows"
+                    checked={allSelected}
+                    toggle={() => setSelection(new Set(allSelected ? [] : visible.map(({ key }) => key)))}
+                  />
+                </th>
+              )}
+              {shown.map(([title]) =>
+                title ? <SortHeader key={title} column={title} order={order} onChange={setOrder} /> : <th key="" />,
+              )}
               {actions && (
-                <td>
-                  <div class="actions">{actions(row)}</div>
-                </td>
+                <th>
+                  <span class="hidden-label">Actions</span>
+                </th>
               )}
             </tr>
-          ))}
-        </tbody>
-      </table>
-    </div>
+          </thead>
+          <tbody ref={body}>
+            {(sorted < 0 ? visible : entries).map(({ row, key }, index) => (
+              <tr key={key} data-key={key} hidden={index >= visible.length}>
+                {bulk && (
+                  <td>
+                    <Checkbox
+                      label={`Select ${bulk.nameOf(row)}`}
+                      checked={selection.has(key)}
+                      toggle={() => toggle(key)}
+                    />
+                  </td>
+                )}
+                {shown.map(([title, cell]) => (
+                  <td key={title}>{cell(row)}</td>
+                ))}
+                {actions && (
+                  <td>
+                    <div class="actions">{index < visible.length && actions(row)}</div>
+                  </td>
+                )}
+              </tr>
+            ))}
+          </tbody>
+        </table>
+      </div>
+      {bulk && selected.length > 0 && (
+        <div class="toolbar">
+          <span class="muted">
+            {selected.length} of {rows.length} selected
+          </span>
+          {bulk.actions(selected)}
+        </div>
+      )}
+      {visible.length < rows.length && (
+        <button type="button" onClick={() => setPages(pages + 1)}>
+          Show more ({rows.length - visible.length} left)
+        </button>
+      )}
+    </>
   );
 }
 

@@ -2,8 +2,10 @@
 import type { JSX } from "preact";
 
 import { change } from "../data/api";
+import { runBatch } from "../data/batch";
+import { plural } from "../data/format";
 import type { Input } from "../data/types";
-import type { Column } from "./basics";
+import type { Bulk, Column } from "./basics";
 import { AskButton, type FieldSpec } from "./dialog";
 
 /** The words of the server's errors about an object's name. */
@@ -32,6 +34,27 @@ export function nameColumn<T extends Named>(href?: (object: T) => string): Colum
       </>
     ),
   ];
+}
+
+const NAMES_LISTED = 20;
+
+/** Lets the user delete several rows of a table. `note` says what the deletion leaves behind. */
+export function bulkDelete<T>(noun: string, nameOf: (row: T) => string, urlOf: (row: T) => string, note = ""): Bulk<T> {
+  const actions = (selected: T[]): JSX.Element => {
+    const names = selected.slice(0, NAMES_LISTED).map(nameOf).join(", ");
+    const more = selected.length > NAMES_LISTED ? ` and ${selected.length - NAMES_LISTED} more` : "";
+    return (
+      <AskButton
+        label="Delete selected"
+        title={`Delete ${plural(selected.length, noun)}?`}
+        button="Delete"
+        text={`This deletes ${names}${more}, and cannot be undone. ${note}`}
+        danger
+        submit={() => runBatch(selected, nameOf, (row) => change("DELETE", urlOf(row)))}
+      />
+    );
+  };
+  return { nameOf, actions };
 }
 
 /** Creates an object from a name and a description. */

@@ -14,7 +14,7 @@ import type {
   UpdateInstanceRequest,
 } from "../data/types";
 import { Card, type Column, ResourceTable } from "./basics";
-import { NAME_FIELD, NAME_WORDS } from "./collection";
+import { NAME_FIELD, NAME_WORDS, bulkDelete } from "./collection";
 import { AskButton, DeleteButton, type FieldSpec } from "./dialog";
 import { useWritable } from "./writable";
 
@@ -141,6 +141,12 @@ export function Snapshots<T extends Snapshot>(props: SnapshotsProps<T>): JSX.Ele
         from={snapshots}
         columns={COLUMNS}
         empty={["No snapshots", "Take one before a risky change, or set a schedule."]}
+        bulk={bulkDelete(
+          "snapshot",
+          nameOf,
+          (one) => url(segments`/snapshots/${nameOf(one)}`),
+          snapshots.value?.some(hasVolumes) ? "The snapshots of attached volumes stay." : "",
+        )}
         actions={(snapshot) => (
           <>
             <AskButton
@@ -208,6 +214,7 @@ export function LocalBackups({ url, restoreBackup, memberField, restoreWarning =
         from={backups}
         columns={COLUMNS}
         empty={["No backups", "A backup is an archive that you can download and import elsewhere."]}
+        bulk={bulkDelete("backup", nameOf, (one) => url(segments`/backups/${nameOf(one)}`))}
         actions={(backup) => (
           <>
             <AskButton

@@ -1,6 +1,6 @@
 /** Values as text for people. */
 
-const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+export const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 const ROUNDING = 1024 / 1023.5; // a value that would be shown as 1024 gets the next unit
 
 export function formatBytes(bytes: number): string {
@@ -18,16 +18,35 @@ export function formatPercent(percent: number): string {
   return `${percent.toFixed(percent < 10 ? 1 : 0)} %`;
 }
 
-const timeFormat = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
+/** Each of these locales has abbreviations only for the zones near it, and writes the other zones as "GMT+1". */
+const ZONE_FORMATS = ["en-US", "en-GB"].map((locale) => new Intl.DateTimeFormat(locale, { timeZoneName: "short" }));
 
-/** The API writes "never" as null or as the year 1. */
-export function formatTime(text: string | null | undefined): string {
-  return text && Date.parse(text) > 0 ? timeFormat.format(new Date(text)) : "never";
+function zoneOf(date: Date): string {
+  const names = ZONE_FORMATS.map((one) => one.formatToParts(date).find(({ type }) => type === "timeZoneName")?.value);
+  return names.find((name) => !/\d/.test(name ?? "")) ?? names[0] ?? "";
 }
 
-/** For the server's messages, whose times are in UTC. */
+/**
+ * Writes "2027/01/01 21:35 CET" in the local zone, as the command line does. Only logs need `withSeconds`. The API
+ * writes "never" as null or as the year 1.
+ */
+export function formatTime(text: string | null | undefined, withSeconds = false): string {
+  const date = new Date(text ?? "");
+  if (!(date.getTime() > 0)) {
+    return "never";
+  }
+  const join = (parts: number[], mark: string): string => parts.map((part) => `${part}`.padStart(2, "0")).join(mark);
+  const clock = [date.getHours(), date.getMinutes(), ...(withSeconds ? [date.getSeconds()] : [])];
+  return `${join([date.getFullYear(), date.getMonth() + 1, date.getDate()], "/")} ${join(clock, ":")} ${zoneOf(date)}`;
+}
+
+/** For the server's messages, whose times are in UTC. Earlier versions wrote them as in RFC 3339. */
 export function withLocalTimes(text: string): string {
-  return text.replace(/(?<=\s)\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, (time) => formatTime(time));
+  return text
+    .replace(/\b(\d{4})\/(\d\d)\/(\d\d) (\d\d:\d\d) UTC\b/g, (_, year, month, day, clock) =>
+      formatTime(`${year}-${month}-${day}T${clock}:00Z`),
+    )
+    .replace(/(?<=\s)\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, (time) => formatTime(time));
 }
 
 export function formatDuration(seconds: number): string {

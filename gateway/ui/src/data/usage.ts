@@ -31,7 +31,7 @@ export function addressesOf(state: InstanceState): string[] {
     .map(({ address }) => address);
 }
 
-function withSample(old: Usage | undefined, state: InstanceState): Usage {
+export function withSample(old: Usage | undefined, state: InstanceState): Usage {
   const takenMs = performance.now();
   if (!old) {
     return { takenMs, state, cpu: [] };

@@ -19,8 +19,8 @@ import type { Operation } from "../data/types";
 import { OpenShells } from "./instance/terminal";
 
 const ENTRIES_PER_PAGE = 200;
-/** Events that change nothing. */
-const READS = /-(retrieved|exec|console)$/;
+/** Events that change nothing in the cluster. */
+const READS = /^login-|-(retrieved|exec|console)$/;
 
 function objectOf(operation: Operation): string {
   return formatSource(Object.values(operation.resources).flat().at(-1) ?? "");
@@ -86,7 +86,7 @@ function Entry({ entry: { event, timestamp, project, location } }: { entry: Time
   if (!event) {
     return (
       <li class="gap">
-        <time>{formatTime(timestamp)}</time>Events may be missing here: the stream could not resume.
+        <time>{formatTime(timestamp, true)}</time>Events may be missing here: the stream could not resume.
       </li>
     );
   }
@@ -97,7 +97,7 @@ function Entry({ entry: { event, timestamp, project, location } }: { entry: Time
   ];
   return (
     <li>
-      <time>{formatTime(timestamp)}</time>
+      <time>{formatTime(timestamp, true)}</time>
       <div>
         <span>
           <strong>{event.action}</strong> {formatSource(event.source)}

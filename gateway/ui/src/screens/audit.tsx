@@ -55,7 +55,7 @@ export function AuditScreen(): JSX.Element {
                     "Time",
                     (record) => (
                       <span class="nowrap">
-                        {formatTime(record.time)}
+                        {formatTime(record.time, true)}
                         <small>{record.location}</small>
                       </span>
                     ),

@@ -39,7 +39,6 @@ function InstanceSchedules(): JSX.Element {
   const all = useStore(instances);
   const project = useStore(selectedProject);
   const [search, setSearch] = useState("");
-  const [limit, setLimit] = useState(ROWS_PER_PAGE);
   const rows = [...(all.value?.values() ?? [])]
     .filter((one) => (!project || one.project === project) && instanceKey(one).includes(search))
     .sort((a, b) => (instanceKey(a) < instanceKey(b) ? -1 : 1));
@@ -48,7 +47,8 @@ function InstanceSchedules(): JSX.Element {
       <Loaded from={all}>
         {() => (
           <Table
-            rows={rows.slice(0, limit)}
+            rows={rows}
+            pageSize={ROWS_PER_PAGE}
             empty={["No instances", ""]}
             columns={[
               ["Name", (one) => <a href={link("instances", one.project, one.name, "backups")}>{one.name}</a>],
@@ -71,9 +71,6 @@ function InstanceSchedules(): JSX.Element {
           />
         )}
       </Loaded>
-      {rows.length > limit && (
-        <button onClick={() => setLimit(limit + ROWS_PER_PAGE)}>Show more ({rows.length - limit} left)</button>
-      )}
     </Card>
   );
 }

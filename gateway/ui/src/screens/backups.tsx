@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { Card, Empty, Facts, Loaded, Notice, Page, Search, Table, Tabs } from "../components/basics";
+import { bulkDelete } from "../components/collection";
 import { DeleteButton } from "../components/dialog";
 import { Action } from "../components/feedback";
 import { apiUrl, change, segments } from "../data/api";
@@ -23,6 +24,10 @@ export function backUpDatabase(target: string): Promise<unknown> {
   return change<CreateDatabaseBackupRequest>("POST", apiUrl(segments`/backup-targets/${target}/database`), {});
 }
 
+function describe(backup: StoredBackup): string {
+  return `the backup of ${nameOf(backup) || `the ${backup.kind}`} from ${formatTime(backup.created_at)}`;
+}
+
 function BackupActions({ target, backup }: { target: string; backup: StoredBackup }): JSX.Element {
   const { key, kind } = backup;
   const path = segments`/backup-targets/${target}`;
@@ -30,10 +35,7 @@ function BackupActions({ target, backup }: { target: string; backup: StoredBacku
     <>
       {(kind === "instance" || kind === "volume") && <RecoverButton target={target} backup={backup} />}
       {backup.format === "restic" && <FilesButton path={path} backup={backup} />}
-      <DeleteButton
-        what={`the backup of ${nameOf(backup) || `the ${kind}`} from ${formatTime(backup.created_at)}`}
-        url={apiUrl(`${path}/backups`, { key })}
-      />
+      <DeleteButton what={describe(backup)} url={apiUrl(`${path}/backups`, { key })} />
     </>
   );
 }
@@ -61,34 +63,32 @@ interface TableProps {
 }
 
 export function StoredBackups({ target, stored, matches, empty }: TableProps): JSX.Element {
-  const [limit, setLimit] = useState(ROWS_PER_PAGE);
   const rows = (stored.value ?? []).filter(matches).sort(byOrder);
   const hasSeveralClusters = new Set(stored.value?.map(({ cluster }) => cluster)).size > 1;
   return (
-    <>
-      <Loaded from={stored}>
-        {() => (
-          <Table
-            rows={rows.slice(0, limit)}
-            empty={empty}
-            columns={[
-              ["Created", (backup) => formatTime(backup.created_at)],
-              ["Kind", (backup) => backup.kind],
-              ["Name", nameOf],
-              ["Project", (backup) => backup.project],
-              hasSeveralClusters && ["Cluster", (backup) => backup.cluster.slice(0, 8)],
-              ["Size", (backup) => (backup.format === "restic" ? "Incremental" : formatBytes(backup.size))],
-              ["Note", (backup) => <BackupNotes backup={backup} />],
-              ["Verdict", (backup) => <BackupVerdict backup={backup} />],
-            ]}
-            actions={(backup) => <BackupActions target={target} backup={backup} />}
-          />
-        )}
-      </Loaded>
-      {rows.length > limit && (
-        <button onClick={() => setLimit(limit + ROWS_PER_PAGE)}>Show more ({rows.length - limit} left)</button>
+    <Loaded from={stored}>
+      {() => (
+        <Table
+          rows={rows}
+          pageSize={ROWS_PER_PAGE}
+          empty={empty}
+          columns={[
+            ["Created", (backup) => formatTime(backup.created_at)],
+            ["Kind", (backup) => backup.kind],
+            ["Name", nameOf],
+            ["Project", (backup) => backup.project],
+            hasSeveralClusters && ["Cluster", (backup) => backup.cluster.slice(0, 8)],
+            ["Size", (backup) => (backup.format === "restic" ? "Incremental" : formatBytes(backup.size))],
+            ["Note", (backup) => <BackupNotes backup={backup} />],
+            ["Verdict", (backup) => <BackupVerdict backup={backup} />],
+          ]}
+          bulk={bulkDelete<StoredBackup>("backup", describe, ({ key }) =>
+            apiUrl(segments`/backup-targets/${target}/backups`, { key }),
+          )}
+          actions={(backup) => <BackupActions target={target} backup={backup} />}
+        />
       )}
-    </>
+    </Loaded>
   );
 }
 

@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 
 import { Card, Page, ResourceTable, Tags } from "../components/basics";
+import { bulkDelete } from "../components/collection";
 import { AskButton, DeleteButton } from "../components/dialog";
 import { EditButton } from "../components/editor";
 import { UploadButton } from "../components/feedback";
@@ -114,6 +115,11 @@ export function ImagesScreen(): JSX.Element {
             ["Access", (image) => (image.public ? "public" : "private") + (image.cached ? ", cached" : "")],
             ["Added", (image) => formatTime(image.uploaded_at)],
           ]}
+          bulk={bulkDelete<Image>(
+            "image",
+            (image) => imageName(image) || shortName(image.fingerprint),
+            ({ fingerprint }) => apiUrl(segments`/images/${fingerprint}`, { project }),
+          )}
           actions={(image) => <ImageActions image={image} project={project} />}
         />
       </Card>

@@ -2,63 +2,133 @@
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 
-import { Empty, Loaded, Page, Search, Status } from "../components/basics";
+import { Empty, Loaded, Notice, Page, Search, Status } from "../components/basics";
 import { Graph } from "../components/charts";
-import { apiUrl } from "../data/api";
-import { formatBytes, formatPercent, plural, MACHINE, typeName } from "../data/format";
+import { type Order, SortHeader, type SortKey, compareKeys } from "../components/sorting";
+import { endpointOf, useExposures } from "../data/exposures";
+import { capitalize, formatBytes, formatPercent, plural, MACHINE, typeName } from "../data/format";
 import { instanceKey, instances } from "../data/instances";
-import { type Resource, useResource } from "../data/resource";
+import { useMeasures } from "../data/measures";
+import type { Resource } from "../data/resource";
 import { operates } from "../data/roles";
 import { link } from "../data/route";
 import { isClustered, isOffline, members, selectedProject } from "../data/session";
+import { useStatus } from "../data/status";
 import { useStore } from "../data/store";
-import type { Instance } from "../data/types";
+import type { Instance, StoragePool } from "../data/types";
 import { type Usage, addressesOf, useUsage } from "../data/usage";
+import { isSharedDriver, usePools } from "../data/volumes";
 import { BulkActions } from "./instance/bulk";
 import { ImportButton } from "./instance/import";
 import { PowerActions } from "./instance/power";
 import { ProtectButton } from "./instance/protect";
+import { rootDisk } from "./instance/resources";
+import { ExposeButton } from "./network/exposures";
 
 /** Must equal the row height of `.instances` in style.css. */
 const ROW_PX = 44;
 const ROWS_BEYOND_VIEW = 6;
 
-const SORT_KEYS = { Name: "name", Status: "status", Project: "project", Member: "location" } as const;
-type SortColumn = keyof typeof SORT_KEYS;
-const collator = new Intl.Collator(undefined, { numeric: true });
+/** However much stands above the list, it keeps room for this many rows. */
+const ROWS_VISIBLE_MIN = 5;
+const HEADER_PX = 42;
+const MEASURED_COLUMNS = ["Addresses", "CPU", "Memory"];
+const PART_OF_ADDRESS = /(^| )(\d{1,3}\.\d|\.\d{1,3}\b|[0-9a-f]{1,4}:)/i;
 
-/** Addresses need the state of every instance, so they are loaded only while the search may be one. */
-function useAddresses(search: string): Resource<Map<string, string>> {
-  const wanted = /(^| )(\d{1,3}\.\d|\.\d{1,3}\b|[0-9a-f]{1,4}:)/i.test(search);
-  const { value, error } = useResource<Instance[]>(
-    wanted ? apiUrl("/instances", { recursion: 2, "all-projects": "true" }) : "",
-  );
-  return useMemo(
-    () => ({
-      value: new Map(value?.map((one) => [instanceKey(one), one.state ? addressesOf(one.state).join(" ") : ""])),
-      error: error || (wanted && !value ? "Looking up addresses…" : ""),
-    }),
-    [value, error, wanted],
-  );
+/** An instance with the values of its columns. */
+interface Entry {
+  instance: Instance;
+  protection: string;
+  exposed: string[];
+  /** Present only while the search or the order needs it. */
+  measured?: Usage;
 }
 
-function matches(instance: Instance, addresses: string, words: string[]): boolean {
-  const { name, project, status, location, description } = instance;
-  const text =
-    `${name} ${project} ${status} ${location} ${description} ${typeName(instance.type)} ${addresses}`.toLowerCase();
+const SORT_KEYS: Record<string, (entry: Entry) => SortKey> = {
+  Name: ({ instance }) => instance.name,
+  Status: ({ instance }) => statusOf(instance),
+  Project: ({ instance }) => instance.project,
+  Member: ({ instance }) => instance.location,
+  Protection: ({ protection }) => protection,
+  Addresses: ({ measured }) => measured && addressesOf(measured.state)[0],
+  Exposed: ({ exposed }) => exposed[0],
+  CPU: ({ measured }) => measured?.cpu.at(-1),
+  Memory: ({ measured }) => measured?.state.memory?.usage,
+};
+
+function statusOf(instance: Instance): string {
+  return isOffline(instance.location) ? "Offline" : instance.status;
+}
+
+/** The copies that are set up to outlive the instance's host. The server knows whether they `fail` to do so. */
+function protectionOf(
+  { expanded_config: config, expanded_devices: devices }: Instance,
+  pools: StoragePool[],
+  fail: boolean,
+): string {
+  const pool = rootDisk(devices)?.[1].pool;
+  const copies = [
+    isSharedDriver(pools.find(({ name }) => name === pool)?.driver) && "shared storage",
+    Number(config["replica.members"]) > 0 && "replicas",
+    config["backups.target"] && (config["backups.schedule"] ?? "@never") !== "@never" && "backups",
+  ].filter(Boolean);
+  if (copies.length === 0) {
+    return "None";
+  }
+  return fail ? "Not in effect" : capitalize(copies.join(", "));
+}
+
+function useEntries(all: Resource<Map<string, Instance>>, measures?: Map<string, Usage>): Entry[] {
+  const pools = usePools();
+  const unprotected = useStatus()?.instances?.unprotected;
+  const exposures = useExposures({ "all-projects": "true" }).value;
+  return useMemo(() => {
+    const failing = new Set(unprotected?.map(instanceKey));
+    const endpoints = new Map<string, string[]>();
+    for (const exposure of exposures ?? []) {
+      const key = instanceKey({ project: exposure.project, name: exposure.instance });
+      endpoints.set(key, [...(endpoints.get(key) ?? []), endpointOf(exposure)]);
+    }
+    return [...(all.value ?? [])].map(([key, instance]) => ({
+      instance,
+      protection: protectionOf(instance, pools, failing.has(key)),
+      exposed: endpoints.get(key) ?? [],
+      measured: measures?.get(key),
+    }));
+  }, [all, pools, unprotected, exposures, measures]);
+}
+
+function matches({ instance, protection, exposed, measured }: Entry, words: string[]): boolean {
+  const { name, project, location, description, type } = instance;
+  const addresses = [...exposed, ...(measured ? addressesOf(measured.state) : [])];
+  const text = [name, project, statusOf(instance), location, description, typeName(type), protection, ...addresses]
+    .join(" ")
+    .toLowerCase();
   return words.every((word) => text.includes(word));
 }
 
+function Addresses({ list }: { list: string[] }): JSX.Element {
+  return (
+    <td class="optional mono" title={list.join("\n")}>
+      {list[0]} {list.length > 1 && <span class="tag">+{list.length - 1}</span>}
+    </td>
+  );
+}
+
 interface RowProps {
-  instance: Instance;
+  entry: Entry;
+  withExposed: boolean;
+  /** The list is ordered by `entry.measured`, so the row must show those values. */
+  showsMeasured: boolean;
   usage?: Usage;
   selected: boolean;
   toggle: () => void;
 }
 
-function Row({ instance, usage, selected, toggle }: RowProps): JSX.Element {
-  const cpu = usage?.cpu.at(-1);
-  const [address, ...others] = usage ? addressesOf(usage.state) : [];
+function Row({ entry, withExposed, showsMeasured, usage, selected, toggle }: RowProps): JSX.Element {
+  const { instance, protection, exposed } = entry;
+  const shown = showsMeasured ? entry.measured : usage;
+  const cpu = shown?.cpu.at(-1);
   return (
     <tr class={selected ? "selected" : ""}>
       <td>
@@ -69,34 +139,37 @@ function Row({ instance, usage, selected, toggle }: RowProps): JSX.Element {
         {instance.type === MACHINE && <span class="tag">VM</span>}
       </td>
       <td>
-        <Status text={isOffline(instance.location) ? "Offline" : instance.status} />
+        <Status text={statusOf(instance)} />
       </td>
       <td class="optional">{instance.project}</td>
       {isClustered() && <td class="optional">{instance.location}</td>}
-      <td class="optional mono" title={usage && addressesOf(usage.state).join("\n")}>
-        {address} {others.length > 0 && <span class="tag">+{others.length}</span>}
+      <td class={protection === "None" ? "muted" : ""} title={protection}>
+        {protection}
       </td>
+      <Addresses list={shown ? addressesOf(shown.state) : []} />
+      {withExposed && <Addresses list={exposed} />}
       <td class="optional">
-        {usage && cpu !== undefined && (
+        {cpu !== undefined && (
           <span class="spark">
-            <Graph samples={usage.cpu} floor={10} />
+            <Graph samples={usage?.cpu ?? []} floor={10} />
             {formatPercent(cpu)}
           </span>
         )}
       </td>
-      <td>{usage?.state.memory && formatBytes(usage.state.memory.usage)}</td>
+      <td class="optional">{shown?.state.memory && formatBytes(shown.state.memory.usage)}</td>
     </tr>
   );
 }
 
 interface ListProps {
-  rows: Instance[];
+  rows: Entry[];
   selection: Set<string>;
   select: (keys: Set<string>) => void;
-  header: (column: SortColumn, optional?: boolean) => JSX.Element;
+  order: Order;
+  sort: (order: Order) => void;
 }
 
-function List({ rows, selection, select, header }: ListProps): JSX.Element {
+function List({ rows, selection, select, order, sort }: ListProps): JSX.Element {
   const scroller = useRef<HTMLDivElement>(null);
   const [topRow, setTopRow] = useState(0);
   const [heightPx, setHeightPx] = useState(innerHeight);
@@ -108,8 +181,12 @@ function List({ rows, selection, select, header }: ListProps): JSX.Element {
   const count = Math.ceil(heightPx / ROW_PX) + 2 * ROWS_BEYOND_VIEW;
   const first = Math.max(0, Math.min(topRow - ROWS_BEYOND_VIEW, rows.length - count));
   const shown = rows.slice(first, first + count);
-  const usageOf = useUsage(shown);
-  const allSelected = selection.size > 0 && rows.every((row) => selection.has(instanceKey(row)));
+  const usageOf = useUsage(shown.map(({ instance }) => instance));
+  const withExposed = rows.some(({ exposed }) => exposed.length > 0);
+  const header = (column: string, classes = ""): JSX.Element => (
+    <SortHeader column={column} class={classes} order={order} onChange={sort} />
+  );
+  const allSelected = selection.size > 0 && rows.every(({ instance }) => selection.has(instanceKey(instance)));
   const toggle = (key: string): void => {
     const changed = new Set(selection);
     select(changed.delete(key) ? changed : changed.add(key));
@@ -117,6 +194,7 @@ function List({ rows, selection, select, header }: ListProps): JSX.Element {
   return (
     <div
       class="card table instances"
+      style={{ minHeight: HEADER_PX + ROW_PX * Math.min(rows.length, ROWS_VISIBLE_MIN) }}
       ref={scroller}
       onScroll={() => setTopRow(Math.floor((scroller.current?.scrollTop ?? 0) / ROW_PX))}
     >
@@ -128,27 +206,31 @@ function List({ rows, selection, select, header }: ListProps): JSX.Element {
                 type="checkbox"
                 aria-label="Select all"
                 checked={allSelected}
-                onChange={() => select(new Set(allSelected ? [] : rows.map(instanceKey)))}
+                onChange={() => select(new Set(allSelected ? [] : rows.map(({ instance }) => instanceKey(instance))))}
               />
             </th>
             {header("Name")}
             {header("Status")}
-            {header("Project", true)}
-            {isClustered() && header("Member", true)}
-            <th class="optional addresses">Addresses</th>
-            <th class="optional">CPU</th>
-            <th>Memory</th>
+            {header("Project", "optional")}
+            {isClustered() && header("Member", "optional")}
+            {header("Protection", "protection")}
+            {header("Addresses", "optional addresses")}
+            {withExposed && header("Exposed", "optional addresses")}
+            {header("CPU", "optional cpu")}
+            {header("Memory", "optional")}
           </tr>
         </thead>
         <tbody>
           <tr aria-hidden="true" style={{ height: first * ROW_PX }} />
-          {shown.map((instance) => (
+          {shown.map((entry) => (
             <Row
-              key={instanceKey(instance)}
-              instance={instance}
-              usage={usageOf(instance)}
-              selected={selection.has(instanceKey(instance))}
-              toggle={() => toggle(instanceKey(instance))}
+              key={instanceKey(entry.instance)}
+              entry={entry}
+              withExposed={withExposed}
+              showsMeasured={MEASURED_COLUMNS.includes(order.column)}
+              usage={usageOf(entry.instance)}
+              selected={selection.has(instanceKey(entry.instance))}
+              toggle={() => toggle(instanceKey(entry.instance))}
             />
           ))}
           <tr aria-hidden="true" style={{ height: (rows.length - first - shown.length) * ROW_PX }} />
@@ -163,35 +245,24 @@ export function InstancesScreen(): JSX.Element {
   const project = useStore(selectedProject);
   useStore(members);
   const [search, setSearch] = useState("");
-  const [order, setOrder] = useState<{ column: SortColumn; sign: number }>({ column: "Name", sign: 1 });
+  const [order, setOrder] = useState<Order>({ column: "Name", sign: 1 });
   const [selection, setSelection] = useState(new Set<string>());
-  const addresses = useAddresses(search);
+  const sortsByMeasure = MEASURED_COLUMNS.includes(order.column);
+  const needsMeasures = sortsByMeasure || PART_OF_ADDRESS.test(search);
+  const measures = useMeasures(needsMeasures, sortsByMeasure);
+  const entries = useEntries(all, measures.value);
   const rows = useMemo(() => {
     const words = search.toLowerCase().split(" ");
-    const field = SORT_KEYS[order.column];
-    return [...(all.value?.values() ?? [])]
-      .filter(
-        (instance) =>
-          (!project || instance.project === project) &&
-          (!search || matches(instance, addresses.value?.get(instanceKey(instance)) ?? "", words)),
-      )
-      .sort((a, b) => order.sign * (collator.compare(a[field], b[field]) || collator.compare(a.name, b.name)));
-  }, [all, project, search, order, addresses]);
+    return entries
+      .filter((entry) => (!project || entry.instance.project === project) && (!search || matches(entry, words)))
+      .map((entry) => ({ ...entry, value: SORT_KEYS[order.column]?.(entry) }))
+      .sort((a, b) => compareKeys(a.value, b.value, order.sign) || compareKeys(a.instance.name, b.instance.name, 1));
+  }, [entries, project, search, order]);
   // Instances that a filter hides are never acted on.
-  const selected = rows.filter((instance) => selection.has(instanceKey(instance)));
-  const header = (column: SortColumn, optional = false): JSX.Element => {
-    const direction = order.sign > 0 ? "ascending" : "descending";
-    return (
-      <th class={optional ? "optional" : ""} aria-sort={order.column === column ? direction : undefined}>
-        <button class="plain" onClick={() => setOrder({ column, sign: order.column === column ? -order.sign : 1 })}>
-          {column}
-        </button>
-      </th>
-    );
-  };
+  const selected = rows.map(({ instance }) => instance).filter((instance) => selection.has(instanceKey(instance)));
   const empty = search ? (
-    <Empty title={addresses.error || "No instance matches"}>
-      Search by name, address, type, status, project, member or description.
+    <Empty title={needsMeasures && !measures.value ? "Looking up addresses…" : "No instance matches"}>
+      Search by name, address, type, status, project, member, protection or description.
     </Empty>
   ) : (
     <Empty title="No instances yet">{operates(project) && <a href={link("launch")}>Launch the first one.</a>}</Empty>
@@ -219,14 +290,16 @@ export function InstancesScreen(): JSX.Element {
         </span>
         <div class="actions">
           <ProtectButton targets={selected} />
+          <ExposeButton targets={selected} />
           <BulkActions targets={selected} />
           <PowerActions targets={selected} />
         </div>
       </div>
+      {measures.error && <Notice>The addresses and usage could not be read: {measures.error}</Notice>}
       <Loaded from={all}>
         {() =>
           rows.length > 0 ? (
-            <List rows={rows} selection={selection} select={setSelection} header={header} />
+            <List rows={rows} selection={selection} select={setSelection} order={order} sort={setOrder} />
           ) : (
             <div class="card">{empty}</div>
           )

@@ -15,12 +15,10 @@ import { useStore } from "../data/store";
 import type {
   CreateVolumeBackupRequest,
   Instance,
-  Problem,
   RehearseBackupRequest,
   ServerInfo,
   StorageVolume,
   UpdateServerRequest,
-  Warning,
 } from "../data/types";
 import { type VolumeName, volumeUrl } from "../data/volumes";
 import { sendTest } from "./alerts";
@@ -155,13 +153,13 @@ const REMEDIES: Record<string, (subject: Subject) => JSX.Element | false | undef
   "acme renew": () => act("Order again", "The certificate was renewed.", () => change("POST", apiUrl("/acme/renew"))),
 };
 
-export function Remedies({ condition }: { condition: Problem | Warning }): JSX.Element | null {
-  const { fix = "", entity_url: url } = condition;
+/** `url` is that of the object which the advice concerns. */
+export function Remedies({ advice, url }: { advice: string; url: string }): JSX.Element | null {
   useStore(instances);
   useStore(members);
   const instance = instanceAt(url);
   const buttons = Object.entries(REMEDIES).map(([command, remedy]) => {
-    const rest = new RegExp(`"covey ${command}((?: [^"]*)?)"`).exec(fix)?.[1];
+    const rest = new RegExp(`"covey ${command}((?: [^"]*)?)"`).exec(advice)?.[1];
     return rest !== undefined && remedy({ words: rest.split(" ").slice(1), url, instance });
   });
   return useWritable() ? <>{buttons}</> : null;

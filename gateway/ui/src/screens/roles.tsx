@@ -45,9 +45,7 @@ function SearchCard<T>(props: {
 }): JSX.Element {
   const { title, from, text, create, children } = props;
   const [search, setSearch] = useState("");
-  const [limit, setLimit] = useState(ROWS_PER_PAGE);
   const matching = from.value?.filter((row) => text(row).join(" ").toLowerCase().includes(search.toLowerCase()));
-  const hidden = (matching?.length ?? 0) - limit;
   return (
     <Card
       title={title}
@@ -58,8 +56,7 @@ function SearchCard<T>(props: {
         </>
       }
     >
-      {children({ ...from, value: matching?.slice(0, limit) })}
-      {hidden > 0 && <button onClick={() => setLimit(limit + ROWS_PER_PAGE)}>Show more ({hidden} left)</button>}
+      {children({ ...from, value: matching })}
     </Card>
   );
 }
@@ -136,6 +133,7 @@ function Groups(): JSX.Element {
       {(shown) => (
         <ResourceTable
           from={shown}
+          pageSize={ROWS_PER_PAGE}
           empty={["No groups", "Roles are granted to groups, which users and restricted certificates join."]}
           columns={[
             [
@@ -213,6 +211,7 @@ function Identities(): JSX.Element {
       {(shown) => (
         <ResourceTable
           from={shown}
+          pageSize={ROWS_PER_PAGE}
           empty={["No identities", "Trusted certificates appear here, and OIDC users after their first login."]}
           columns={[
             [
@@ -258,6 +257,7 @@ function ProviderGroups(): JSX.Element {
       {(shown) => (
         <ResourceTable
           from={shown}
+          pageSize={ROWS_PER_PAGE}
           empty={["No provider groups", "They put all users of a group at the identity provider into groups here."]}
           columns={[
             ["Name", (one) => <strong>{one.name}</strong>],

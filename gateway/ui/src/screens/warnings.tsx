@@ -1,24 +1,22 @@
-/** The conditions that need attention, with their fixes: a banner above every screen, and the whole list. */
+/** The list of single conditions, with their fixes. The overview groups them into incidents. */
 import type { JSX } from "preact";
 
-import { Card, Notice, Page, ResourceTable, Status } from "../components/basics";
+import { Card, Page, ResourceTable, Status } from "../components/basics";
 import { Action } from "../components/feedback";
 import { apiUrl, change, segments } from "../data/api";
+import { runBatch } from "../data/batch";
 import { formatSource, formatTime, withLocalTimes } from "../data/format";
 import { type Resource, useResource } from "../data/resource";
 import { viewsServer } from "../data/roles";
 import { link, linkToObject } from "../data/route";
-import { outage } from "../data/session";
-import { useStore } from "../data/store";
 import type { Instance, UpdateWarningRequest, Warning } from "../data/types";
 import { Remedies } from "./remedies";
 
 const POLL_MS = 5000;
-const BANNER_WARNINGS_MAX = 3;
 const SEVERITIES = ["high", "moderate", "low"];
 const OPEN_WARNINGS = apiUrl("/warnings", { recursion: 1, details: "true", filter: "status ne resolved" });
 
-export function bySeverity<T extends { severity: string }>(list: T[]): T[] {
+function bySeverity<T extends { severity: string }>(list: T[]): T[] {
   return [...list].sort((a, b) => SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity));
 }
 
@@ -41,31 +39,7 @@ export function Fix({ text = "" }: { text?: string }): JSX.Element {
   return <>{text.split('"').map((part, index) => (index % 2 === 1 ? <code key={index}>{part}</code> : part))}</>;
 }
 
-export function WarningsBanner(): JSX.Element | null {
-  const urgent = useWarnings().value?.filter(({ status, severity }) => status === "new" && severity !== "low") ?? [];
-  // During an outage the list is outdated, and another banner explains why.
-  if (useStore(outage) || urgent.length === 0) {
-    return null;
-  }
-  return (
-    <Notice tone={urgent[0]?.severity === "high" ? "bad" : "warn"}>
-      <div class="conditions">
-        {urgent.slice(0, BANNER_WARNINGS_MAX).map(({ uuid, location, description, last_message, fix }) => (
-          <div key={uuid}>
-            {location && <strong>{location}: </strong>}
-            {withLocalTimes(description || last_message)}
-            <small>
-              <Fix text={fix} />
-            </small>
-          </div>
-        ))}
-      </div>
-      <a href={link("warnings")}>{urgent.length === 1 ? "Show the warning" : `Show the ${urgent.length} warnings`}</a>
-    </Notice>
-  );
-}
-
-function acknowledge({ uuid }: Warning): Promise<unknown> {
+export function acknowledge(uuid: string): Promise<unknown> {
   return change<UpdateWarningRequest>("PUT", apiUrl(segments`/warnings/${uuid}`), { status: "acknowledged" });
 }
 
@@ -96,10 +70,26 @@ export function WarningsScreen(): JSX.Element {
             ["Member", (warning) => warning.location],
             ["Last seen", (warning) => formatTime(warning.last_seen_at)],
           ]}
+          bulk={{
+            nameOf: ({ type }) => type,
+            actions: (selected) => (
+              <Action
+                run={() =>
+                  runBatch(
+                    selected,
+                    ({ type }) => type,
+                    ({ uuid }) => acknowledge(uuid),
+                  )
+                }
+              >
+                Acknowledge selected
+              </Action>
+            ),
+          }}
           actions={(warning) => (
             <>
-              <Remedies condition={warning} />
-              <Action disabled={warning.status !== "new"} run={() => acknowledge(warning)}>
+              <Remedies advice={warning.fix ?? ""} url={warning.entity_url} />
+              <Action disabled={warning.status !== "new"} run={() => acknowledge(warning.uuid)}>
                 {warning.status === "new" ? "Acknowledge" : "Acknowledged"}
               </Action>
             </>

@@ -48,7 +48,7 @@ function Members(): JSX.Element {
           <AskButton
             label="Add member"
             title="Create a join token"
-            text="To add several hosts without tokens, run “covey cluster form” on this cluster and on each of them."
+            text="To add several hosts without tokens, run “covey cluster form” on a member, and “covey cluster form --join” on each new host."
             button="Create token"
             primary
             submit={createJoinToken}
@@ -146,7 +146,9 @@ export function ClusterScreen({ tab, member }: { tab: string; member?: string })
         </>
       ) : (
         <div class="card">
-          <Empty title="This server is not clustered">Run “covey cluster form” on it to add more hosts.</Empty>
+          <Empty title="This server is not clustered">
+            Run “covey cluster form” on it, and “covey cluster form --join” on each new host.
+          </Empty>
         </div>
       )}
     </Page>

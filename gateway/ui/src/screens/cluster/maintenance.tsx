@@ -17,6 +17,9 @@ import type {
   UpdateMemberStateRequest,
 } from "../../data/types";
 
+const LABELS = { evacuate: "Evacuate", restore: "Return to service" };
+type Maintenance = keyof typeof LABELS;
+
 const MODES: Record<string, [string, string][]> = {
   evacuate: [
     ["", "As each one's cluster.evacuate says"],
@@ -80,15 +83,14 @@ function PlanTable({ outcomes }: { outcomes: Outcome[] }): JSX.Element {
   );
 }
 
-function MaintenanceDialog({ name, label }: { name: string; label: string }): JSX.Element {
-  const action = label.toLowerCase();
+function MaintenanceDialog({ name, action }: { name: string; action: Maintenance }): JSX.Element {
   const path = segments`/cluster/members/${name}/state`;
   const [mode, setMode] = useState("");
   const plan = useResource<MemberStatePlan>(apiUrl(`${path}/plan`, { action, mode }));
   return (
     <Dialog
-      title={`${label} ${name}?`}
-      button={label}
+      title={action === "restore" ? `Return ${name} to service?` : `Evacuate ${name}?`}
+      button={LABELS[action]}
       wide
       command={command`cluster ${action} ${name}` + (mode && ` --action ${mode}`)}
       submit={() => change<UpdateMemberStateRequest>("POST", apiUrl(path), { action, mode }).then(reportOutcomes)}
@@ -101,14 +103,14 @@ function MaintenanceDialog({ name, label }: { name: string; label: string }): JS
 }
 
 export function MaintenanceButton({ member }: { member: Member }): JSX.Element {
-  const label = member.status === "Evacuated" ? "Restore" : "Evacuate";
+  const action = member.status === "Evacuated" ? "restore" : "evacuate";
   return (
     <button
       type="button"
       disabled={isDown(member) || (member.status !== "Evacuated" && member.status !== "Online")}
-      onClick={() => openDialog(<MaintenanceDialog name={member.server_name} label={label} />)}
+      onClick={() => openDialog(<MaintenanceDialog name={member.server_name} action={action} />)}
     >
-      {label}
+      {LABELS[action]}
     </button>
   );
 }

@@ -1,6 +1,5 @@
 /** One member: its state, usage, pools and instances. */
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
 
 import { Card, Empty, Facts, Notice, Page, Status, Table, Tags } from "../../components/basics";
 import { AmountMeter } from "../../components/charts";
@@ -71,12 +70,12 @@ function RemoveButton({ member }: { member: Member }): JSX.Element {
 }
 
 function Instances({ member }: { member: Member }): JSX.Element {
-  const [limit, setLimit] = useState(INSTANCES_PER_PAGE);
   const own = [...(useStore(instances).value?.values() ?? [])].filter((one) => one.location === member.server_name);
   return (
     <Card title="Instances">
       <Table
-        rows={own.slice(0, limit)}
+        rows={own}
+        pageSize={INSTANCES_PER_PAGE}
         empty={["No instances", "This member has none."]}
         columns={[
           ["Name", ({ project, name }) => <a href={link("instances", project, name)}>{name}</a>],
@@ -85,9 +84,6 @@ function Instances({ member }: { member: Member }): JSX.Element {
           ["Status", (instance) => <Status text={isDown(member) ? "Offline" : instance.status} />],
         ]}
       />
-      {own.length > limit && (
-        <button onClick={() => setLimit(limit + INSTANCES_PER_PAGE)}>Show more ({own.length - limit} left)</button>
-      )}
     </Card>
   );
 }

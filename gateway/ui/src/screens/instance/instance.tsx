@@ -18,6 +18,7 @@ import { isClustered, isOffline, members } from "../../data/session";
 import { useStore } from "../../data/store";
 import type { Instance, InstanceState, Placement, Profile, UpdateInstanceRequest } from "../../data/types";
 import { addressesOf } from "../../data/usage";
+import { ExposuresCard } from "../network/exposures";
 import { useShouldRun } from "../warnings";
 import { BackupsTab, ReplicasTab, SnapshotsTab } from "./copies";
 import { DevicesCard } from "./devices";
@@ -27,6 +28,7 @@ import { ManageActions } from "./manage";
 import { MoveProgress } from "./move";
 import { PowerActions, SavedMemory } from "./power";
 import { ProtectionCard } from "./protect";
+import { ResourcesCard } from "./resources";
 import { MachineScreen } from "./screen";
 import { Console, Shell } from "./terminal";
 
@@ -58,7 +60,7 @@ function Details({ instance }: { instance: Instance }): JSX.Element {
   // Its member may have died, which causes no event.
   useEffect(() => void (error && markStale({ project, name })), [error, project, name]);
   const live = isActive(instance) && !error ? state : undefined;
-  const limits = Object.entries(instance.expanded_config).filter(([key]) => key.startsWith("limits."));
+  const limits = Object.entries(instance.expanded_config).filter(([key]) => /^limits\.(?!(cpu|memory)$)/.test(key));
   const diskBytes = Object.values(state?.disk ?? {}).reduce((total, { usage }) => total + Math.max(0, usage), 0);
   const application: [string, JSX.Element | string][] = [];
   if (live?.health) {
@@ -85,7 +87,7 @@ function Details({ instance }: { instance: Instance }): JSX.Element {
           ...application,
           ["Image", instance.config["image.description"]],
           ["Profiles", instance.profiles.length > 0 && <Tags names={instance.profiles} />],
-          ["Limits", limits.length > 0 && <Tags names={limits.map((pair) => pair.join("="))} />],
+          ["Other limits", limits.length > 0 && <Tags names={limits.map((pair) => pair.join("="))} />],
           ["Memory in use", live?.memory && formatBytes(live.memory.usage)],
           ["Disk space in use", diskBytes > 0 && formatBytes(diskBytes)],
           ["Processes", live?.processes === -1 ? "Unknown: no guest agent runs" : live?.processes],
@@ -102,6 +104,8 @@ function Summary({ instance }: { instance: Instance }): JSX.Element {
   return (
     <>
       <Details instance={instance} />
+      <ResourcesCard instance={instance} />
+      <ExposuresCard project={instance.project} instance={instance.name} />
       <ProtectionCard instance={instance} />
       <DevicesCard instance={instance} />
       <UsageHistory url={(range) => instanceUrl(instance, "/history", { range })} />

@@ -3,16 +3,16 @@ import type { JSX } from "preact";
 
 import { Notice } from "../../components/basics";
 import { AskButton } from "../../components/dialog";
-import { Action } from "../../components/feedback";
-import { change, forEachLimited, get, messageOf } from "../../data/api";
+import { Action, notify } from "../../components/feedback";
+import { apiUrl, change, get } from "../../data/api";
+import { runBatch } from "../../data/batch";
+import { endpointOf } from "../../data/exposures";
 import { MACHINE, plural } from "../../data/format";
-import { type InstanceName, instanceUrl, isActive } from "../../data/instances";
+import { type InstanceName, instanceKey, instanceUrl, isActive } from "../../data/instances";
 import { isTrue } from "../../data/keys";
-import type { Instance, UpdateInstanceStateRequest } from "../../data/types";
-import { guardPage } from "../../data/unsaved";
+import type { Exposure, Instance, UpdateInstanceStateRequest } from "../../data/types";
 
 const STOP_TIMEOUT_S = 60;
-const FAILURES_NAMED = 3;
 const STATEFUL_STOP: [string, string] = ["stateful", "Save the memory, to continue at the next start"];
 
 export function setState(
@@ -53,23 +53,8 @@ export function describeTargets(list: Instance[]): string {
   return (list.length === 1 && list[0]?.name) || plural(list.length, "instance");
 }
 
-/** This page sends each instance's request, so closing it would leave the rest undone. */
-let unfinishedBatches = 0;
-guardPage(() => unfinishedBatches > 0);
-
-/** A failure does not stop the others. */
-export async function forAll(targets: Instance[], work: (instance: Instance) => Promise<unknown>): Promise<void> {
-  const failures: string[] = [];
-  const batch = Number(targets.length > 1);
-  unfinishedBatches += batch;
-  await forEachLimited(targets, async (instance) => {
-    await work(instance).catch((error: unknown) => failures.push(`${instance.name}: ${messageOf(error)}`));
-  });
-  unfinishedBatches -= batch;
-  if (failures.length > 0) {
-    const more = failures.length > FAILURES_NAMED ? `\nand ${failures.length - FAILURES_NAMED} more` : "";
-    throw new Error(failures.slice(0, FAILURES_NAMED).join("\n") + more);
-  }
+export function forAll(targets: Instance[], work: (instance: Instance) => Promise<unknown>): Promise<void> {
+  return runBatch(targets, ({ name }) => name, work);
 }
 
 async function stopAndDelete(listed: Instance): Promise<void> {
@@ -85,6 +70,21 @@ async function stopAndDelete(listed: Instance): Promise<void> {
     }
   }
   await change("DELETE", instanceUrl(instance));
+}
+
+/** An exposed port outlives its instance. */
+async function warnOfExposures(deleted: Instance[]): Promise<void> {
+  const keys = new Set(deleted.map(instanceKey));
+  // The deletion has succeeded, so a failure here is no error. The network's page lists such ports too.
+  const all = await get<Exposure[]>(apiUrl("/exposures", { "all-projects": "true" })).catch(() => []);
+  const left = all.filter(({ project, instance }) => keys.has(instanceKey({ project, name: instance })));
+  if (left.length > 0) {
+    notify(
+      `Still exposed: ${[...new Set(left.map(endpointOf))].join(", ")}. A new instance with the same name would be ` +
+        "reachable there. Choose Unexpose on the network's page.",
+      "warn",
+    );
+  }
 }
 
 /** An application that has exited, and that boot.autorestart will start again. */
@@ -145,7 +145,11 @@ export function PowerActions({ targets, shouldRun, deleted }: Props): JSX.Elemen
         disabled={targets.length === 0}
         danger
         text="Running instances are stopped first. Their files and snapshots are deleted. This cannot be undone."
-        submit={() => forAll(targets, stopAndDelete).then(deleted)}
+        submit={() =>
+          forAll(targets, stopAndDelete)
+            .then(() => warnOfExposures(targets))
+            .then(deleted)
+        }
       />
     </>
   );

@@ -1,6 +1,6 @@
 /** Sets up failover and backups, and shows what a loss would cost. The server has the rules and the sentences. */
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 
 import { Card, Loaded, Notice, Tags } from "../../components/basics";
 import { Dialog, DialogButton, Field, openDialog } from "../../components/dialog";
@@ -14,6 +14,7 @@ import { instanceUrl } from "../../data/instances";
 import { usePreview } from "../../data/preview";
 import { type Resource, useResource } from "../../data/resource";
 import { operates } from "../../data/roles";
+import { describeSchedule } from "../../data/schedules";
 import { isAdministrator, isClustered } from "../../data/session";
 import { useStore } from "../../data/store";
 import type {
@@ -23,6 +24,7 @@ import type {
   LossCost,
   ProtectInstancesRequest,
   ProtectionPlan as Plan,
+  ServerInfo,
   UnprotectInstancesRequest,
 } from "../../data/types";
 
@@ -111,7 +113,7 @@ interface PlanProps {
   targets: Instance[];
   undo?: boolean;
   options?: Options;
-  children?: JSX.Element;
+  children?: (plan?: Plan) => JSX.Element;
 }
 
 function PlanDialog({ targets, undo = false, options = {}, children }: PlanProps): JSX.Element {
@@ -157,12 +159,32 @@ function PlanDialog({ targets, undo = false, options = {}, children }: PlanProps
       command={`covey ${words.map(shellWord).join(" ")}`}
       submit={submit}
     >
-      {children}
+      {children?.(plan)}
       {plan && <Steps plan={plan} />}
       {!plan && (preview.error ? <Notice tone="warn">{preview.error}</Notice> : <p>Planning…</p>)}
       {busy && running && <Progress operation={running} />}
     </Dialog>
   );
+}
+
+/** The key that each field of the form sets. */
+const KEYS = {
+  replicas: "replica.members",
+  delay: "cluster.healing_threshold",
+  backups: "backups.schedule",
+  target: "backups.target",
+  keep: "backups.keep",
+};
+type FieldName = keyof typeof KEYS;
+
+/** The values that a key has after the plan, given the present configuration of each instance or of the cluster. */
+function plannedValues(
+  plan: Plan,
+  key: string,
+  present: [instance: string, config?: Record<string, unknown>][],
+): string[] {
+  const changes = new Map(plan.steps.map(({ instance, config }) => [instance, config[key]]));
+  return [...new Set(present.map(([name, config]) => changes.get(name) ?? String(config?.[key] ?? "")))];
 }
 
 function ProtectDialog({ targets, onlyReplicas }: { targets: Instance[]; onlyReplicas?: boolean }): JSX.Element {
@@ -185,46 +207,69 @@ function ProtectDialog({ targets, onlyReplicas }: { targets: Instance[]; onlyRep
   const backups: Options = noBackups
     ? { no_backups: true }
     : { backup_target: values.target, backup_schedule: values.backups, backup_keep: Number(values.keep) };
-  const automatic: [string, string] = ["", "As set, or the default"];
+  const cluster = useResource<ServerInfo>(isAdministrator() ? apiUrl("") : "").value;
+  // A plan shows what an empty field means only while that field is empty, so the answer is remembered.
+  const meanings = useRef<Partial<Record<FieldName, string>>>({}).current;
+  const meaning = (name: FieldName, plan?: Plan): string => {
+    if (plan && !values[name] && (name !== "delay" || cluster)) {
+      const found = plannedValues(
+        plan,
+        KEYS[name],
+        name === "delay" ? [["", cluster?.config]] : targets.map((one) => [one.name, one.expanded_config]),
+      );
+      const [value = ""] = found;
+      const text = value && name === "backups" ? describeSchedule(value) : value;
+      meanings[name] = found.length > 1 ? "Each instance's own" : text || "Not set";
+    }
+    return meanings[name] ?? "Automatic";
+  };
+  const form = (plan?: Plan): JSX.Element => (
+    <div class="fields">
+      {isClustered() && (
+        <Field
+          label="Replicas for failover"
+          choices={[
+            ["", meaning("replicas", plan)],
+            "1",
+            "2",
+            "3",
+            ...(onlyReplicas ? [] : [[NONE, "No failover"] satisfies [string, string]]),
+          ]}
+          {...control("replicas")}
+        />
+      )}
+      {isClustered() && isAdministrator() && !noFailover && (
+        <Field label="Seconds until a failover" placeholder={meaning("delay", plan)} digits {...control("delay")} />
+      )}
+      {!onlyReplicas && (
+        <Field
+          label="Backups"
+          choices={[
+            ["", meaning("backups", plan)],
+            ["@hourly", "Hourly"],
+            ["@daily", "Daily"],
+            ["@weekly", "Weekly"],
+            [NONE, "No backups"],
+          ]}
+          {...control("backups")}
+        />
+      )}
+      {!noBackups && (
+        <>
+          <Field
+            label="Backup target"
+            control={TargetInput}
+            placeholder={meaning("target", plan)}
+            {...control("target")}
+          />
+          <Field label="Backups to keep" placeholder={meaning("keep", plan)} digits {...control("keep")} />
+        </>
+      )}
+    </div>
+  );
   return (
     <PlanDialog targets={targets} options={{ ...failover, ...backups }}>
-      <div class="fields">
-        {isClustered() && (
-          <Field
-            label="Replicas for failover"
-            choices={[
-              automatic,
-              "1",
-              "2",
-              "3",
-              ...(onlyReplicas ? [] : [[NONE, "No failover"] satisfies [string, string]]),
-            ]}
-            {...control("replicas")}
-          />
-        )}
-        {isClustered() && isAdministrator() && !noFailover && (
-          <Field label="Seconds until a failover" placeholder="As set, or 60" digits {...control("delay")} />
-        )}
-        {!onlyReplicas && (
-          <Field
-            label="Backups"
-            choices={[
-              automatic,
-              ["@hourly", "Hourly"],
-              ["@daily", "Daily"],
-              ["@weekly", "Weekly"],
-              [NONE, "No backups"],
-            ]}
-            {...control("backups")}
-          />
-        )}
-        {!noBackups && (
-          <>
-            <Field label="Backup target" control={TargetInput} placeholder={automatic[1]} {...control("target")} />
-            <Field label="Backups to keep" placeholder="As set, or 7" digits {...control("keep")} />
-          </>
-        )}
-      </div>
+      {form}
     </PlanDialog>
   );
 }

@@ -67,9 +67,14 @@ export function optionWords(options: Options): string[] {
   ];
 }
 
-/** The keys environment.* cannot hold empty values or line breaks. The error quotes nothing, which may be a secret. */
-function withVariables(config: Config, options: Options): Config {
-  const variables = new Map(
+/** The keys environment.* cannot hold empty values or line breaks. */
+function fitsKey(value: string): boolean {
+  return /^\P{Cc}+$/u.test(value);
+}
+
+/** The error quotes nothing, which may be a secret. */
+function parseVariables(options: Options): Map<string, string> {
+  return new Map(
     variablesOf(options).map((text, index) => {
       if (text === undefined) {
         throw new Error(`Variables: entry ${index + 1} opens a quote, so the next such quote must end a later line`);
@@ -81,9 +86,12 @@ function withVariables(config: Config, options: Options): Config {
       return [name, value];
     }),
   );
+}
+
+function withVariables(config: Config, options: Options): Config {
   const [result, words] = [{ ...config }, [config["oci.environment"] ?? ""]];
-  for (const [name, value] of variables) {
-    if (/^\P{Cc}+$/u.test(value)) {
+  for (const [name, value] of parseVariables(options)) {
+    if (fitsKey(value)) {
       result[`environment.${name}`] = value;
     } else {
       words.push(shellWord(`${name}=${value}`));
@@ -202,12 +210,26 @@ function isFromRegistry({ request: { source } }: Creation): boolean {
   return source.protocol === "oci";
 }
 
+/** Names the first option that only an application supports. */
+function applicationNeed(options: Options): string | undefined {
+  const [port] = entriesOf(options.ports);
+  if (port) {
+    return `The published port ${port.trim()}`;
+  }
+  const [name, value] = [...parseVariables(options)].find(([, text]) => !fitsKey(text)) ?? [];
+  const reason = value ? "has several lines or control characters" : "is empty";
+  return name && `The variable ${name}, which ${reason},`;
+}
+
 async function complete(named: Pick<Instance, "project" | "name">, creation: Creation): Promise<void> {
   const { config, expanded_config } = await get<Instance>(instanceUrl(named));
   const isApplication = Boolean(config["volatile.container.oci"]);
-  const needsApplication = entriesOf(creation.options.ports).length > 0 || config["oci.environment"];
-  if (needsApplication && !(isApplication && expanded_config["oci.streams"])) {
-    throw new Error("Ports, and empty or multi-line variables, need an OCI image and version 0.3 on all members");
+  const need = applicationNeed(creation.options);
+  if (need && !isApplication) {
+    throw new Error(`${need} needs an OCI image`);
+  }
+  if (need && !expanded_config["oci.streams"]) {
+    throw new Error(`${need} needs version 0.3 or later on all members`);
   }
   if (isApplication && !isFromRegistry(creation) && creation.disks.fillable.length > 0) {
     await change<UpdateInstanceRequest>("PATCH", instanceUrl(named), { devices: filledDisks(creation) });

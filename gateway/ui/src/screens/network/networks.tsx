@@ -16,6 +16,7 @@ import { link } from "../../data/route";
 import { isAdministrator, isClustered, useProject } from "../../data/session";
 import type { Network, NetworkLease, Project, UpdateNetworkRequest } from "../../data/types";
 import { Acls } from "./acls";
+import { ExposuresCard } from "./exposures";
 import { Forwards, LoadBalancers, Peers } from "./published";
 import { ZoneScreen, Zones } from "./zones";
 
@@ -119,6 +120,11 @@ function NetworkDetails({ network, project }: { network: Network; project: strin
   const place = { network: name, project, overlay: isOverlay(network) };
   return (
     <>
+      {spansMembers && (
+        <Writable value={operates(project)}>
+          <ExposuresCard project={project} network={name} />
+        </Writable>
+      )}
       {isRouted(network) && <Forwards {...place} perMember={type !== OVN} />}
       {spansMembers && <LoadBalancers {...place} />}
       {type === OVN && <Peers {...place} />}

@@ -58,12 +58,12 @@ const BALANCED_PORTS: ListSpec = {
     target_backend: { label: "Backends", hint: "Their names.", kind: "words" },
   } satisfies FieldsOf<NetworkLoadBalancerPort, ValueSpec>,
 };
-/** Without failover, no host answers for a free address of their link, so that is the first choice. */
+/** Without failover, no host answers for a free address of their LAN, so that is the first choice. */
 const FAILOVER: FieldSpec = {
   label: "Kind of address",
   names: ["failover", "subnet of any member's interfaces", "is in use on the host", "belongs to one member"],
   choices: [
-    ["true", "A free address of the hosts' link, which fails over"],
+    ["true", "A free address of the hosts' LAN, which fails over"],
     ["", "An address that the hosts have, or that is routed to them"],
   ],
 };

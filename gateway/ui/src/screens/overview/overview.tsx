@@ -1,89 +1,22 @@
 /** The first page: what needs attention, and what the cluster has. */
 import type { JSX } from "preact";
 
-import { Card, Loaded, Notice, Page, Status, Table } from "../../components/basics";
+import { Page } from "../../components/basics";
 import { AmountMeter } from "../../components/charts";
 import { UsageHistory } from "../../components/history";
-import { apiUrl, segments } from "../../data/api";
+import { apiUrl } from "../../data/api";
 import { type Amount, type Capacity, useCapacities } from "../../data/capacity";
-import { formatSource, plural } from "../../data/format";
+import { plural } from "../../data/format";
 import { instances, isActive } from "../../data/instances";
-import { type Resource, useResource } from "../../data/resource";
-import { link, linkToObject } from "../../data/route";
-import { isClustered, isDown, isOffline, members, outage } from "../../data/session";
+import { useResource } from "../../data/resource";
+import { link } from "../../data/route";
+import { isClustered, isDown, isOffline, members } from "../../data/session";
 import { useStore } from "../../data/store";
-import type { Member, Problem, StoragePool } from "../../data/types";
+import type { StoragePool } from "../../data/types";
 import { isSharedDriver } from "../../data/volumes";
-import { Remedies } from "../remedies";
-import { Fix, bySeverity } from "../warnings";
+import { Health } from "./incidents";
 import { MemberLosses } from "./losses";
 import { Protection } from "./protection";
-
-const PROBLEMS_POLL_MS = 10_000;
-
-function offlineProblem({ server_name: name }: Member): Problem {
-  return {
-    check: "member",
-    severity: "high",
-    location: name,
-    entity_url: apiUrl(segments`/cluster/members/${name}`),
-    description: `${name} is offline.`,
-    fix: "Check its host, daemon and network.",
-  };
-}
-
-/** The checks wait many seconds for a member that is dead, so the member list supplements their last result. */
-function useProblems(): Resource<Problem[]> {
-  const { value, error } = useResource<Problem[]>(apiUrl("/cluster/problems"), /^warning-/, PROBLEMS_POLL_MS);
-  const reason = useStore(outage);
-  // After a failure, an earlier result would claim a health that nobody has checked.
-  const checked = error || (reason && value?.length === 0) ? undefined : value;
-  const offline = useStore(members)
-    .filter(isDown)
-    .map(offlineProblem)
-    .filter((own) => !checked?.some(({ check, location }) => check === own.check && location === own.location));
-  return { value: offline.length > 0 ? [...offline, ...(checked ?? [])] : checked, error };
-}
-
-function Subject({ problem: { entity_url: url, location } }: { problem: Problem }): JSX.Element {
-  const href = linkToObject(url) ?? (location && isClustered() ? link("cluster", "members", location) : undefined);
-  const text = formatSource(url) || location;
-  return href ? <a href={href}>{text}</a> : <>{text}</>;
-}
-
-function Health(): JSX.Element {
-  const problems = useProblems();
-  const list = (found: Problem[]): JSX.Element => (
-    <Table
-      rows={bySeverity(found)}
-      empty={["", ""]}
-      columns={[
-        ["Severity", (problem) => <Status text={problem.severity} />],
-        ["Object", (problem) => <Subject problem={problem} />],
-        isClustered() && ["Member", (problem) => problem.location],
-        [
-          "Condition and remedy",
-          (problem) => (
-            <div class="conditions">
-              {problem.description}
-              <small>
-                <Fix text={problem.fix} />
-              </small>
-            </div>
-          ),
-        ],
-      ]}
-      actions={(problem) => <Remedies condition={problem} />}
-    />
-  );
-  return (
-    <Card title="Health">
-      <Loaded from={problems}>
-        {(found) => (found.length > 0 ? list(found) : <Notice tone="good">No problems found.</Notice>)}
-      </Loaded>
-    </Card>
-  );
-}
 
 function Figure(props: { title: string; href: string; value: string; children?: JSX.Element | string }): JSX.Element {
   return (
@@ -158,11 +91,11 @@ export function OverviewScreen(): JSX.Element {
   const capacities = useCapacities(names);
   return (
     <Page title="Overview">
+      <Health />
       <div class="grid figures">
         <InstanceCount />
         {isClustered() && <ClusterFigures measured={names.flatMap((name) => capacities[name] ?? [])} />}
       </div>
-      <Health />
       {isClustered() ? (
         <MemberLosses capacities={capacities} />
       ) : (

@@ -12,7 +12,7 @@ import { isClustered, members } from "../../data/session";
 import { useRepeat, useStore } from "../../data/store";
 
 const POLL_MS = 30_000;
-const ROWS_FIRST = 10;
+const ROWS_PER_PAGE = 10;
 const METRIC = /^covey_(?:(volume|database)_)?(replica|backup|copy|rehearsal)_age_seconds\{(.*)\} (\S+)$/gm;
 const COPIES: Record<string, string> = {
   replica: "Replica",
@@ -99,7 +99,6 @@ function restoredText({ kind, copy, restoredSeconds }: Age): string {
 }
 
 function Ages({ ages }: { ages: Age[] }): JSX.Element {
-  const [limit, setLimit] = useState(ROWS_FIRST);
   const covered = new Set(
     ages
       .filter(({ kind, copy, seconds }) => kind === "instance" && copy !== "backup" && seconds < Infinity)
@@ -112,7 +111,8 @@ function Ages({ ages }: { ages: Age[] }): JSX.Element {
         <span>Without a replica or a backup in a target: {plural(uncovered, "instance")}.</span>
       )}
       <Table
-        rows={ages.slice(0, limit)}
+        rows={ages}
+        pageSize={ROWS_PER_PAGE}
         empty={["No replicas or backups", "Select instances, and choose Protect."]}
         columns={[
           ["Object", (age) => <Subject age={age} />],
@@ -122,7 +122,6 @@ function Ages({ ages }: { ages: Age[] }): JSX.Element {
           ["Last restored", restoredText],
         ]}
       />
-      {ages.length > limit && <button onClick={() => setLimit(10 * limit)}>Show more ({ages.length - limit})</button>}
     </>
   );
 }

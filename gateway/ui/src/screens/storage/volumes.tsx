@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 
 import { DiskSize } from "../../components/amounts";
 import { Card, Loaded, Page, ResourceTable } from "../../components/basics";
-import { NAME_FIELD, USED_BY, nameColumn } from "../../components/collection";
+import { NAME_FIELD, USED_BY, bulkDelete, nameColumn } from "../../components/collection";
 import { AskButton, DeleteButton, Dialog, DialogButton, Field, type FieldSpec } from "../../components/dialog";
 import { EditButton } from "../../components/editor";
 import { notify } from "../../components/feedback";
@@ -176,6 +176,11 @@ export function Volumes({ pool }: { pool: string }): JSX.Element {
             isClustered() && ["Member", (volume) => volume.location || "all"],
             USED_BY,
           ]}
+          bulk={bulkDelete<StorageVolume>(
+            "volume",
+            ({ name, location }) => (isPerMember(own) ? `${name} on ${location}` : name),
+            ({ name, location }) => volumeUrl({ pool, project, name, location }),
+          )}
           actions={({ name, location }) => actionsOf({ pool, project, name, location })}
         />
       </Card>

@@ -1,0 +1,218 @@
+/** Exposes ports of instances, lists them, and withdraws them. The server builds the load balancers. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { Card, ResourceTable, Search, Status } from "../../components/basics";
+import { AskButton, Dialog, DialogButton, Field } from "../../components/dialog";
+import { notify } from "../../components/feedback";
+import { apiUrl, change, segments } from "../../data/api";
+import { endpointOf, useExposures } from "../../data/exposures";
+import { shellWord } from "../../data/format";
+import { instances } from "../../data/instances";
+import { useResource } from "../../data/resource";
+import { link } from "../../data/route";
+import { useStore } from "../../data/store";
+import type {
+  ExposeInstancesRequest,
+  Exposure,
+  Instance,
+  NetworkLoadBalancerState,
+  UnexposeInstancesRequest,
+} from "../../data/types";
+
+const HEALTH_POLL_MS = 5000;
+const CHOICES_SHOWN = 50;
+
+interface Scope {
+  project: string;
+  /** Without a network, the server finds the one that the instances have in common. */
+  network?: string;
+}
+
+function isAttached({ expanded_devices: devices }: Instance, network: string): boolean {
+  return Object.values(devices).some(({ type, ...nic }) => type === "nic" && (nic.network ?? nic.parent) === network);
+}
+
+function InstancePicker(props: Scope & { chosen: string[]; onChange: (names: string[]) => void }): JSX.Element {
+  const { project, network, chosen, onChange } = props;
+  const [first] = useState(new Set(chosen));
+  const [search, setSearch] = useState("");
+  const all = [...(useStore(instances).value?.values() ?? [])]
+    .filter((one) => one.project === project && (!network || isAttached(one, network)))
+    .map(({ name }) => name)
+    .sort((a, b) => Number(first.has(b)) - Number(first.has(a)) || a.localeCompare(b));
+  const found = all.filter((name) => name.includes(search));
+  const toggle = (name: string): void =>
+    onChange(chosen.includes(name) ? chosen.filter((other) => other !== name) : [...chosen, name]);
+  return (
+    <fieldset>
+      <legend>Instances that share the connections</legend>
+      {all.length > CHOICES_SHOWN && <Search label="Find an instance" value={search} onChange={setSearch} />}
+      <div class="catalog">
+        {found.slice(0, CHOICES_SHOWN).map((name) => (
+          <label key={name} class="choice">
+            <input type="checkbox" aria-label={name} checked={chosen.includes(name)} onChange={() => toggle(name)} />
+            {name}
+          </label>
+        ))}
+      </div>
+      {found.length > CHOICES_SHOWN && <small>Search to find the other {found.length - CHOICES_SHOWN}.</small>}
+      {all.length === 0 && <small>No instance of the project {project} is on this network.</small>}
+    </fieldset>
+  );
+}
+
+function portNumber(label: string, text: string): number {
+  const port = Number(text);
+  if (port < 1 || port > 65535) {
+    throw new Error(`${label} must be from 1 to 65535`);
+  }
+  return port;
+}
+
+function ExposeDialog({ project, network, names }: Scope & { names: string[] }): JSX.Element {
+  const [chosen, setChosen] = useState(names);
+  const [form, setForm] = useState({ address: "", port: "", target: "", protocol: "tcp" });
+  const bind = (field: keyof typeof form) => ({
+    value: form[field],
+    onChange: (value: string) => setForm({ ...form, [field]: value.trim() }),
+  });
+  const { address, port, target, protocol } = form;
+  const mapping = `${port}${target && `:${target}`}${protocol === "tcp" ? "" : `/${protocol}`}`;
+  const words = [...chosen, "--address", address, "--port", mapping, ...(network ? ["--network", network] : [])];
+  const submit = async (): Promise<void> => {
+    const listen = portNumber("The external port", port);
+    await change<ExposeInstancesRequest>("POST", apiUrl("/exposures", { project }), {
+      instances: chosen,
+      network,
+      listen_address: address,
+      ports: [{ protocol, listen_port: listen, target_port: portNumber("The port of the instances", target || port) }],
+    });
+    notify(`Port ${port} of ${address} now leads to ${chosen.join(", ")}.`);
+  };
+  return (
+    <Dialog
+      title="Expose a port"
+      button="Expose"
+      incomplete={chosen.length === 0}
+      unsaved={address !== "" || port !== ""}
+      command={address && port && `covey expose ${[...words, "--project", project].map(shellWord).join(" ")}`}
+      submit={submit}
+    >
+      <InstancePicker {...{ project, network, chosen }} onChange={setChosen} />
+      <Field
+        label="External address"
+        hint="A free address of the hosts' LAN, which then fails over. On OVN, an address in the uplink's routes."
+        required
+        names={["address", "listen_address"]}
+        {...bind("address")}
+      />
+      <div class="pair">
+        <Field label="External port" required digits names={["external port", "listen_port"]} {...bind("port")} />
+        <Field
+          label="Port of the instances"
+          placeholder="The same"
+          digits
+          names={["port of the instances", "target_port"]}
+          {...bind("target")}
+        />
+      </div>
+      <Field label="Protocol" choices={["tcp", "udp"]} {...bind("protocol")} />
+    </Dialog>
+  );
+}
+
+/** The instances must be in one project. */
+export function ExposeButton({ targets }: { targets: Instance[] }): JSX.Element {
+  const projects = [...new Set(targets.map(({ project }) => project))];
+  return (
+    <DialogButton label="Expose" disabled={projects.length !== 1}>
+      <ExposeDialog project={projects[0] ?? ""} names={targets.map(({ name }) => name)} />
+    </DialogButton>
+  );
+}
+
+function UnexposeButton({ exposure }: { exposure: Exposure }): JSX.Element {
+  const { project, instance, listen_address: address, listen_port: ports, protocol } = exposure;
+  // A load balancer that was built by hand can have a list of ports, which the server withdraws only as a whole.
+  const isSingle = /^\d+$/.test(ports);
+  const what = isSingle ? endpointOf(exposure) : `All ports of ${address}`;
+  return (
+    <AskButton
+      label="Unexpose"
+      title={`Unexpose ${instance}?`}
+      text={`${what} will no longer lead to ${instance}. The address is released with its last port.`}
+      danger
+      submit={() =>
+        change<UnexposeInstancesRequest>("POST", apiUrl("/exposures/undo", { project }), {
+          instances: [instance],
+          listen_address: address,
+          ports: isSingle ? [{ protocol, listen_port: Number(ports) }] : [],
+        })
+      }
+    />
+  );
+}
+
+function Health({ exposure }: { exposure: Exposure }): JSX.Element {
+  const { project, network, listen_address: address, backend, protocol, target_port: target } = exposure;
+  const url = apiUrl(segments`/networks/${network}/load-balancers/${address}/state`, { project });
+  const { value, error } = useResource<NetworkLoadBalancerState>(url, undefined, HEALTH_POLL_MS);
+  const own = (error ? undefined : value)?.backend_health?.[backend]?.ports.filter(
+    (one) => one.protocol === protocol && (!/^\d+$/.test(target) || one.port === Number(target)),
+  );
+  const states = new Set(own?.length ? own.map(({ status }) => status) : ["unknown"]);
+  return (
+    <span class="tags">
+      {[...states].map((status) => (
+        <Status key={status} text={status} />
+      ))}
+    </span>
+  );
+}
+
+function target({ project, instance, instance_missing: missing }: Exposure): JSX.Element {
+  return missing ? (
+    <>
+      {instance}
+      <small>Deleted. The port will lead to the next instance with this name.</small>
+    </>
+  ) : (
+    <a href={link("instances", project, instance)}>{instance}</a>
+  );
+}
+
+/** The exposed ports of one instance, or of one network. */
+export function ExposuresCard({ project, network, instance }: Scope & { instance?: string }): JSX.Element | null {
+  const { value, error } = useExposures({ project, instance });
+  const rows = value
+    ?.filter((one) => !network || one.network === network)
+    .map((one) => ({ ...one, id: `${endpointOf(one)} ${one.backend}` }));
+  return value === null ? null : (
+    <Card
+      title="Exposed ports"
+      actions={
+        <DialogButton label="Expose">
+          <ExposeDialog project={project} network={network} names={instance ? [instance] : []} />
+        </DialogButton>
+      }
+    >
+      {rows?.length === 0 && !error ? (
+        <span class="muted">None. Expose a port to make it reachable from outside the cluster.</span>
+      ) : (
+        <ResourceTable
+          from={{ value: rows, error }}
+          empty={["No exposed ports", ""]}
+          columns={[
+            ["External address", (one) => <span class="mono nowrap">{endpointOf(one)}</span>],
+            !instance && ["Instance", target],
+            ["Leads to port", (one) => one.target_port],
+            !network && ["Network", (one) => <a href={link("networks", one.network)}>{one.network}</a>],
+            ["Health", (one) => <Health exposure={one} />],
+          ]}
+          actions={(one) => <UnexposeButton exposure={one} />}
+        />
+      )}
+    </Card>
+  );
+}
