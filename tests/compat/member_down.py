@@ -249,6 +249,7 @@ def check_changes(member: Member) -> None:
     for name in ("node1", "node2", LOST):
         member.covey("storage", "create", "more", "dir", "--target", name, stdin="")
     fails(member, "is down", "storage", "create", "more", "dir")
+    assert member.rest.get("/1.0/storage-pools/more")["status"] == "Pending"
     member.covey("storage", "delete", "more")
     directory = os.path.join(harness.CURRENT.dir, "second")
     os.mkdir(directory)

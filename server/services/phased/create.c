@@ -379,17 +379,31 @@ static int precheck_members(const struct phased_request *request, struct arena *
     return phased_tasks_run(trial.tasks, trial.count, request->kind->precheck, err);
 }
 
+static int require_members(const struct creation *in, struct error *err)
+{
+    return in->request->members_catch_up ? STATUS_OK : members_all_up(err);
+}
+
+/* An offline member leaves the object pending, so that it can be deleted without that member. */
+static int begin_with_all_members(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    if (begin_write(sql, ud, result, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return require_members(ud, err);
+}
+
 static int second_phase(struct rpc_call *call, struct creation *in, struct error *err)
 {
     struct buf result = {0};
     if (precheck_members(in->request, in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = daemon_write_call(call, "begin", begin_write, in, &result, NULL, err);
+    int status = daemon_write_call(call, "begin", begin_with_all_members, in, &result, NULL, err);
     bool one_call = result.len > 0;
     buf_free(&result);
     phased__crash_point(in->request->kind, "begun");
-    if (status != STATUS_OK || (!in->request->members_catch_up && members_all_up(err) != STATUS_OK) ||
+    if (status != STATUS_OK || require_members(in, err) != STATUS_OK || /* a repeated call has skipped the write */
         daemon_read(the_daemon, DB_LINEARIZABLE, read_missing, in, NULL, err) != STATUS_OK) {
         return err->code;
     }
@@ -409,8 +423,7 @@ static int second_phase(struct rpc_call *call, struct creation *in, struct error
 static int rehearse_second_phase(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct creation *in = ud;
-    if (begin_write(sql, in, result, err) != STATUS_OK ||
-        (!in->request->members_catch_up && members_all_up(err) != STATUS_OK) ||
+    if (begin_with_all_members(sql, in, result, err) != STATUS_OK ||
         sql_exec(sql, err,
                  PHASED_SQL(in->request->kind, "UPDATE $T_nodes SET state = " SQL_PHASED_CREATED " WHERE $R = ?1"), "i",
                  in->row.id) != STATUS_OK) {

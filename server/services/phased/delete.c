@@ -31,8 +31,7 @@ struct removal {
     struct phased_row row;
     struct phased_task *tasks;
     size_t count;
-    bool missing;    /* the object does not exist */
-    bool never_made; /* no member has its part, as after a creation that an offline member prevented */
+    bool missing; /* the object does not exist */
 };
 
 static int check_removable(struct sql *sql, struct removal *in, struct error *err)
@@ -58,31 +57,7 @@ static int load_removal(struct sql *sql, void *ud, struct error *err)
     if (in->row.state == PHASED_PENDING) { /* No host has anything of a pending object. */
         return STATUS_OK;
     }
-    int64_t made = 0;
-    const char *text = PHASED_SQL(in->request->kind, "SELECT count(*) FROM $T_nodes WHERE $R = ?1 AND state <> ?2");
-    if (sql_get_int(sql, &made, err, text, "ii", in->row.id, (int64_t)PHASED_PENDING) != STATUS_OK) {
-        return err->code;
-    }
-    in->never_made = in->row.state == PHASED_ERRORED && made == 0;
     return phased_tasks_load(sql, in->request->kind, &in->row, -1, &in->tasks, &in->count, in->arena, err);
-}
-
-static int require_members(struct removal *in, struct error *err)
-{
-    if (in->count == 0 || in->request->members_catch_up) {
-        return STATUS_OK;
-    }
-    if (!in->never_made) {
-        return members_all_up(err);
-    }
-    size_t online = 0;
-    for (size_t i = 0; i < in->count; i++) {
-        if (member_online(the_daemon, in->tasks[i].member)) {
-            in->tasks[online++] = in->tasks[i];
-        }
-    }
-    in->count = online;
-    return STATUS_OK;
 }
 
 /* Marks the object as Errored, so that nothing can start to use it. */
@@ -113,7 +88,7 @@ static int run_removal(struct rpc_call *call, struct removal *in, struct error *
 {
     static const struct change_kind deletion = {.step = "delete", .write = delete_row, .tell = emit_deleted};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, load_removal, in, NULL, err) != STATUS_OK ||
-        require_members(in, err) != STATUS_OK) {
+        (in->count > 0 && !in->request->members_catch_up && members_all_up(err) != STATUS_OK)) {
         return err->code;
     }
     if (in->request->empty != NULL) {

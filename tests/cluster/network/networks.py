@@ -277,7 +277,7 @@ def network_member_away():
     for number in (1, 2, 3):
         create(asked, "new", target=f"node{number}")
     refused((500, 503), f"peer node {away.address} is down", create, asked, "new", config=quiet | {"ipv4.address": "10.9.1.1/24"})
-    assert network(asked, "new")["status"] == "Errored"
+    assert network(asked, "new")["status"] == "Pending"
     asked.rest.patch("/1.0/networks/old", {"config": {"ipv4.address": "10.9.2.1/24"}})
     asked.rest.delete("/1.0/networks/gone")
     assert asked.addresses("old") == ["10.9.2.1/24"] and "gone" in away.interfaces()
@@ -285,7 +285,7 @@ def network_member_away():
     away.start()
     cluster.wait_online(60)
     wait_until(lambda: away.addresses("old") == ["10.9.2.1/24"] and "gone" not in away.interfaces(), 60, "the missed changes")
-    create(asked, "new")
+    create(asked, "new", config=quiet | {"ipv4.address": "10.9.1.1/24"})
     assert network(away, "new")["status"] == "Created" and away.addresses("new") == ["10.9.1.1/24"]
     for name in ("old", "new"):
         away.rest.delete(f"/1.0/networks/{name}")

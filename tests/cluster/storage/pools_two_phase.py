@@ -95,6 +95,11 @@ def pool_with_a_member_away():
     wait_until(lambda: status(leader, "data") == "Errored", 30, "an errored pool")
     wait_until(lambda: leader.members()[away.name]["status"] == "Offline", 40, "the threshold")
     refused((400, 500, 503), f"peer node {away.address} is down", create, leader, "data")
+    refused(503, "is down", leader.rest.delete, "/1.0/storage-pools/data")  # The member may have created its part.
+    define(leader, "later", list(cluster))
+    refused(503, "is down", create, leader, "later")
+    assert status(leader, "later") == "Pending"
+    leader.rest.delete("/1.0/storage-pools/later")
     away.start()
     cluster.wait_online()
     create(leader, "data")
