@@ -129,6 +129,10 @@ def change_after_an_upgrade_of(number):
     pid = launch(host, "c1")
     cluster[number].upgrade()
     cluster.wait_online(SECONDS)
+    if cluster.leader() is host:  # a leader hands over when it stops
+        host.restart()
+        cluster.wait_online(SECONDS)
+    assert cluster.leader() is leader
     wait_until(lambda: leader.rest.get("/1.0/instances/c1")["status"] == "Running", SECONDS, "the host's report")
     for step, url in enumerate(("/1.0/profiles/default", "/1.0/instances/c1"), 1):
         leader.rest.patch(url, numbered_change(step))
