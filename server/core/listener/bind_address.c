@@ -35,9 +35,21 @@ static int resolve(const char *address, struct addrinfo **out)
     return getaddrinfo(NULL, strrchr(address, ':') + 1, &hints, out);
 }
 
+/* A socket unit, or release 0.3 before it restarts in place, may pass an IPv4 wildcard, which occupies the port. */
+static int inherit(const struct addrinfo *to)
+{
+    const int fd = inherited_bound(to->ai_addr, to->ai_addrlen);
+    const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)to->ai_addr;
+    if (fd >= 0 || to->ai_family != AF_INET6 || !IN6_IS_ADDR_UNSPECIFIED(&v6->sin6_addr)) {
+        return fd;
+    }
+    const struct sockaddr_in v4 = {.sin_family = AF_INET, .sin_port = v6->sin6_port};
+    return inherited_bound((const struct sockaddr *)&v4, sizeof v4);
+}
+
 static int bind_one(const struct addrinfo *to, const char *address, struct bind_failure *why)
 {
-    int fd = inherited_bound(to->ai_addr, to->ai_addrlen);
+    int fd = inherit(to);
     if (fd >= 0) {
         return fd;
     }
@@ -96,6 +108,14 @@ int bind_address(const char *address, const char *covering, struct bind_failure 
     return fd;
 }
 
+static bool has_family(const struct addrinfo *list, int family)
+{
+    while (list != NULL && list->ai_family != family) {
+        list = list->ai_next;
+    }
+    return list != NULL;
+}
+
 bool bind_covers(int fd, const char *address)
 {
     union {
@@ -114,15 +134,17 @@ bool bind_covers(int fd, const char *address)
     if (ntohs(v6 ? own.v6.sin6_port : own.v4.sin_port) != number) {
         return false;
     }
-    /* An IPv4 wildcard is bound only on a host without IPv6. */
-    if (v6 ? IN6_IS_ADDR_UNSPECIFIED(&own.v6.sin6_addr) : own.v4.sin_addr.s_addr == INADDR_ANY) {
+    int only_v6 = 0; /* an inherited socket may have this option */
+    socklen_t size = sizeof only_v6;
+    const bool wildcard = v6 ? IN6_IS_ADDR_UNSPECIFIED(&own.v6.sin6_addr) : own.v4.sin_addr.s_addr == INADDR_ANY;
+    if (wildcard && v6 && getsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &only_v6, &size) == 0 && !only_v6) {
         return true;
     }
     struct addrinfo *found = NULL;
     if (resolve(address, &found) != 0) {
         return false;
     }
-    const bool covered = same_address(&bound, found);
+    const bool covered = wildcard ? has_family(found, own.any.sa_family) : same_address(&bound, found);
     freeaddrinfo(found);
     return covered;
 }

@@ -3,13 +3,19 @@ one voter, so their leader never changes."""
 import os
 import socket
 import subprocess
+import sys
 
-from harness import PORT, Cluster, main, needs_covey, refused, test, wait_until
+from harness import PORT, Cluster, Member, main, needs_covey, refused, test, wait_until
 from namespaces import NetworkCluster, inside
 
 CORE = "core.https_address"
 SECONDS = 120
 SECOND_ADDRESS = "fd77::1"
+ACTIVATE = f"""import os, socket, sys
+listening = socket.create_server(("0.0.0.0", {PORT}))
+os.dup2(os.dup(listening.fileno()), 3)
+os.execve(sys.argv[1], sys.argv[1:], dict(os.environ, LISTEN_PID=str(os.getpid()), LISTEN_FDS="1"))
+"""
 
 
 def block(member, source=None):
@@ -100,6 +106,19 @@ def wildcards_accept_both_families():
     refused(500, f'Cannot listen on cluster HTTPS socket "{member.address}"', member.rest.patch, "/1.0",
             {"config": {CORE: f"127.0.0.1:{PORT}"}})
     assert member.rest.get("/1.0")["config"][CORE] == f"[::]:{PORT}" and accepts(member, SECOND_ADDRESS)
+
+
+@test(200)
+def inherited_ipv4_wildcard():
+    """A service manager passes 0.0.0.0. The daemon serves it, and opens its IPv6 cluster address itself."""
+    needs_covey("its way to start")
+    member = Member(1, "::1").start().bootstrap()
+    member.rest.patch("/1.0", {"config": {CORE: f":{PORT}"}})
+    member.stop()
+    member.launcher = (sys.executable, "-c", ACTIVATE)
+    member.start()
+    for address in (f"127.0.0.1:{PORT}", member.address):
+        assert member.tls(address=address).get("/1.0")["auth"] == "untrusted"
 
 
 @test(300)
