@@ -11,9 +11,8 @@
 
 enum {
     GLANCE_MS = 800,
-    ELECTION_MS =
-        1400,         /* the voters have given up a silent leader by then, so one that they still name is asked again */
-    SEARCH_MS = 3000, /* for a leader, while most voters answer */
+    ELECTION_MS = 1400, /* by then the voters have given up a silent leader; one that they still name is asked again */
+    SEARCH_MS = 3000,   /* for a leader that this member does not hear from */
     SEARCH_PAUSE_MS = 100,
     LEADER_MS = 10000,
     MEMINFO_BYTES_MAX = 64 << 10,
@@ -217,7 +216,9 @@ int glances__call_leader(struct glances *glances, const char *method, const Prot
         }
         glances__count_voters(glances, &voters, &answering);
         const int64_t elapsed_ms = time_mono_ms() - glances->began_ms;
-        if (elapsed_ms >= SEARCH_MS || 2 * answering <= voters) {
+        /* A late answer is no evidence of a lost quorum while a member still follows a leader. */
+        const int64_t limit_ms = daemon_leader_id(the_daemon) != 0 ? LEADER_MS : SEARCH_MS;
+        if (elapsed_ms >= limit_ms || (leader == NULL && 2 * answering <= voters)) {
             glances->leader = NULL;
             return error_set(err, STATUS_UNAVAILABLE, "No leader with a quorum answers");
         }
