@@ -10,7 +10,7 @@ import harness
 from apt_repository import Repository
 from forming import Command
 from guide_blocks import TOKEN, follows_guide, take
-from harness import ROOT, main, needs_covey, program, test
+from harness import ROOT, main, needs_covey, program, test, wait_until
 from hosts import NETWORK, Hosts, make_packages
 from image_server import ImageServer
 from namespaces import inside
@@ -31,7 +31,7 @@ class Reader:
 
     def __init__(self, hosts):
         self.hosts, self.token, self.failed, self.first_host = hosts, "", [], None
-        self.postponed = []
+        self.postponed, self.output = [], ""
 
     def start(self, number, script):
         return Command(self.hosts.outer, [program("covey"), "exec", f"host{number}", "--", "bash", "-ec", script])
@@ -43,6 +43,15 @@ class Reader:
         for command in (self.first_host, *others):
             command.ends(0)
 
+    def wait_for_status(self, text):
+        """The status does not wait for a slow member, and exits with 2 if a new host has an incident."""
+        def is_complete():
+            result = self.hosts.run(1, text, check=False)
+            print(result.stdout, flush=True)
+            return (result.returncode in (0, 2) and result.stdout.count(" ONLINE ") == COUNT
+                    and f"{NETWORK}.40" in result.stdout)
+        wait_until(is_complete, 300, "the status with all members and the exposed address", every=2)
+
     def block(self, place, mark, text):
         if mark.startswith(AT_THE_END):
             self.postponed.append((place, mark.removeprefix(AT_THE_END), text))
@@ -52,6 +61,9 @@ class Reader:
             return
         if mark == "joining hosts":
             self.join_hosts(text)
+            return
+        if text == "covey status\n":
+            self.wait_for_status(text)
             return
         if mark.startswith("file"):
             self.hosts.run(1, f"cat >{mark[5:]} <<'END-OF-FILE'\n{text}END-OF-FILE")
@@ -67,6 +79,7 @@ class Reader:
         with concurrent.futures.ThreadPoolExecutor(COUNT) as pool:
             results = list(pool.map(type_on, numbers))
         for result in results:
+            self.output += result.stdout
             if result.returncode:
                 self.failed.append(place)
                 print(f"{text}\n→ exit {result.returncode}\n{result.stdout}", flush=True)
@@ -89,11 +102,13 @@ def serve_public_images(hosts):
         hosts.send(number, server.certificate, trust)
 
 
-def check_first_page(hosts):
-    """Three members, and a container with an address."""
+def check_first_page(reader):
+    """Three members, a container with an address, its page, and a link to the web UI."""
+    hosts = reader.hosts
+    assert "Hello from covey\n" in reader.output and "/ui/" in reader.output, reader.output
     members = hosts.run(3, "covey cluster list --format csv").stdout.splitlines()
     assert len(members) == COUNT and all("ONLINE" in line for line in members), members
-    address = hosts.run(2, "covey list web1 --format csv --columns 4").stdout
+    address = hosts.run(2, "covey list hello --format csv --columns 4").stdout
     assert re.match(r"\d+\.\d+\.\d+\.\d+ \(eth0\)", address.strip('"')), address
 
 
@@ -126,7 +141,7 @@ def guide():
         for block in take(page):
             reader.block(block.place, block.mark, block.commands)
         if page == "first-cluster.md":
-            check_first_page(hosts)
+            check_first_page(reader)
     assert not reader.failed, f"these blocks failed: {reader.failed}"
     check_uninstalling(reader)
     assert not reader.failed, f"uninstalling failed: {reader.failed}"

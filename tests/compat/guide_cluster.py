@@ -40,7 +40,7 @@ def guide_forming_by_hand():
 @test(300)
 @follows_guide
 def guide_instances():
-    reader = Reader(image=False)
+    reader = Reader()
     reader.follow("instances.md")
     assert reader.first.rest.get("/1.0/instances") == []
     reader.follow("devices.md")
@@ -80,7 +80,7 @@ def guide_placement():
 @follows_guide
 def guide_members():
     reader = Reader(4)
-    reader.covey("launch", "bb", "web", "--target", "node2")
+    reader.covey("launch", "debian", "web", "--target", "node2")
     assert "web" in reader.follow("maintenance.md")
     assert reader.instance("web")["location"] == "node2"
     reader.follow("members.md")
@@ -147,7 +147,7 @@ def guide_recovery():
         hosts.wait_online(SECONDS)
 
     reader.follow(page, "Back up the database")
-    reader.covey("launch", "bb", "late", "--target", "node2")
+    reader.covey("launch", "debian", "late", "--target", "node2")
     reader.control_daemons(hosts.members, "stop")
     reader.follow(page, "Restore the database")
     reader.control_daemons(others, "start")

@@ -69,7 +69,7 @@ def oidc_guide():
     for member in cluster:
         admin.covey("storage", "create", "local", "dir", "--target", member.name)
     admin.covey("storage", "create", "local", "dir")
-    cluster.import_image("bb")
+    cluster.import_image("debian")
     admin.rest.post("/1.0/instances", {"name": "private", "source": {"type": "none"}})
     with open("/etc/hosts", "a", encoding="ascii") as hosts:
         hosts.write(f"\n{public.host} {DOMAIN}\n")

@@ -55,6 +55,7 @@ SCENARIOS = {
     "compat/guide_placement": ["placement.md", "scriptlet.md"],
     "compat/guide_programming": ["programming.md"],
     "compat/guide_recovery": ["recovery.md"],
+    "compat/guide_shop": ["service.md#Place an order"],
     "compat/guide_snapshots": ["snapshots.md"],
     "compat/guide_storage": ["storage.md"],
     "compat/migrate_from_lxd": ["migrating.md"],

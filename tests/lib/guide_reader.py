@@ -39,7 +39,8 @@ def form_cluster(members):
 
 
 class Reader:
-    """`words` maps texts of the examples, such as a server's name, to what stands for them here."""
+    """`words` maps texts of the examples, such as a server's name, to what stands for them here. BusyBox stands
+    in for the tutorial's image `debian`."""
 
     def __init__(self, count=3, formed=True, image=True):
         self.hosts = GuideHosts(count)
@@ -53,7 +54,7 @@ class Reader:
         if formed:
             form_cluster(self.hosts.members)
         if formed and image:
-            self.covey("image", "import", harness.busybox_image(), "--alias", "bb")
+            self.covey("image", "import", harness.busybox_image(), "--alias", "debian")
 
     def covey(self, *arguments, stdin=""):
         return self.first.covey(*arguments, stdin=stdin).stdout

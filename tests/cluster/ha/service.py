@@ -6,6 +6,7 @@ import dataclasses
 import functools
 import itertools
 import os
+import pathlib
 import re
 import signal
 import socket
@@ -44,32 +45,33 @@ while :; do sleep 1000 & wait $!; done
 """
 # A web server names itself, and passes orders on. The database stores them, and answers with the number of its starts.
 # If it stops after the header of that answer, wget succeeds without output.
+SERVE = "case $(hostname) in db*) echo >>/data/starts; exec httpd -f -h /db;; *) exec httpd -f -p 8080 -h /web;; esac"
 SCRIPTS = {
-    "shop-web": {"serve": "exec httpd -f -p 8080 -h /www",
-                 "page": "hostname",
-                 "order": 'timeout 8 wget -qO- "http://db/cgi-bin/order?$QUERY_STRING" | grep . || '
-                          f"echo {UNAVAILABLE}"},
-    "shop-db": {"serve": "echo >>/data/starts; exec httpd -f -h /www",
-                "order": 'echo "$QUERY_STRING" >>/data/orders && wc -l </data/starts'}}
+    "web/cgi-bin/page": "hostname",
+    "web/cgi-bin/order": f'timeout 8 wget -qO- "http://db/cgi-bin/order?$QUERY_STRING" | grep . || echo {UNAVAILABLE}',
+    "db/cgi-bin/order": 'echo "$QUERY_STRING" >>/data/orders && wc -l </data/starts'}
 
 
-def create_images(member):
+def create_image(member):
+    """Stands in for Debian with the page's program, which compat/guide_shop runs."""
     member.covey("image", "import", harness.busybox_image(), "--alias", "busybox")
-    for image, scripts in SCRIPTS.items():
-        member.covey("init", "busybox", "model")
-        member.covey("file", "delete", "model/sbin/init")
-        files = {"sbin/init": INIT.format(scripts["serve"])}
-        files |= {f"www/cgi-bin/{name}": f"#!/bin/sh\nprintf 'Content-Type: text/plain\\r\\n\\r\\n'\n{text}\n"
-                  for name, text in scripts.items() if name != "serve"}
-        for path, text in files.items():
-            member.covey("file", "push", "-p", "--mode", "0755", "-", f"model/{path}", stdin=text)
-        member.covey("publish", "model", "--alias", image, "--compression", "none")
-        member.covey("delete", "model")
+    member.covey("init", "busybox", "model")
+    member.covey("file", "delete", "model/sbin/init")
+    files = {"sbin/init": INIT.format(SERVE)}
+    files |= {path: f"#!/bin/sh\nprintf 'Content-Type: text/plain\\r\\n\\r\\n'\n{text}\n"
+              for path, text in SCRIPTS.items()}
+    for path, text in files.items():
+        member.covey("file", "push", "-p", "--mode", "0755", "-", f"model/{path}", stdin=text)
+    member.covey("publish", "model", "--alias", "debian", "--compression", "none")
+    member.covey("delete", "model")
 
 
 @functools.cache
 def commands_of(heading):
-    block, = take("service.md", heading)
+    """Also saves the section's files."""
+    *files, block = take("service.md", heading)
+    for one in files:
+        pathlib.Path(harness.CURRENT.dir, one.file).write_text(one.text)
     return block.text.splitlines()
 
 
@@ -78,9 +80,10 @@ def follow_guide(member, heading, key=""):
     path = f"{os.path.dirname(program('covey'))}:{os.environ['PATH']}"
     said = ""
     for line in commands_of(heading):
-        said += member.run(["bash", "-ec", line.replace("/mnt/backups", f"{harness.CURRENT.dir}/backups")],
-                           stdin=key if "target add" in line else "yes\n", env={"PATH": path},
-                           seconds=2 * SECONDS).stdout
+        typed = line.replace("/mnt/backups", f"{harness.CURRENT.dir}/backups")
+        answer = key if "target add" in line else "" if line.startswith("covey profile") else "yes\n"
+        said += member.run(["bash", "-ec", f"cd {harness.CURRENT.dir}; {typed}"],
+                           stdin=answer, env={"PATH": path}, seconds=2 * SECONDS).stdout
     note(f"{heading}\n{said}")
     return said
 
@@ -319,7 +322,8 @@ def service_stays_available():
     cluster.outside.run("ip", "addr", "add", f"{OUTSIDE}/24", "dev", LINK)
     os.mkdir(f"{harness.CURRENT.dir}/backups")
     form(cluster.members)
-    create_images(cluster[1])
+    create_image(cluster[1])
+    follow_guide(cluster[1], "Write the shop")
     note("formed")
     commands = commands_of("Set up the service")
     assert len(commands) <= 8 and not any("=" in line for line in commands), commands

@@ -72,7 +72,7 @@ def check_outcome(cluster):
 def ovn_guide():
     needs_covey("covey's own guide")
     cluster = OvnCluster(3)
-    cluster.import_image("bb")
+    cluster.import_image("debian")
     script = commands()
     for client in ("lxc", "incus"):
         type_with(client, cluster[2], script + CLEAN_UP)

@@ -24,7 +24,7 @@ def missing_package_is_named(lab):
 
 
 def manual_is_followed(lab):
-    lab.import_image("bb")
+    lab.import_image("debian")
     for block in lab.blocks:
         lab[1].run(["sh", "-ec", block.text.replace("covey ", f"{program('covey')} ")], seconds=SECONDS)
     lab.asked, lab.lines = lab[1], []
@@ -69,7 +69,7 @@ def wait_for_instances(lab):
 
 def all_hosts_lose_power(lab):
     """The file system returns later than the rest of Ceph."""
-    lab[1].covey("init", "bb", "web3", "--target", "node3", seconds=SECONDS)
+    lab[1].covey("init", "debian", "web3", "--target", "node3", seconds=SECONDS)
     lab[1].covey("storage", "volume", "attach", "cephfs", "uploads", "web3", "/srv/uploads", seconds=SECONDS)
     lab[1].run(["ceph", "fs", "fail", "cephfs"])
     for host in lab:
@@ -118,7 +118,7 @@ def new_host_takes_over_a_server(lab):
     assert sorted(servers(lab[1])) == ["node1", "node2", "node4"]
     assert not list(lab[3].path("/var/lib/ceph").glob("mds/*"))
     wait_for_state(lab[1], "Healthy")
-    lab[1].covey("launch", "bb", "web4", "--target", "node4", seconds=SECONDS)
+    lab[1].covey("launch", "debian", "web4", "--target", "node4", seconds=SECONDS)
     lab[1].covey("storage", "volume", "attach", "cephfs", "uploads", "web4", "/srv/uploads", seconds=SECONDS)
     append_and_read(lab, "web4", "web1")
 
