@@ -188,16 +188,19 @@ static void add_hooks(struct buf *out, const struct acl_target *target)
                "    jump acl\n  }\n"
                "  chain acl_from_host {\n    %s\n"
                "    udp sport . udp dport { 67 . 68, 547 . 546 } accept\n"
-               "    meta priority %x:%x accept\n    jump acl\n  }\n",
-               discovery, BACKEND_PROBE_PRIORITY >> 16, BACKEND_PROBE_PRIORITY & 0xffff);
-    /* The forward hook sees the traffic between two ports of the bridge only with br_netfilter, so ACLs ignore it. */
+               "    meta priority %x:%x accept\n    jump acl\n  }\n"
+               /* br_netfilter shows the frames between two ports of the bridge to the forward hook. */
+               "  chain acl_bridged {\n    %s\n"
+               "    udp sport . udp dport { 68 . 67, 67 . 68, 546 . 547, 547 . 546 } accept\n  }\n",
+               discovery, BACKEND_PROBE_PRIORITY >> 16, BACKEND_PROBE_PRIORITY & 0xffff,
+               target->accept_bridged ? "accept" : discovery);
     buf_printf(out,
                "  chain acl_input {\n    type filter hook input priority filter; policy accept;\n"
                "    iifname \"%s\" goto acl_to_host\n    iifname != \"lo\" jump acl_to_gateway\n  }\n"
                "  chain acl_output {\n    type filter hook output priority filter; policy accept;\n"
                "    oifname \"%s\" jump acl_from_host\n  }\n"
                "  chain acl_forward {\n    type filter hook forward priority filter; policy accept;\n"
-               "    iifname \"%s\" oifname \"%s\" accept\n"
+               "    iifname \"%s\" oifname \"%s\" jump acl_bridged\n"
                "    iifname \"%s\" jump acl\n    oifname \"%s\" jump acl\n  }\n",
                network, network, network, network, network, network);
 }

@@ -16,6 +16,7 @@ struct acl_target {
     const Covey__V1__NetworkAcl *const *acls; /* those that security.acls names */
     size_t acl_count;
     const char *own_ipv4, *own_ipv6; /* further addresses of the host's DHCP and DNS server; may be NULL */
+    bool accept_bridged;             /* traffic within the network passes even if br_netfilter shows it to the ACLs */
 };
 
 /* Appends chains to the body of the network's table, or nothing if the network has no ACLs. */

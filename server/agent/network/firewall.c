@@ -76,7 +76,8 @@ static void add_acls(const struct network *network, struct buf *out)
                                     .acls = (const Covey__V1__NetworkAcl *const *)acls.data,
                                     .acl_count = acls.len / sizeof(void *),
                                     .own_ipv4 = network->own_ipv4,
-                                    .own_ipv6 = network->own_ipv6},
+                                    .own_ipv6 = network->own_ipv6,
+                                    .accept_bridged = network->driver->spans_cluster},
                out);
     buf_free(&acls);
 }

@@ -196,7 +196,8 @@ def check_br_netfilter(member, packets):
 
         member.rest.patch("/1.0/networks/br0", {"config": {"security.acls": "a"}})
         set_acl(member)
-        assert packets.connects("c3", listen, "c1", listen) and not packets.connects("c3", (FAR, 80), "c2", (FAR, 80))
+        assert module or packets.connects("c3", listen, "c1", listen)  # the module shows this traffic to the ACL
+        assert not packets.connects("c3", (FAR, 80), "c2", (FAR, 80))
         member.rest.patch("/1.0/networks/br0", {"config": {"security.acls": ""}})
         with packets.socket("c1", socket.SOCK_DGRAM, ("0.0.0.0", 5000)) as server, \
                 packets.socket("c3", socket.SOCK_DGRAM) as client:
