@@ -184,13 +184,18 @@ static const char *describe_cost(const struct scene_member *member, struct arena
 {
     const char *volumes = arena_printf(arena, "%" PRId64 " custom volume%s", member->local_volumes,
                                        member->local_volumes == 1 ? "" : "s");
+    const char *replicas =
+        member->replicated.count == 0
+            ? ""
+            : arena_printf(arena, " These instances go back to their replicas, and lose all later changes: %s.",
+                           name_list_join(&member->replicated, arena));
     if (member->local.count == 0 && member->local_volumes == 0) {
-        return "The host can then join again only as a new, empty member.";
+        return arena_printf(arena, "The host can then join again only as a new, empty member.%s", replicas);
     }
     const char *instances = name_list_join(&member->local, arena);
-    return arena_printf(arena, "That deletes what exists only there: %s%s%s. Only backups can bring that back.",
+    return arena_printf(arena, "That deletes what exists only there: %s%s%s. Only backups can bring that back.%s",
                         instances, member->local.count > 0 && member->local_volumes > 0 ? ", and " : "",
-                        member->local_volumes > 0 ? volumes : "");
+                        member->local_volumes > 0 ? volumes : "", replicas);
 }
 
 void absence__conclude(struct story *story)
