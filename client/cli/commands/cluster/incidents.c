@@ -74,13 +74,45 @@ static void print_incident(const json_t *incident, bool planned)
     }
 }
 
+/* A server before 0.4 lists its problems without grouping them. */
+static int report_problems(struct cli *cli, struct covey_client *client, bool is_data, struct error *err)
+{
+    json_t *reply = NULL;
+    const json_t *one = NULL;
+    size_t index = 0;
+    if (cli_call(cli, client, "Diagnosis/ListProblems", json_object(), &reply, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const json_t *problems = json_object_get(reply, "problems"), *printed = is_data ? NULL : problems;
+    const int status = is_data ? cli_print(cli, NULL, reply, err) : STATUS_OK;
+    json_array_foreach(printed, index, one)
+    {
+        const char *location = json_text(one, "location");
+        printf("[%s] %s%s%s\n  Fix: %s\n", json_text(one, "check"), location, *location != '\0' ? ": " : "",
+               json_text(one, "description"), json_text(one, "fix"));
+    }
+    cli->exit_code = json_array_size(problems) > 0;
+    if (!is_data && cli->exit_code == 0) {
+        cli_say(cli, "No problems found\n");
+    }
+    json_decref(reply);
+    return status;
+}
+
 int doctor_report(struct cli *cli, struct covey_client *client, struct error *err)
 {
     json_t *report = NULL;
     bool is_data = false;
-    if (report_check_format(cli, &is_data, err) != STATUS_OK ||
-        cli_call(cli, client, "Overview/GetIncidentReport", json_object(), &report, err) != STATUS_OK) {
+    if (report_check_format(cli, &is_data, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    const int called = cli_call(cli, client, "Overview/GetIncidentReport", json_object(), &report, err);
+    if (called == STATUS_UNIMPLEMENTED) {
+        *err = (struct error)ERROR_INIT;
+        return report_problems(cli, client, is_data, err);
+    }
+    if (called != STATUS_OK) {
+        return called;
     }
     const json_t *incidents = json_object_get(report, "incidents"), *planned = json_object_get(report, "planned");
     const size_t serious = json_array_size(incidents), count = serious + json_array_size(planned);
