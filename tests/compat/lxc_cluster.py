@@ -3,6 +3,7 @@ import csv
 import hashlib
 import json
 import os
+import re
 import ssl
 
 import harness
@@ -207,7 +208,9 @@ def join_tokens():
         assert len(quiet) == 1, quiet
         for form in ("csv", "json", "yaml", "table", "compact"):
             lists = [read(member, "cluster", "list-tokens", "--format", form).stdout for read in clients for member in cluster]
-            assert len(set(" ".join(one.split()) if form == "compact" else one for one in lists)) == 1, lists  # spaces differ there
+            if form in ("table", "compact"):  # covey shows the local time there, and spaces differ
+                lists = [re.sub(r"\d{4}/\d\d/\d\d \d\d:\d\d \S+", "TIME", " ".join(one.split())) for one in lists]
+            assert len(set(lists)) == 1, lists
             assert said[1] in lists[0] and quiet[0] in lists[0], lists[0]
         rows = [row.split(",") for row in first.lxc("cluster", "list-tokens", "--format", "csv").stdout.splitlines()]
         assert [row[0] for row in rows] == ["node7", "node8"] and all(row[2].endswith(" UTC") for row in rows), rows
