@@ -9,7 +9,7 @@ TOP = """# Command line
 
 The global flags in the first section apply to every command.
 """
-COMMANDS = re.compile(r"(?: <command> \[flags\]|\nCommands:)\n(.*?)\nGlobal flags:", re.DOTALL)
+COMMANDS = re.compile(r"(?:[a-z] <command> \[flags\]|\nCommands:)\n(.*?)\nGlobal flags:", re.DOTALL)
 GLOBAL_FLAGS = re.compile(r"\nGlobal flags:\n(?:  .*\n)+")
 
 
