@@ -1,4 +1,4 @@
-"""The tour of the web UI that the manual's pictures show; gateway/ui/test/tour.js has the steps."""
+"""The scenarios that also make the manual's pictures; gateway/ui/test/tour.js and incident.js have the steps."""
 import contextlib
 import socket
 
@@ -22,23 +22,43 @@ class TourHost(Host):
         return False
 
 
-@test(900)
-def web_ui_tour():
+def start_cluster():
     speed_up()
     cluster = OverlayCluster(3, config=SHORT_OFFLINE)
-    member, host = cluster[1], TourHost(cluster)
     cluster.outside.run("ip", "addr", "add", "192.0.2.200/24", "dev", "bridge0")
     for number, one in enumerate(cluster, 11):
         one.shell("ip", "addr", "add", f"192.0.2.{number}/24", "dev", "eth0")
     cluster.create_overlay()
-    member.covey("backup", "target", "add", "offsite", host.directory())
     for name in "db", "web2":
         cluster.launch(name, cluster[3])
-    member.covey("init", "--empty", "scratch")
+    return cluster
+
+
+def browse(cluster, script):
     # Chromium aborts its requests whenever an address of its host changes, so it gets a host without a daemon.
     desktop = cluster.add(start=False)
     desktop.shell("sysctl", "net.ipv6.conf.all.disable_ipv6=1")
-    run_script(cluster, "tour.js", desktop.inside, host)
+    run_script(cluster, script, desktop.inside, TourHost(cluster))
+
+
+@test(900)
+def web_ui_tour():
+    cluster = start_cluster()
+    cluster[1].covey("backup", "target", "add", "offsite", Host(cluster).directory())
+    cluster[1].covey("init", "--empty", "scratch")
+    browse(cluster, "tour.js")
+
+
+@test(600)
+def web_ui_incident():
+    cluster = start_cluster()
+    member = cluster[1]
+    cluster.launch("web1", member)
+    member.covey("exec", "web1", "--", "sh", "-c", "httpd -p 80 >/dev/null 2>&1")
+    member.covey("expose", "web1", "--address", "192.0.2.50", "--port", "80")
+    member.covey("config", "set", "web2", "limits.memory=128MiB")
+    member.covey("protect", "db", "--no-backups", "--failover-after", "15", "--yes")
+    browse(cluster, "incident.js")
 
 
 main()

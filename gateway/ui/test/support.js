@@ -10,6 +10,7 @@ import { chromium } from "playwright-core";
 import { unreachableControls } from "./keyboard.js";
 
 export const WINDOW = { width: 1280, height: 760 };
+export const MANUAL_WINDOW = { viewport: { width: 1280, height: 860 }, timezoneId: "Europe/Berlin" };
 /** All members are one server without clustering. */
 export const SINGLE = process.env.COVEY_WORLD === "single";
 export const NARROW_PX = 390;
@@ -103,6 +104,15 @@ export async function screenshot(page, name) {
     await savePicture(page, `${name}-dark`);
   }
   await page.emulateMedia({ colorScheme: "light" });
+}
+
+/** A screenshot that docs/guide/web-ui.md shows. COVEY_MANUAL_PICTURES=DIRECTORY saves it. */
+export async function picture(page, name) {
+  await screenshot(page, name);
+  if (process.env.COVEY_MANUAL_PICTURES) {
+    await page.locator(".toasts .good").first().waitFor({ state: "detached" });
+    await page.screenshot({ path: `${process.env.COVEY_MANUAL_PICTURES}/${name}.png` });
+  }
 }
 
 export const button = (scope, name) => scope.getByRole("button", { name, exact: true });

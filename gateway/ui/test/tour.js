@@ -1,11 +1,8 @@
-/**
- * The manual's tour: launch, resize, expose and protect, and then the loss of a host, also on a phone.
- * COVEY_MANUAL_PICTURES=DIRECTORY saves the pictures of docs/guide/web-ui.md.
- */
+/** The manual's tour: launch, resize, expose and protect, and then sort and select in lists. */
 import assert from "node:assert/strict";
 
 import {
-  NARROW_PX,
+  MANUAL_WINDOW,
   acceptFailedRequests,
   act,
   api,
@@ -23,9 +20,9 @@ import {
   hasStatus,
   host,
   inBrowser,
-  incident,
   inside,
   loginLink,
+  picture,
   row,
   screenshot,
   sees,
@@ -35,15 +32,6 @@ import {
 } from "./support.js";
 
 const ADDRESS = "192.0.2.50";
-const ONE_LINE_PX = 50;
-
-async function picture(page, name) {
-  await screenshot(page, name);
-  if (process.env.COVEY_MANUAL_PICTURES) {
-    await page.locator(".toasts .good").first().waitFor({ state: "detached" });
-    await page.screenshot({ path: `${process.env.COVEY_MANUAL_PICTURES}/${name}.png` });
-  }
-}
 
 async function sortsAs(scope, column, selector, wanted) {
   await button(scope, `Sort by ${column}`).click();
@@ -141,8 +129,6 @@ async function protect(page) {
   assert.deepEqual(await dialog.locator("option:checked").allTextContents(), ["2", "Daily", "offsite"]);
   assert.equal(await field(dialog, "Backups to keep").getAttribute("placeholder"), "7");
   await picture(page, "web-ui-protect");
-  await fill(dialog, { "Seconds until a failover": "15" });
-  await sees(dialog, "cluster.healing_threshold=15");
   await fillDialog(page);
   await sees(field(dialog, "db"), "It would fail over");
   await closeDialog(page);
@@ -161,7 +147,7 @@ async function lists(page) {
   }
   await tab(page, "Snapshots");
   const snapshots = card(page, "Snapshots");
-  await sees(row(snapshots, "s10"), /\d{4}\/\d\d\/\d\d \d\d:\d\d [A-Z]+/);
+  await sees(row(snapshots, "s10"), /\d{4}\/\d\d\/\d\d \d\d:\d\d CES?T/);
   await sortsAs(snapshots, "Name", "td:nth-child(2)", ["s1", "s9", "s10"]);
   await sortsAs(snapshots, "Name", "td:nth-child(2)", ["s10", "s9", "s1"]);
   await field(page, "Select s10").check();
@@ -180,54 +166,9 @@ async function lists(page) {
   await button(page, "Sort by Name").click();
 }
 
-async function loseHost(page) {
-  await follow(page, "Overview");
-  await sees(card(page, "Health"), "No problems found");
-  await host("cut_power", "node3");
-  const story = incident(page, "node3 is offline");
-  await sees(story, "covey has moved db to");
-  await sees(story, "What was lost");
-  await sees(story, "Action needed");
-  await sees(story.getByRole("definition").last(), "covey cluster remove --force node3");
-  assert.deepEqual(await story.getByRole("button").allInnerTexts(), ["Acknowledge"]);
-  await until(async () => (await card(page, "Health").getByRole("article").count()) === 1);
-  await picture(page, "web-ui");
-
-  await covey("profile", "set", "default", "limits.processes=500");
-  await showInstance(page, "web2", "Summary");
-  await sees(card(page, "Resources"), "covey applies it when node3 is back");
-  await screenshot(page, "pending-change");
-}
-
-async function onPhone(page) {
-  await page.setViewportSize({ width: NARROW_PX, height: 844 });
-  await host("crash", "web1");
-  const fits = () => page.locator("main").evaluate((main) => main.scrollWidth <= main.clientWidth);
-  await follow(page, "Instances");
-  const banner = page.locator("main > .notice");
-  await sees(banner, /Show \d+ incidents/);
-  assert((await banner.boundingBox()).height < ONE_LINE_PX, "the banner has several lines");
-  await screenshot(page, "phone-instances");
-  await follow(page, "web1");
-  await sees(card(page, "Exposed ports"), ADDRESS);
-  assert(await fits(), "the summary overflows");
-  await screenshot(page, "phone-instance");
-  await banner.getByRole("link").click();
-  await sees(card(page, "Health"), "Last resort");
-  assert(await fits(), "the overview overflows");
-  await screenshot(page, "phone-overview");
-  await button(incident(page, "instances/web1"), "Start").click();
-  await until(async () => (await api("/instances/web1")).status === "Running");
-}
-
 await inBrowser(async (open) => {
-  const page = await open(await loginLink("node1"), { viewport: { width: 1280, height: 860 } });
+  const page = await open(await loginLink("node1"), MANUAL_WINDOW);
   for (const step of [skipNavigation, launch, resize, expose, protect, lists]) {
     await step(page);
   }
-  await expectingFailedRequests(async () => {
-    await loseHost(page);
-    await onPhone(page);
-    await page.close();
-  });
 });

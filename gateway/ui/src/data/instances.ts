@@ -37,6 +37,11 @@ export function instanceUrl({ project, name }: InstanceName, suffix = "", query:
   return apiUrl(segments`/instances/${name}` + suffix, { project, ...query });
 }
 
+/** The list has only the name, project and member of an instance whose member does not answer. */
+export function isPlaceholder(instance: Instance): boolean {
+  return !instance.type;
+}
+
 export function isActive(instance: Instance): boolean {
   return instance.status === "Running" || instance.status === "Ready";
 }

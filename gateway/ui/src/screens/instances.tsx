@@ -7,7 +7,7 @@ import { Graph } from "../components/charts";
 import { type Order, SortHeader, type SortKey, compareKeys } from "../components/sorting";
 import { endpointOf, useExposures } from "../data/exposures";
 import { capitalize, formatBytes, formatPercent, plural, MACHINE, typeName } from "../data/format";
-import { instanceKey, instances } from "../data/instances";
+import { instanceKey, instances, isPlaceholder } from "../data/instances";
 import { useMeasures } from "../data/measures";
 import type { Resource } from "../data/resource";
 import { operates } from "../data/roles";
@@ -61,11 +61,11 @@ function statusOf(instance: Instance): string {
 }
 
 /** The copies that are set up to outlive the instance's host. The server knows whether they `fail` to do so. */
-function protectionOf(
-  { expanded_config: config, expanded_devices: devices }: Instance,
-  pools: StoragePool[],
-  fail: boolean,
-): string {
+function protectionOf(instance: Instance, pools: StoragePool[], fail: boolean): string {
+  if (isPlaceholder(instance)) {
+    return fail ? "None" : "Unknown";
+  }
+  const { expanded_config: config, expanded_devices: devices } = instance;
   const pool = rootDisk(devices)?.[1].pool;
   const copies = [
     isSharedDriver(pools.find(({ name }) => name === pool)?.driver) && "shared storage",
@@ -117,6 +117,7 @@ function Addresses({ list }: { list: string[] }): JSX.Element {
 
 interface RowProps {
   entry: Entry;
+  withProject: boolean;
   withExposed: boolean;
   /** The list is ordered by `entry.measured`, so the row must show those values. */
   showsMeasured: boolean;
@@ -125,7 +126,7 @@ interface RowProps {
   toggle: () => void;
 }
 
-function Row({ entry, withExposed, showsMeasured, usage, selected, toggle }: RowProps): JSX.Element {
+function Row({ entry, withProject, withExposed, showsMeasured, usage, selected, toggle }: RowProps): JSX.Element {
   const { instance, protection, exposed } = entry;
   const shown = showsMeasured ? entry.measured : usage;
   const cpu = shown?.cpu.at(-1);
@@ -141,7 +142,7 @@ function Row({ entry, withExposed, showsMeasured, usage, selected, toggle }: Row
       <td>
         <Status text={statusOf(instance)} />
       </td>
-      <td class="optional">{instance.project}</td>
+      {withProject && <td class="optional">{instance.project}</td>}
       {isClustered() && <td class="optional">{instance.location}</td>}
       <td class={protection === "None" ? "muted" : ""} title={protection}>
         {protection}
@@ -163,13 +164,14 @@ function Row({ entry, withExposed, showsMeasured, usage, selected, toggle }: Row
 
 interface ListProps {
   rows: Entry[];
+  withProject: boolean;
   selection: Set<string>;
   select: (keys: Set<string>) => void;
   order: Order;
   sort: (order: Order) => void;
 }
 
-function List({ rows, selection, select, order, sort }: ListProps): JSX.Element {
+function List({ rows, withProject, selection, select, order, sort }: ListProps): JSX.Element {
   const scroller = useRef<HTMLDivElement>(null);
   const [topRow, setTopRow] = useState(0);
   const [heightPx, setHeightPx] = useState(innerHeight);
@@ -209,13 +211,13 @@ function List({ rows, selection, select, order, sort }: ListProps): JSX.Element 
                 onChange={() => select(new Set(allSelected ? [] : rows.map(({ instance }) => instanceKey(instance))))}
               />
             </th>
-            {header("Name")}
-            {header("Status")}
-            {header("Project", "optional")}
+            {header("Name", "name")}
+            {header("Status", "state")}
+            {withProject && header("Project", "optional")}
             {isClustered() && header("Member", "optional")}
             {header("Protection", "protection")}
             {header("Addresses", "optional addresses")}
-            {withExposed && header("Exposed", "optional addresses")}
+            {withExposed && header("Exposed", "optional exposed")}
             {header("CPU", "optional cpu")}
             {header("Memory", "optional")}
           </tr>
@@ -226,6 +228,7 @@ function List({ rows, selection, select, order, sort }: ListProps): JSX.Element 
             <Row
               key={instanceKey(entry.instance)}
               entry={entry}
+              withProject={withProject}
               withExposed={withExposed}
               showsMeasured={MEASURED_COLUMNS.includes(order.column)}
               usage={usageOf(entry.instance)}
@@ -260,6 +263,7 @@ export function InstancesScreen(): JSX.Element {
   }, [entries, project, search, order]);
   // Instances that a filter hides are never acted on.
   const selected = rows.map(({ instance }) => instance).filter((instance) => selection.has(instanceKey(instance)));
+  const withProject = !project && entries.some(({ instance }) => instance.project !== "default");
   const empty = search ? (
     <Empty title={needsMeasures && !measures.value ? "Looking up addresses…" : "No instance matches"}>
       Search by name, address, type, status, project, member, protection or description.
@@ -299,7 +303,14 @@ export function InstancesScreen(): JSX.Element {
       <Loaded from={all}>
         {() =>
           rows.length > 0 ? (
-            <List rows={rows} selection={selection} select={setSelection} order={order} sort={setOrder} />
+            <List
+              rows={rows}
+              withProject={withProject}
+              selection={selection}
+              select={setSelection}
+              order={order}
+              sort={setOrder}
+            />
           ) : (
             <div class="card">{empty}</div>
           )

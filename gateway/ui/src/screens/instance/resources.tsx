@@ -6,7 +6,8 @@ import { Card, Facts, Notice } from "../../components/basics";
 import { AskButton } from "../../components/dialog";
 import { update } from "../../data/api";
 import { MACHINE, formatSize } from "../../data/format";
-import { instanceUrl, markStale } from "../../data/instances";
+import { instanceUrl, isPlaceholder, markStale } from "../../data/instances";
+import { useResource } from "../../data/resource";
 import { isOffline } from "../../data/session";
 import { useRepeat } from "../../data/store";
 import type { Config, Devices, Instance, UpdateInstanceRequest } from "../../data/types";
@@ -51,7 +52,7 @@ function resize(instance: Instance, before: Sizes, after: Sizes): Promise<unknow
 function PendingChanges({ instance }: { instance: Instance }): JSX.Element {
   const { pending_changes: parts = [], pending_error: error, location } = instance;
   // No event tells that the change has been applied.
-  useRepeat(() => Promise.resolve(markStale(instance)), PENDING_POLL_MS);
+  useRepeat(() => Promise.resolve(isOffline(location) ? undefined : markStale(instance)), PENDING_POLL_MS);
   const progress = isOffline(location) ? `covey applies it when ${location} is back.` : "covey is applying it.";
   return (
     <Notice tone="warn">
@@ -61,16 +62,17 @@ function PendingChanges({ instance }: { instance: Instance }): JSX.Element {
   );
 }
 
-export function ResourcesCard({ instance }: { instance: Instance }): JSX.Element {
+function Resources({ instance }: { instance: Instance }): JSX.Element {
   const own = sizesIn(instance.config, instance.devices);
   const effective = sizesIn(instance.expanded_config, instance.expanded_devices);
-  const unset = instance.type === MACHINE ? "Default" : "No limit";
+  const unset = (name: keyof Sizes): string =>
+    name === "disk" ? "The pool's default" : instance.type === MACHINE ? "Default" : "No limit";
   const field = (name: keyof Sizes) => ({
     initial: own[name],
-    placeholder: own[name] ? "Default" : effective[name] || unset,
+    placeholder: own[name] ? "Default" : effective[name] || unset(name),
   });
   const show = (name: keyof Sizes, text: string): string =>
-    text ? `${text}${own[name] ? "" : ", from a profile"}` : name === "disk" ? "The pool's default" : unset;
+    text ? `${text}${own[name] ? "" : ", from a profile"}` : unset(name);
   return (
     <Card
       title="Resources"
@@ -98,5 +100,17 @@ export function ResourcesCard({ instance }: { instance: Instance }): JSX.Element
         ]}
       />
     </Card>
+  );
+}
+
+export function ResourcesCard({ instance }: { instance: Instance }): JSX.Element {
+  // With `recursion`, the leader answers from the database if the instance's member does not answer.
+  const url = isPlaceholder(instance) ? instanceUrl(instance, "", { recursion: 1 }) : "";
+  const stored = useResource<Instance>(url, /^(instance|profile)-updated/);
+  const known = url ? stored.value : instance;
+  return known ? (
+    <Resources instance={known} />
+  ) : (
+    <Card title="Resources">{stored.error ? <Notice>{stored.error}</Notice> : <p class="loading">Loading…</p>}</Card>
   );
 }
