@@ -409,12 +409,17 @@ void reconcile_mark(const struct reconcile_step *step, struct reconcile_item ite
     pthread_mutex_unlock(&queue.lock);
 }
 
+static bool is_busy(const struct task *task)
+{
+    return task->was_busy && task->phase != TASK_RUNNING;
+}
+
 static void end_wait(struct waiter *waiter)
 {
     struct error why = ERROR_INIT;
     if (!background_pause(0) || daemon_leading_term(the_daemon) == 0) {
         error_not_leader(&why, daemon_leader_id(the_daemon));
-    } else if (waiter->task->was_busy && waiter->task->phase != TASK_RUNNING) {
+    } else if (is_busy(waiter->task)) {
         error_because(&why, CAUSE_BUSY, STATUS_FAILED_PRECONDITION, "Instance is busy with another operation");
     } else {
         error_set(&why, STATUS_DEADLINE_EXCEEDED, "Its cluster member has not finished in time");
@@ -423,10 +428,11 @@ static void end_wait(struct waiter *waiter)
 }
 
 void reconcile_wait(const struct reconcile_step *step, const struct reconcile_item *items, size_t count,
-                    int64_t wait_ms, struct error *results)
+                    int64_t busy_ms, int64_t wait_ms, struct error *results)
 {
     AUTO(free_memory) struct waiter *waiters = xcalloc(count + 1, sizeof *waiters);
-    const int64_t until_ms = time_mono_ms() + wait_ms;
+    const int64_t began_ms = time_mono_ms();
+    int64_t until_ms = began_ms + wait_ms;
     size_t left = count;
     pthread_mutex_lock(&queue.lock);
     for (size_t i = 0; i < count; i++) {
@@ -434,9 +440,17 @@ void reconcile_wait(const struct reconcile_step *step, const struct reconcile_it
         LL_PREPEND(waiters[i].task->waiters, &waiters[i]);
     }
     while (left > 0 && time_mono_ms() < until_ms && background_pause(0) && daemon_leading_term(the_daemon) != 0) {
+        const size_t before = left;
         struct timespec check;
         time_deadline(&check, BUSY_PAUSE_MS);
         pthread_cond_clockwait(&queue.answered, &queue.lock, CLOCK_MONOTONIC, &check);
+        const int64_t now_ms = time_mono_ms();
+        until_ms = left < before ? now_ms + wait_ms : until_ms;
+        for (size_t i = 0; i < count && now_ms - began_ms >= busy_ms; i++) {
+            if (waiters[i].task != NULL && is_busy(waiters[i].task)) {
+                end_wait(&waiters[i]);
+            }
+        }
     }
     for (size_t i = 0; i < count; i++) {
         if (waiters[i].task != NULL) {

@@ -65,11 +65,11 @@ int reconcile_list_add_rows(struct reconcile_list *list, struct sql_stmt *rows, 
 /* Requests a pass that begins after this call, and ends the object's pause. Call it after the commit. Never blocks. */
 void reconcile_mark(const struct reconcile_step *step, struct reconcile_item item);
 /* Marks the objects, and waits for a pass of each that is not PASS_BUSY. `results` has `count` elements, and gets each
- * pass's error. After `wait_ms`, that is CAUSE_BUSY for a busy instance, and otherwise DEADLINE_EXCEEDED. An object
- * that awaits its member gets CAUSE_MEMBER_OFFLINE. Unfinished work stays queued. The caller must hold no job that
- * excludes the step's. */
+ * pass's error. That is CAUSE_BUSY for an instance that is busy after `busy_ms`, DEADLINE_EXCEEDED for the rest once no
+ * result has come for `wait_ms`, and CAUSE_MEMBER_OFFLINE for an object that awaits its member. Unfinished work stays
+ * queued. The caller must hold no job that excludes the step's. */
 void reconcile_wait(const struct reconcile_step *step, const struct reconcile_item *items, size_t count,
-                    int64_t wait_ms, struct error *results);
+                    int64_t busy_ms, int64_t wait_ms, struct error *results);
 
 /* For a periodic job: queues what the steps find, ends the pauses that are over, and passes lasting failures to
  * scheduler_fail(). Waits for no member. */

@@ -6,6 +6,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/state.h"
 #include "server/core/operations/kinds.h"
+#include "server/services/instances/apply/pending.h"
 #include "server/services/transfer/copies.h"
 #include "storage/backup.h"
 #include <inttypes.h>
@@ -247,8 +248,7 @@ static int change_rows(struct restore *in, struct error *err)
     /* Instances that keep running may have the limits of a later configuration. */
     char *changes = ask_text(in->db, "SELECT name FROM sqlite_master WHERE name = 'instances_changes'", NULL);
     if (status == STATUS_OK && changes != NULL) {
-        status = run(in->db, err, "INSERT INTO instances_changes (instance_id, generation, parts) SELECT id, 1, 1 FROM instances WHERE power = 'running'"
-                                  " ON CONFLICT (instance_id) DO UPDATE SET generation = generation + 1, parts = parts | 1", NULL, NULL, NULL);
+        status = run(in->db, err, PENDING_ADD_ALL_LIMITS, NULL, NULL, NULL);
     }
     free(changes);
     if (status == STATUS_OK && in->standalone) {

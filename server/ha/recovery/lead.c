@@ -1,6 +1,7 @@
 /* What a new leader does before it makes its first view: its own patch file (it may hold the members' new addresses), and the epoch in the database, which
  * joiners are told. Thread: controller; recovery_failed: main. */
 #include "recovery.h"
+#include "server/services/instances/apply/pending.h"
 #include "server/services/transfer/copies.h"
 
 #include <pthread.h>
@@ -32,7 +33,7 @@ static int write_epoch(struct sql *sql, void *ud, struct buf *result, struct err
 {
     enum { STEP = 4 }; /* storage/schema/004_volume_copies.sql */
     bool copies = false;
-    if (db_schema_has(sql, STEP, &copies, err) != STATUS_OK ||
+    if (db_schema_has(sql, STEP, &copies, err) != STATUS_OK || pending_add_all_limits(sql, err) != STATUS_OK ||
         (copies && sql_exec(sql, err, COPIES_NEW_EPOCH, "i", *(int64_t *)ud) != STATUS_OK)) {
         return err->code;
     }

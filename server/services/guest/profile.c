@@ -142,12 +142,11 @@ static void emit_to_audiences(const struct profile_change *change)
     }
 }
 
-/* A start changes the power state before it reads the configuration, so an instance at rest needs only its size. */
+/* An instance at rest needs only its size. A start that has begun already calls apply_note_start(). */
 static int mark_pending(struct sql *sql, const struct instance *before, const struct instance *after, bool emits,
                         struct arena *arena, struct error *err)
 {
     struct power power;
-    struct pending pending;
     unsigned parts = change_parts(&before->expanded, &after->expanded);
     if (parts == 0) {
         return STATUS_OK;
@@ -158,13 +157,7 @@ static int mark_pending(struct sql *sql, const struct instance *before, const st
     if (power.state == POWER_OFF || power.state == POWER_STOPPED) {
         parts = change_parts_when_stopped(&before->expanded, &after->expanded);
     }
-    if (parts == 0) {
-        return STATUS_OK;
-    }
-    if (pending_read(sql, after->id, arena, &pending, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return pending_raise(sql, &pending, parts, emits ? &before->expanded.devices : NULL, arena, err);
+    return parts != 0 ? pending_add(sql, after->id, parts, emits ? &before->expanded.devices : NULL, err) : STATUS_OK;
 }
 
 static int store_effects(struct sql *sql, const struct instance *before, const struct instance *after, bool emits,

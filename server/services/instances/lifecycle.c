@@ -365,6 +365,7 @@ static int change_run(struct op *op, const void *ud, struct arena *arena, struct
     } else if (status == STATUS_OK && event_of(change) == POWER_STOP) {
         status = instance_check_stop_can_arrive(op, instance, arena, err);
     }
+    crash_point("start:read");
     bool replaced = false;
     status = status == STATUS_OK ? check_power(op, change, instance, spec, &replaced, err) : status;
     if (status == STATUS_OK) {

@@ -210,6 +210,27 @@ def changes_of_a_profile_reach_every_instance():
 
 
 @test(600)
+def changes_of_a_profile_are_not_lost():
+    lab = Lab()
+    # The pass outlasts the wait for a busy instance, and then fails.
+    with taken_port(), concurrent.futures.ThreadPoolExecutor() as pool:
+        with waiting_at(lab.host, "change:devices",
+                        lambda: pool.submit(lab.patch, PROFILE, lab.next_change(**PROXY))) as request:
+            assert not concurrent.futures.wait([request], timeout=12).done
+        refused(400, "still saved", request.result)
+    lab.settled()
+
+    # The start has read the configuration, and has not changed the power state yet.
+    lab.leader.covey("stop", "c1", "--force")
+    with waiting_at(lab.leader, "start:read",
+                    lambda: lab.rest.put("/1.0/instances", {"state": {"action": "start"}}, wait=False)) as operation:
+        lab.patch(PROFILE, {"config": {"limits.processes": "555"}})
+    lab.rest.wait(f"/1.0/operations/{operation['id']}", SECONDS)
+    lab.pid = lab.rest.get(f"{URL}/state")["pid"]
+    assert lab.settled().processes == "555"
+
+
+@test(600)
 def changes_during_an_upgrade():
     """Both members announce version 0.3, so the leader uses its calls and its volatile key."""
     steps = len(list(pathlib.Path(ROOT, "storage/schema").glob("[0-9]*.sql")))

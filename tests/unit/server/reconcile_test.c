@@ -102,7 +102,7 @@ static void await_rest(void)
 static struct error wait_for(struct reconcile_item item, int64_t wait_ms)
 {
     struct error result = ERROR_INIT;
-    reconcile_wait(&step, &item, 1, wait_ms, &result);
+    reconcile_wait(&step, &item, 1, wait_ms, wait_ms, &result);
     return result;
 }
 

@@ -1,13 +1,16 @@
 /* See own_change.h. */
 #include "own_change.h"
 
+#include "disk_size.h"
 #include "host_spec.h"
 #include "pass.h"
+#include "proto/rpc/response_warnings.h"
 #include "server/core/base/change.h"
 #include "server/core/base/rehearsal.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/guest/guest_changes.h"
+#include "server/services/instances/read/snapshots.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -187,6 +190,25 @@ static int withdraw(struct rpc_call *call, const struct own_change *change, cons
     return (int)err->code;
 }
 
+/* A disk that has grown cannot shrink again, so its former size must not be restored. */
+static bool may_have_grown(const struct own_change *change, const struct apply_pass *failed, struct arena *arena)
+{
+    const struct instance *before = change->before;
+    struct instance *now = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    if ((failed->touched & CHANGE_SIZE) == 0) {
+        return false;
+    }
+    if (failed->is_unanswered) {
+        return true;
+    }
+    if (before->type != INSTANCE_TYPE_MACHINE || (change->parts & CHANGE_SHRINK) != 0) {
+        return false;
+    }
+    return instance_find(before->project, before->name, arena, &now, &spec, ERROR_IGNORED) != STATUS_OK ||
+           disk_size_if_larger(before, before->member, root_volume(spec, arena), arena) != 0;
+}
+
 int own_change_apply(struct rpc_call *call, struct own_change *change, struct error *err)
 {
     if (change->after == NULL || rehearsal_active()) {
@@ -201,11 +223,15 @@ int own_change_apply(struct rpc_call *call, struct own_change *change, struct er
     if (parts == 0 || apply_now(&pass, rpc_arena(call), &why) == STATUS_OK || pass.applied == parts) {
         return STATUS_OK;
     }
+    if (pass.awaits_backup) {
+        rpc_warn(call, "The new size is saved, and will be applied when the instance's backup has ended.");
+        return STATUS_OK;
+    }
     *err = why;
     if (err->not_leader) {
         return (int)err->code;
     }
-    if (pass.is_unanswered && (pass.touched & CHANGE_SIZE) != 0) { /* a disk that has grown cannot shrink again */
+    if (may_have_grown(change, &pass, rpc_arena(call))) {
         return say_saved(err);
     }
     return withdraw(call, change, &pass, err);

@@ -20,7 +20,8 @@ struct run {
     struct instance *instance;
     struct pending pending;
     struct delivery delivery;
-    const char *error; /* to be stored, as in struct pending_result */
+    struct error backup; /* set if the size must wait for one */
+    const char *error;   /* to be stored, as in struct pending_result */
 };
 
 /* Such a failure ends without anybody's help. */
@@ -49,9 +50,14 @@ static int read_run(struct sql *sql, void *ud, struct error *err)
     if (delivery->parts == 0) {
         return STATUS_OK;
     }
+    run->backup = (struct error)ERROR_INIT;
     if ((delivery->parts & CHANGE_SIZE) != 0 && (run->pending.parts & CHANGE_SHRINK) != 0 &&
-        change_check_shrink(sql, run->instance, err) != STATUS_OK) {
-        return (int)err->code;
+        change_check_shrink(sql, run->instance, &run->backup) != STATUS_OK) {
+        if (run->backup.cause != CAUSE_IN_PROGRESS) {
+            *err = run->backup;
+            return (int)err->code;
+        }
+        delivery->parts &= ~(unsigned)CHANGE_SIZE;
     }
     return instance_agent_spec(sql, run->instance, run->arena, &delivery->spec, err);
 }
@@ -142,13 +148,53 @@ int apply_now(struct apply_pass *pass, struct arena *arena, struct error *err)
     pass->touched = run.delivery.touched;
     pass->is_unanswered = run.delivery.is_unanswered;
     if (status == STATUS_OK) {
-        return record(&run, &(struct error)ERROR_INIT, err);
+        const int recorded = record(&run, &(struct error)ERROR_INIT, err);
+        pass->awaits_backup = run.backup.code != STATUS_OK;
+        if (recorded != STATUS_OK || !pass->awaits_backup) {
+            return recorded;
+        }
+        *err = run.backup;
+        return (int)err->code;
     }
     if (record(&run, &failure, err) != STATUS_OK) {
         log_info("instance.apply", "instance=%s error=\"%s\"", run.instance->name, err->text);
     }
     *err = failure;
     return status;
+}
+
+/* ---- starts ---- */
+
+struct start {
+    const struct instance *instance;
+    struct arena *arena;
+    unsigned missed;
+};
+
+static int read_missed(struct sql *sql, void *ud, struct error *err)
+{
+    struct start *start = ud;
+    struct instance *now = NULL;
+    if (instance_load_id(sql, start->instance->id, start->arena, &now, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    start->missed = change_parts(&start->instance->expanded, &now->expanded) & ~now->pending;
+    return STATUS_OK;
+}
+
+static int write_missed(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct start *start = ud;
+    return pending_add(sql, start->instance->id, start->missed, &start->instance->expanded.devices, err);
+}
+
+int apply_note_start(const struct instance *instance, struct arena *arena, struct error *err)
+{
+    struct start start = {.instance = instance, .arena = arena};
+    if (daemon_read(the_daemon, DB_LOCAL, read_missed, &start, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return start.missed != 0 ? daemon_write(the_daemon, NULL, write_missed, &start, NULL, NULL, NULL, err) : STATUS_OK;
 }
 
 /* ---- the reconciler's step ---- */
@@ -201,8 +247,6 @@ static void outcome_list_free(struct outcome_list *list)
 
 struct waiting {
     struct rpc_call *call;
-    const struct instance **left;
-    size_t count;
     struct outcome_list *refused, *deferred;
 };
 
@@ -222,40 +266,18 @@ static void note_outcome(struct waiting *waiting, const struct instance *instanc
     list->named++;
 }
 
-/* Leaves those whose pass has not ended. A busy instance gets only this one wait. */
-static void wait_once(struct waiting *waiting)
+static void wait_for_all(struct waiting *waiting, const struct instance *const *instances, size_t count)
 {
-    AUTO(free_memory) struct reconcile_item *items = xcalloc(waiting->count, sizeof *items);
-    AUTO(free_memory) struct error *results = xcalloc(waiting->count, sizeof *results);
-    const size_t count = waiting->count;
+    AUTO(free_memory) struct reconcile_item *items = xcalloc(count, sizeof *items);
+    AUTO(free_memory) struct error *results = xcalloc(count, sizeof *results);
     for (size_t i = 0; i < count; i++) {
-        items[i] = item_of(waiting->left[i]);
+        items[i] = item_of(instances[i]);
     }
-    reconcile_wait(&apply_step, items, count, JOB_WAIT_USER_MS, results);
-    waiting->count = 0;
+    reconcile_wait(&apply_step, items, count, JOB_WAIT_USER_MS, APPLY_CALL_MS, results);
     for (size_t i = 0; i < count; i++) {
-        if (results[i].code == STATUS_DEADLINE_EXCEEDED) {
-            waiting->left[waiting->count++] = waiting->left[i];
-        } else if (results[i].code != STATUS_OK) {
-            note_outcome(waiting, waiting->left[i], &results[i]);
+        if (results[i].code != STATUS_OK) {
+            note_outcome(waiting, instances[i], &results[i]);
         }
-    }
-}
-
-/* Gives up when no pass has ended for as long as one call to a host may take. */
-static void wait_for_all(struct waiting *waiting)
-{
-    int64_t until_ms = time_mono_ms() + APPLY_CALL_MS;
-    while (waiting->count > 0 && time_mono_ms() < until_ms && !rpc_call_cancelled(waiting->call)) {
-        const size_t before = waiting->count;
-        wait_once(waiting);
-        if (waiting->count < before) {
-            until_ms = time_mono_ms() + APPLY_CALL_MS;
-        }
-    }
-    const struct error late = {.code = STATUS_DEADLINE_EXCEEDED};
-    for (size_t i = 0; i < waiting->count; i++) {
-        note_outcome(waiting, waiting->left[i], &late);
     }
 }
 
@@ -266,10 +288,8 @@ int apply_wait(struct rpc_call *call, const struct instance *const *instances, s
     if (count == 0) {
         return STATUS_OK;
     }
-    struct waiting waiting = {.call = call, .count = count, .refused = &refused, .deferred = &deferred};
-    waiting.left =
-        (const struct instance **)arena_memdup(rpc_arena(call), (const void *)instances, count * sizeof(void *));
-    wait_for_all(&waiting);
+    struct waiting waiting = {.call = call, .refused = &refused, .deferred = &deferred};
+    wait_for_all(&waiting, instances, count);
     if (refused.count > refused.named) {
         buf_printf(&refused.text, "\n - %zu not shown; see \"covey admin doctor\"", refused.count - refused.named);
     }

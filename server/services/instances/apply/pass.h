@@ -21,10 +21,14 @@ struct apply_pass {
     unsigned applied;
     unsigned touched;   /* the parts that may have changed on the host */
     bool is_unanswered; /* the host may have applied `touched` completely */
+    bool awaits_backup; /* only the size is left, because the root must not shrink during a backup */
 };
 
 /* Runs a pass on this thread. The caller's job must exclude JOB_APPLY. */
 int apply_now(struct apply_pass *pass, struct arena *arena, struct error *err);
+/* A start may have read `instance` before it changed the power state, and a profile's change in between has then taken
+ * the instance for stopped. Call this after that write; it makes the difference pending. */
+int apply_note_start(const struct instance *instance, struct arena *arena, struct error *err);
 /* Requests passes of the reconciler, and waits for them; the caller must have no job on the instances. Fails with a
  * list of those whose hosts have refused. The call gets a warning about those that are busy or unreachable. */
 int apply_wait(struct rpc_call *call, const struct instance *const *instances, size_t count, struct error *err);

@@ -85,6 +85,26 @@ int pending_raise(struct sql *sql, struct pending *pending, unsigned parts, cons
     return store(sql, pending, arena, err);
 }
 
+int pending_add(struct sql *sql, int64_t instance, unsigned parts, const struct device_set *known, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    struct pending pending;
+    arena_init(&arena);
+    if (pending_read(sql, instance, &arena, &pending, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return pending_raise(sql, &pending, parts, known, &arena, err);
+}
+
+int pending_add_all_limits(struct sql *sql, struct error *err)
+{
+    bool has_table = false;
+    if (pending_has_table(sql, &has_table, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return has_table ? sql_exec(sql, err, PENDING_ADD_ALL_LIMITS, "") : STATUS_OK;
+}
+
 int pending_keep(struct sql *sql, struct pending *pending, struct arena *arena, struct error *err)
 {
     return pending->has_table || pending->parts == 0 ? STATUS_OK : store_mark(sql, pending, arena, err);

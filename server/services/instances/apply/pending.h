@@ -6,6 +6,11 @@
 #include "server/services/instances/instance.h"
 #include "server/services/instances/read/pending_mark.h"
 
+/* The statement of pending_add_all_limits(), for a database that is not open yet. */
+#define PENDING_ADD_ALL_LIMITS                                                                                         \
+    "INSERT INTO instances_changes (instance_id, generation, parts) SELECT id, 1, 1 FROM instances"                    \
+    " WHERE power = 'running' ON CONFLICT (instance_id) DO UPDATE SET generation = generation + 1, parts = parts | 1"
+
 struct pending {
     int64_t instance;
     bool has_table; /* otherwise hosts get no generation, and `error` is not stored */
@@ -20,6 +25,10 @@ int pending_read(struct sql *sql, int64_t instance, struct arena *arena, struct 
  * has the devices before the change, or is NULL if the caller emits the guest's events itself. */
 int pending_raise(struct sql *sql, struct pending *pending, unsigned parts, const struct device_set *known,
                   struct arena *arena, struct error *err);
+/* Both steps together. */
+int pending_add(struct sql *sql, int64_t instance, unsigned parts, const struct device_set *known, struct error *err);
+/* After the database has lost writes: instances that keep running may have the limits of a later configuration. */
+int pending_add_all_limits(struct sql *sql, struct error *err);
 /* Call this after spec_store(), which deletes PENDING_MARK_KEY. */
 int pending_keep(struct sql *sql, struct pending *pending, struct arena *arena, struct error *err);
 

@@ -5,9 +5,9 @@
 #include "create.h"
 #include "server/core/base/project.h"
 #include "server/model/machine_hardware.h"
+#include "server/services/instances/apply/disk_size.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/policy/protection_record.h"
-#include "server/services/instances/run/disk_size.h"
 #include "server/services/snapshots/references.h"
 #include <string.h>
 

@@ -12,9 +12,9 @@
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/model/machine_hardware.h"
+#include "server/services/instances/apply/disk_size.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/root_transfer.h"
-#include "server/services/instances/run/disk_size.h"
 #include "server/services/transfer/migration.h"
 #include "source_table.h"
 #include <string.h>

@@ -2,7 +2,6 @@
  * holds the instance, except under "failures". */
 #include "lifecycle.h"
 
-#include "disk_size.h"
 #include "due_start.h"
 #include "halted.h"
 #include "proto/core/hint.h"
@@ -14,6 +13,9 @@
 #include "server/core/base/view.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/admission/nics.h"
+#include "server/services/instances/apply/disk_size.h"
+#include "server/services/instances/apply/pass.h"
+#include "server/services/instances/apply/pending.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/machines/state_files.h"
@@ -150,8 +152,8 @@ static int write_started(struct sql *sql, void *ud, struct buf *result, struct e
         saved_state_forget(sql, in->instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (in->started == NULL) {
-        return STATUS_OK;
+    if (in->started == NULL) { /* it may have missed changes while it counted as stopped */
+        return pending_add(sql, id, CHANGE_LIMITS, NULL, err);
     }
     if (instance_store_started_keys(sql, id, in->started, err) != STATUS_OK ||
         due_start_delete(sql, id, err) != STATUS_OK) {
@@ -201,7 +203,8 @@ int instance_start_accepted(struct op *op, const struct instance *instance, Cove
     if (runtimes_can_move_live(instance->type)) { /* its host refuses a start until it has the outcome of a move */
         live_settle_earlier(instance->id);
     }
-    if (disk_size_check_start(instance, spec, arena, err) != STATUS_OK ||
+    if (apply_note_start(instance, arena, err) != STATUS_OK ||
+        disk_size_check_start(instance, spec, arena, err) != STATUS_OK ||
         instance_nics_prepare_start(instance, err) != STATUS_OK ||
         machine_prepare_start(instance, spec, arena, err) != STATUS_OK) {
         return (int)err->code;

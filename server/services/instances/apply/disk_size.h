@@ -1,8 +1,8 @@
 /* A machine's disk cannot shrink, so it can be larger than the `size` of its root device says: in a copy, or
  * after a restore. Projects count only that size. The checks accept containers, and disks that cannot be measured,
  * whose use reports the reason. On the leader; all but disk_size_follow() block. */
-#ifndef COVEY_SERVER_SERVICES_INSTANCES_RUN_DISK_SIZE_H
-#define COVEY_SERVER_SERVICES_INSTANCES_RUN_DISK_SIZE_H
+#ifndef COVEY_SERVER_SERVICES_INSTANCES_APPLY_DISK_SIZE_H
+#define COVEY_SERVER_SERVICES_INSTANCES_APPLY_DISK_SIZE_H
 
 #include "server/services/instances/instance.h"
 
