@@ -242,6 +242,7 @@ static void parse_pools(const json_t *report, struct arena *arena, struct ceph_s
         const char *name = text_of(one, "pool_name");
         if (str_eq(name, CEPH_POOL)) {
             state->pool_groups = number_of(one, "pg_num_target");
+            state->over_quota = strstr(text_of(one, "flags_names"), "full_quota") != NULL;
         }
         if (str_eq(name, CEPH_FS "-metadata") && list_of(one, "application_metadata", "cephfs") != NULL) {
             state->has_lost_cephfs = !state->has_cephfs;
@@ -283,7 +284,6 @@ void ceph_state_parse(const json_t *report, const json_t *dump, struct arena *ar
     parse_pools(report, arena, out);
     json_t *checks = list_of(report, "health", "checks");
     out->full = json_object_get(checks, "OSD_FULL") != NULL;
-    out->over_quota = !out->full && json_object_get(checks, "POOL_FULL") != NULL;
     out->paused = strstr(text_of(json_object_get(report, "osdmap"), "flags"), "pause") != NULL;
     out->checks = (const char **)arena_alloc(arena, (json_object_size(checks) + 1) * sizeof(void *));
     json_object_foreach(checks, code, one)

@@ -57,7 +57,7 @@ struct ceph_state {
     const char **checks;  /* the messages of the health checks */
     size_t osd_count, monitor_count, group_count, bucket_count, check_count;
     bool full;                                     /* an OSD is full */
-    bool over_quota;                               /* an OSD pool has reached its quota */
+    bool over_quota;                               /* CEPH_POOL has reached its quota */
     bool paused;                                   /* an administrator has paused reads or writes */
     bool groups_known;                             /* a manager has reported them */
     bool has_cephfs;                               /* CEPH_FS exists */

@@ -208,7 +208,7 @@ static void add_pool_faults(struct faults *faults, const struct ceph_state *stat
             arena_printf(faults->arena, "When two hosts have the data, run \"ceph osd pool set %s min_size 2\".",
                          state->unsafe_pool));
     }
-    if (state->has_lost_cephfs) {
+    if (state->has_lost_cephfs && faults->hosts->use_cephfs) {
         add_fault(faults, "cephfs", "Ceph has the OSD pools of CephFS, but its monitors do not know the file system.",
                   "If the monitors were rebuilt, run \"ceph fs new " CEPH_FS " " CEPH_FS "-metadata " CEPH_FS
                   "-data --force --recover; ceph fs set " CEPH_FS " joinable true; covey ceph add-cephfs\".");

@@ -130,9 +130,12 @@ const char *ceph_forecast_outage(const uint64_t *members, size_t count, struct a
     if (!ceph_is_managed()) {
         return NULL;
     }
-    return ceph_state_read_cached(arena, &state, ERROR_IGNORED) == STATUS_OK
-               ? ceph_outage_without(&state, members, count, arena)
-               : "it does not answer even now";
+    if (ceph_state_read_cached(arena, &state, ERROR_IGNORED) != STATUS_OK) {
+        return "it does not answer even now";
+    }
+    const struct ceph_hosts hosts = ceph__list_members(arena);
+    const char *outage = ceph_outage_without(&state, members, count, arena);
+    return outage != NULL ? outage : ceph_judge(&state, &hosts, arena).outage;
 }
 
 size_t ceph_list_conditions(int64_t timeout_ms, struct arena *arena, struct condition **out)
@@ -205,7 +208,7 @@ static bool is_recovering(const struct ceph_state *state, struct arena *arena)
         all_up = all_up && (state->osds[i].up || !state->osds[i].in);
     }
     const struct ceph_verdict verdict = ceph_judge(state, &hosts, arena);
-    const bool has_no_server = state->has_lost_cephfs || (state->has_cephfs && state->metadata_server_count == 0);
+    const bool has_no_server = state->has_cephfs && state->metadata_server_count == 0;
     return all_up && verdict.outage_fix == NULL && !has_no_server &&
            find_stop_objection(state, daemon_id(the_daemon), arena) != NULL;
 }

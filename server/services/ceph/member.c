@@ -6,6 +6,7 @@
 #include "server/agent/ceph/disks.h"
 #include "server/agent/ceph/ports.h"
 #include "server/agent/storage/drivers/ceph_health.h"
+#include "server/agent/storage/drivers/drivers.h"
 #include "server/cluster/join.h"
 #include "server/cluster/members.h"
 #include <pthread.h>
@@ -39,7 +40,9 @@ bool ceph_is_managed(void)
 struct ceph_hosts ceph__list_members(struct arena *arena)
 {
     const struct view *view = view_get();
-    struct ceph_hosts hosts = {arena_alloc(arena, (view->message->n_members + 1) * sizeof *hosts.list), 0};
+    struct ceph_hosts hosts = {
+        .list = arena_alloc(arena, (view->message->n_members + 1) * sizeof *hosts.list),
+        .use_cephfs = driver__is_concurrent_pool(arena_printf(arena, "%s/storage-pools/" CEPH_FS, the_daemon->dir))};
     for (size_t i = 0; i < view->message->n_members && daemon_clustered(the_daemon); i++) {
         const Covey__Internal__V1__ViewMember *member = view->message->members[i];
         if (member->state != MEMBER_PENDING) {

@@ -21,6 +21,7 @@ struct ceph_host {
 struct ceph_hosts {
     struct ceph_host *list;
     size_t count;
+    bool use_cephfs; /* they have the storage pool CEPH_FS; without it, nobody misses that file system */
 };
 
 struct ceph_planning {
@@ -94,7 +95,7 @@ struct ceph_verdict {
     size_t fault_count;
 };
 struct ceph_verdict ceph_judge(const struct ceph_state *state, const struct ceph_hosts *hosts, struct arena *arena);
-/* Returns why Ceph would not serve without these members, which includes a present outage, or NULL. */
+/* Returns why Ceph would not serve without these members, which includes a present outage of RBD, or NULL. */
 const char *ceph_outage_without(const struct ceph_state *state, const uint64_t *members, size_t count,
                                 struct arena *arena);
 

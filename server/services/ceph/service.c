@@ -245,8 +245,8 @@ static int plan_with_hosts(struct rpc_call *call, const Covey__Internal__V1__Cep
     if (request->change == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "change: must be set");
     }
-    planning.hosts = (struct ceph_hosts){
-        arena_alloc(planning.arena, (members.count + request->n_hosts + 1) * sizeof *members.list), members.count};
+    planning.hosts = members;
+    planning.hosts.list = arena_alloc(planning.arena, (members.count + request->n_hosts + 1) * sizeof *members.list);
     memcpy(planning.hosts.list, members.list, members.count * sizeof *members.list);
     for (size_t i = 0; i < request->n_hosts; i++) {
         const Covey__Internal__V1__CephFormingHost *host = request->hosts[i];

@@ -6,14 +6,15 @@
 /* ---- now ---- */
 
 /* Sets only the fields about an outage. */
-static struct ceph_verdict find_outage(const struct ceph_state *state, struct arena *arena)
+static struct ceph_verdict find_outage(const struct ceph_state *state, bool use_cephfs, struct arena *arena)
 {
     const size_t stalled = ceph_state_stalled_groups(state, NULL);
     if (state->full) {
         return (struct ceph_verdict){.outage = "a disk is full, so all writes wait", .outage_fix = CEPH_FULL_FIX};
     }
     if (state->over_quota) {
-        return (struct ceph_verdict){.outage = "an OSD pool has reached its quota", .outage_fix = CEPH_QUOTA_FIX};
+        return (struct ceph_verdict){.outage = "the OSD pool " CEPH_POOL " has reached its quota",
+                                     .outage_fix = CEPH_QUOTA_FIX};
     }
     if (state->paused) {
         return (struct ceph_verdict){.outage = "reads or writes are paused", .outage_fix = CEPH_PAUSE_FIX};
@@ -22,7 +23,7 @@ static struct ceph_verdict find_outage(const struct ceph_state *state, struct ar
         return (struct ceph_verdict){.outage = arena_printf(arena, "%zu of its %zu placement groups are not serving",
                                                             stalled, state->group_count)};
     }
-    const bool lacks_cephfs = ceph_state_cephfs_is_stalled(state) || state->has_lost_cephfs;
+    const bool lacks_cephfs = ceph_state_cephfs_is_stalled(state) || (state->has_lost_cephfs && use_cephfs);
     return (struct ceph_verdict){.outage = lacks_cephfs ? "CephFS has no active metadata server" : NULL,
                                  .serves_rbd = true};
 }
@@ -75,7 +76,7 @@ static const char *find_obstacle(const struct ceph_state *state, const struct ce
 
 struct ceph_verdict ceph_judge(const struct ceph_state *state, const struct ceph_hosts *hosts, struct arena *arena)
 {
-    struct ceph_verdict verdict = find_outage(state, arena);
+    struct ceph_verdict verdict = find_outage(state, hosts->use_cephfs, arena);
     verdict.obstacle = find_obstacle(state, hosts, verdict.outage, arena);
     verdict.fault_count = ceph_list_faults(state, hosts, arena, &verdict.faults);
     if (verdict.outage != NULL) {
@@ -110,7 +111,7 @@ const char *ceph_outage_without(const struct ceph_state *state, const uint64_t *
     if (2 * monitors <= state->monitor_count) {
         return arena_printf(arena, "only %zu of its %zu monitors would be left", monitors, state->monitor_count);
     }
-    const char *outage = find_outage(state, arena).outage;
+    const char *outage = find_outage(state, false, arena).outage;
     if (outage != NULL) {
         return outage;
     }

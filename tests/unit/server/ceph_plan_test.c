@@ -25,6 +25,8 @@ static struct fixture {
     bool down[OSDS_MAX], monitor_down[HOSTS], manager_down[HOSTS];
     int min_size;
     const char *check, *flags; /* a health check, and the flags of the OSD map */
+    const char *pool_flags;
+    bool has_cephfs_pool; /* an OSD pool of a file system that no longer exists, which has reached its quota */
     int64_t gib[OSDS_MAX];
     const char *group;
     struct ceph_state state;
@@ -108,6 +110,12 @@ static void parse_state(void)
                                metadata, "crushmap", "buckets", buckets, "monmap", "mons", monitors, "quorum", quorum);
     json_t *dump = json_pack("{s:b,s:o,s:[{s:s,s:s*,s:[iii]}]}", "pg_ready", 1, "osd_stats", usage, "pg_stats", "pgid",
                              "1.0", "state", f.group, "acting", 0, 1, 2);
+    json_t *pools = json_object_get(json_object_get(report, "osdmap"), "pools");
+    json_object_set_new(json_array_get(pools, 0), "flags_names", json_string(f.pool_flags != NULL ? f.pool_flags : ""));
+    if (f.has_cephfs_pool) {
+        json_array_append_new(pools, json_pack("{s:i,s:s,s:s,s:{s:{}}}", "pool", 2, "pool_name", "cephfs-metadata",
+                                               "flags_names", "full,full_quota", "application_metadata", "cephfs"));
+    }
     ceph_state_parse(report, f.group != NULL && f.osds > 0 ? dump : NULL, &f.arena, &f.state);
     parse_managers();
     json_decref(report);
@@ -119,7 +127,7 @@ static void expect(const char *problem)
 {
     parse_state();
     f.planning = (struct ceph_planning){.change = &f.change,
-                                        .hosts = {f.hosts, HOSTS},
+                                        .hosts = {.list = f.hosts, .count = HOSTS},
                                         .state = &f.state,
                                         .exists = f.osds > 0,
                                         .cluster_id = "own",
@@ -266,7 +274,7 @@ static void hosts_hand_over_their_monitor(void **state)
 
 static void losses_are_counted(void **state)
 {
-    const struct ceph_hosts hosts = {f.hosts, HOSTS};
+    const struct ceph_hosts hosts = {.list = f.hosts, .count = HOSTS};
     const uint64_t lost[] = {1, 2};
     parse_state();
     assert_null(ceph_outage_without(&f.state, lost, 1, &f.arena));
@@ -288,7 +296,7 @@ static void losses_are_counted(void **state)
 /* The status must have this state, and its first fault's fix must contain the text. */
 static struct ceph_verdict expect_status(const char *wanted, const char *fix)
 {
-    const struct ceph_hosts hosts = {f.hosts, HOSTS};
+    const struct ceph_hosts hosts = {.list = f.hosts, .count = HOSTS};
     parse_state();
     const Covey__V1__CephStatus *status = ceph_describe(&f.state, &hosts, &f.arena);
     assert_string_equal(status->state, wanted);
@@ -307,11 +315,26 @@ static void an_outage_counts_everywhere(void **state)
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         f.check = cases[i][0];
         f.flags = cases[i][1];
+        f.pool_flags = str_eq(f.check, "POOL_FULL") ? "hashpspool,full,full_quota" : NULL;
         const struct ceph_verdict verdict = expect_status("Unavailable", cases[i][2]);
         assert_non_null(verdict.obstacle);
         assert_false(verdict.serves_rbd);
         assert_string_equal(ceph_outage_without(&f.state, &without_daemons, 1, &f.arena), verdict.outage);
     }
+}
+
+static void unused_pools_cause_no_outage(void **state)
+{
+    struct ceph_hosts hosts = {.list = f.hosts, .count = HOSTS};
+    f.check = "POOL_FULL";
+    f.has_cephfs_pool = true;
+    parse_state();
+    assert_int_equal(ceph_judge(&f.state, &hosts, &f.arena).health, CEPH_HEALTHY);
+    hosts.use_cephfs = true;
+    const struct ceph_verdict verdict = ceph_judge(&f.state, &hosts, &f.arena);
+    assert_int_equal(verdict.health, CEPH_UNAVAILABLE);
+    assert_true(verdict.serves_rbd);
+    assert_non_null(strstr(verdict.faults[0].fix, "--recover"));
 }
 
 static void a_standby_manager_is_missed(void **state)
@@ -342,7 +365,7 @@ static void a_single_copy_is_a_fault(void **state)
 
 static void shutdowns_wait_for_instances(void **state)
 {
-    const struct ceph_hosts hosts = {f.hosts, HOSTS};
+    const struct ceph_hosts hosts = {.list = f.hosts, .count = HOSTS};
     enum ceph_shutdown_phase phases[HOSTS] = {CEPH_STOPS_INSTANCES, CEPH_HAS_STOPPED, CEPH_STOPS_INSTANCES};
     assert_ptr_equal(ceph_find_awaited_member(&hosts, phases, 1, false), &f.hosts[2]);
     phases[2] = CEPH_HAS_STOPPED;
@@ -372,6 +395,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(hosts_hand_over_their_monitor, set_up, tear_down),
         cmocka_unit_test_setup_teardown(losses_are_counted, set_up, tear_down),
         cmocka_unit_test_setup_teardown(an_outage_counts_everywhere, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(unused_pools_cause_no_outage, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_standby_manager_is_missed, set_up, tear_down),
         cmocka_unit_test_setup_teardown(the_loss_of_two_hosts_has_a_way_out, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_single_copy_is_a_fault, set_up, tear_down),
