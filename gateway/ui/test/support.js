@@ -1,6 +1,6 @@
 /** Shared by the browser tests, which tests/lib/browser.py starts. Standard input and output are its channel. */
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -8,6 +8,7 @@ import axe from "axe-core";
 import { chromium } from "playwright-core";
 
 import { unreachableControls } from "./keyboard.js";
+import { withPalette } from "./palette.js";
 
 export const WINDOW = { width: 1280, height: 760 };
 export const MANUAL_WINDOW = { viewport: { width: 1280, height: 860 }, timezoneId: "Europe/Berlin" };
@@ -111,7 +112,7 @@ export async function picture(page, name) {
   await screenshot(page, name);
   if (process.env.COVEY_MANUAL_PICTURES) {
     await page.locator(".toasts .good").first().waitFor({ state: "detached" });
-    await page.screenshot({ path: `${process.env.COVEY_MANUAL_PICTURES}/${name}.png` });
+    writeFileSync(`${process.env.COVEY_MANUAL_PICTURES}/${name}.png`, withPalette(await page.screenshot()));
   }
 }
 

@@ -15,7 +15,7 @@ import { link } from "../data/route";
 import { isClustered, isOffline, members, selectedProject } from "../data/session";
 import { useStatus } from "../data/status";
 import { useStore } from "../data/store";
-import type { Instance, StoragePool } from "../data/types";
+import type { Exposure, Instance, StoragePool } from "../data/types";
 import { type Usage, addressesOf, useUsage } from "../data/usage";
 import { isSharedDriver, usePools } from "../data/volumes";
 import { BulkActions } from "./instance/bulk";
@@ -78,10 +78,13 @@ function protectionOf(instance: Instance, pools: StoragePool[], fail: boolean): 
   return fail ? "Not in effect" : capitalize(copies.join(", "));
 }
 
-function useEntries(all: Resource<Map<string, Instance>>, measures?: Map<string, Usage>): Entry[] {
+function useEntries(
+  all: Resource<Map<string, Instance>>,
+  exposures?: Exposure[] | null,
+  measures?: Map<string, Usage>,
+): Entry[] {
   const pools = usePools();
   const unprotected = useStatus()?.instances?.unprotected;
-  const exposures = useExposures({ "all-projects": "true" }).value;
   return useMemo(() => {
     const failing = new Set(unprotected?.map(instanceKey));
     const endpoints = new Map<string, string[]>();
@@ -253,7 +256,8 @@ export function InstancesScreen(): JSX.Element {
   const sortsByMeasure = MEASURED_COLUMNS.includes(order.column);
   const needsMeasures = sortsByMeasure || PART_OF_ADDRESS.test(search);
   const measures = useMeasures(needsMeasures, sortsByMeasure);
-  const entries = useEntries(all, measures.value);
+  const exposures = useExposures({ "all-projects": "true" }).value;
+  const entries = useEntries(all, exposures, measures.value);
   const rows = useMemo(() => {
     const words = search.toLowerCase().split(" ");
     return entries
@@ -294,7 +298,7 @@ export function InstancesScreen(): JSX.Element {
         </span>
         <div class="actions">
           <ProtectButton targets={selected} />
-          <ExposeButton targets={selected} />
+          {exposures !== null && <ExposeButton targets={selected} />}
           <BulkActions targets={selected} />
           <PowerActions targets={selected} />
         </div>

@@ -48,7 +48,10 @@ function Members(): JSX.Element {
           <AskButton
             label="Add member"
             title="Create a join token"
-            text="To add several hosts without tokens, run “covey cluster form” on a member, and “covey cluster form --join” on each new host."
+            text={
+              "To add several hosts without tokens, run “covey cluster form” on a member, and " +
+              "“covey cluster form --join” on each new host."
+            }
             button="Create token"
             primary
             submit={createJoinToken}

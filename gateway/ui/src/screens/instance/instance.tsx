@@ -10,7 +10,7 @@ import { Verdicts } from "../../components/verdicts";
 import { Writable } from "../../components/writable";
 import { apiUrl } from "../../data/api";
 import { formatBytes, formatTime, typeName } from "../../data/format";
-import { instanceKey, instanceUrl, instances, isActive, markStale } from "../../data/instances";
+import { instanceKey, instanceUrl, instances, isActive, isPlaceholder, markStale } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { operates } from "../../data/roles";
 import { link, navigate } from "../../data/route";
@@ -100,14 +100,19 @@ function Details({ instance }: { instance: Instance }): JSX.Element {
 }
 
 function Summary({ instance }: { instance: Instance }): JSX.Element {
+  // With `recursion`, the leader answers from the database if the instance's member does not answer.
+  const url = isPlaceholder(instance) ? instanceUrl(instance, "", { recursion: 1 }) : "";
+  const stored = useResource<Instance>(url, /^(instance|profile)-updated/);
+  const record = url ? stored.value : instance;
   const placement = useResource<Placement>(isClustered() ? instanceUrl(instance, "/placement") : "");
   return (
     <>
-      <Details instance={instance} />
-      <ResourcesCard instance={instance} />
+      {stored.error && <Notice>{stored.error}</Notice>}
+      <Details instance={{ ...(record ?? instance), status: instance.status }} />
+      {record && <ResourcesCard instance={record} />}
       <ExposuresCard project={instance.project} instance={instance.name} />
       <ProtectionCard instance={instance} />
-      <DevicesCard instance={instance} />
+      {record && <DevicesCard instance={record} />}
       <UsageHistory url={(range) => instanceUrl(instance, "/history", { range })} />
       {isClustered() && (
         <Card title="Why it is on this member">

@@ -6,8 +6,7 @@ import { Card, Facts, Notice } from "../../components/basics";
 import { AskButton } from "../../components/dialog";
 import { update } from "../../data/api";
 import { MACHINE, formatSize } from "../../data/format";
-import { instanceUrl, isPlaceholder, markStale } from "../../data/instances";
-import { useResource } from "../../data/resource";
+import { instanceUrl, markStale } from "../../data/instances";
 import { isOffline } from "../../data/session";
 import { useRepeat } from "../../data/store";
 import type { Config, Devices, Instance, UpdateInstanceRequest } from "../../data/types";
@@ -62,7 +61,7 @@ function PendingChanges({ instance }: { instance: Instance }): JSX.Element {
   );
 }
 
-function Resources({ instance }: { instance: Instance }): JSX.Element {
+export function ResourcesCard({ instance }: { instance: Instance }): JSX.Element {
   const own = sizesIn(instance.config, instance.devices);
   const effective = sizesIn(instance.expanded_config, instance.expanded_devices);
   const unset = (name: keyof Sizes): string =>
@@ -100,17 +99,5 @@ function Resources({ instance }: { instance: Instance }): JSX.Element {
         ]}
       />
     </Card>
-  );
-}
-
-export function ResourcesCard({ instance }: { instance: Instance }): JSX.Element {
-  // With `recursion`, the leader answers from the database if the instance's member does not answer.
-  const url = isPlaceholder(instance) ? instanceUrl(instance, "", { recursion: 1 }) : "";
-  const stored = useResource<Instance>(url, /^(instance|profile)-updated/);
-  const known = url ? stored.value : instance;
-  return known ? (
-    <Resources instance={known} />
-  ) : (
-    <Card title="Resources">{stored.error ? <Notice>{stored.error}</Notice> : <p class="loading">Loading…</p>}</Card>
   );
 }
