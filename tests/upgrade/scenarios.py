@@ -12,6 +12,7 @@ from unittest import mock
 
 import machines
 from applied import MIB, Applied, in_effect, wait_until_applied
+from browser import run_script
 from crashes import allow_crashes, crash_during
 from frozen_guests import freeze_problems, take_snapshot
 from harness import Cluster, Member, Skip, execute, main, refused, test, wait_until
@@ -566,6 +567,17 @@ def pages_beside_an_earlier_leader():
     leader.upgrade()
     cluster.wait_online()
     wait_until(lambda: upgraded.rest.request("GET", "/1.0/projects?filter=name+eq+x").code == 200, SECONDS, "filters")
+
+
+@test(300)
+def web_ui_with_an_earlier_leader():
+    if BEFORE_0_3:
+        raise Skip("the steps need a leader of version 0.3")
+    cluster = Hosts(2)
+    cluster.import_image()
+    cluster[2].upgrade()
+    launch(cluster[1], "web")
+    run_script(cluster, "earlier_leader.js")
 
 
 main()
