@@ -294,15 +294,15 @@ class CephHosts(HostCluster):
         for member in self:
             member.power_off()
 
-    def form_with_ceph(self, hosts=None, wipe=False, **fields):
+    def form_with_ceph(self, hosts=None, wipe=False, removed=(), **fields):
         """Runs `covey cluster form` with a preseed on the first host and on `hosts`, which are all by default. Ceph
-        gets their disks, and a host without one gets a new one."""
+        gets their disks, and a host without one gets a new one. The preseed omits the names in `removed`."""
         hosts = hosts or self.members
         entries = [{"name": one.name, "address": one.host} for one in self]
         for host in hosts:
             disks = [disk.id for disk in host.disks or [host.plug()]]
             entries[host.index - 1] |= {"ceph_disks": disks, "ceph_wipe": wipe}
-        preseed = write_preseed(entries, **fields)
+        preseed = write_preseed([one for one in entries if one["name"] not in removed], **fields)
         for command in [Form(host, "--preseed", preseed) for host in self if host in hosts or host is self[1]]:
             command.process.wait(SECONDS)
             command.ends(0)

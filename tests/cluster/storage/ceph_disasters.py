@@ -217,10 +217,11 @@ def two_hosts_are_lost(lab):
 def replacements_join(lab):
     lab.form_with_ceph([lab.add()], storage={})
     wait_for_state(lab[1], "Degraded")
-    for name in ("node2", "node3"):
+    lost = ("node2", "node3")
+    for name in lost:
         change(lab[1], "remove-host", name, "--yes")
         lab[1].covey("cluster", "remove", name, "--force", "--yes", seconds=SECONDS)
-    lab.form_with_ceph([lab.add()], storage={})
+    lab.form_with_ceph([lab.add()], removed=lost, storage={})
     wait_until_whole(lab[1])
     assert sorted(one["member"] for one in status(lab[1])["monitors"]) == ["node1", "node4", "node5"]
     assert_data_is_kept(lab[1])
