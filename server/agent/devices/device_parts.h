@@ -20,6 +20,10 @@ void parts__release(const struct part_owner *owner, json_t *started, const json_
 /* Changes to `wanted` completely, or rolls back. Updates the record's "now"; the caller writes the record. */
 int parts__change(const struct part_owner *owner, json_t *record, const json_t *wanted, struct error *err);
 
+/* ---- device_retry.c ---- */
+/* Like parts__change(), for a change that the leader repeats. The record's "failed" has the last one that failed. */
+int device_retry__change(const struct part_owner *owner, json_t *record, const json_t *wanted, struct error *err);
+
 /* ---- device_record.c ----
  * A record has the lists of parts "started" and "now", "pid", "ids", and "waiting", which maps devices to their
  * options. During a change it also has the list "next". It has the flag "starting" until the parts that liblxc does

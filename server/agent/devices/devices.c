@@ -115,7 +115,8 @@ static int apply_parts(struct device_view *view, const struct part_owner *owner,
     if (!devices__is_machine(view) && mount_places__choose(view, root, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool changed = parts__change(owner, record, view->parts, err) == STATUS_OK;
+    const bool changed = (view->spec != NULL ? device_retry__change(owner, record, view->parts, err)
+                                             : parts__change(owner, record, view->parts, err)) == STATUS_OK;
     if (changed) {
         json_object_del(record, "rescan_error");
     }
