@@ -44,7 +44,7 @@ async function protection(page) {
   await follow(page, "db");
   await sees(field(page, "Protection"), "Backups are scheduled every hour");
   await screenshot(page, "protect-summary");
-  await button(page, "Undo").click();
+  await button(page, "Unprotect").click();
   await sees(dialog, "Its replicas are deleted");
   await screenshot(page, "protect-undo");
   await fillDialog(page);

@@ -18,7 +18,7 @@ import {
 
 const WRITES = new RegExp(
   "^(Create|Delete|Edit|Save|Start|Stop|Restart|Move|Upload|Download|Add|Take|Remove|Grant|Block|" +
-    "Set|Copy|Rename|Publish|Export|Import|Rebuild|Freeze|Apply|Restore|Evacuate|Back up|Attach|Detach|Snapshot|" +
+    "Set|Copy|Rename|Unprotect|Export|Import|Rebuild|Freeze|Apply|Restore|Evacuate|Back up|Attach|Detach|Snapshot|" +
     "Return|Expose|Unexpose|Acknowledge)",
 );
 

@@ -190,7 +190,7 @@ async function manage(page) {
   await follow(page, "Summary");
   await act(page, page, "Rename", { "New name": "template" });
   await page.getByRole("heading", { name: "template" }).waitFor();
-  await act(page, page, "Publish", { Alias: "golden" });
+  await act(page, page, "Create image", { Alias: "golden" });
   const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Export").click()]);
   assert.match(download.suggestedFilename(), /^template-export-\w+\.tar\.gz$/);
   const archive = await download.path();

@@ -114,7 +114,11 @@ export function capitalize(text: string): string {
   return text.replace(/^./, (letter) => letter.toUpperCase());
 }
 
-/** Turns "cluster-member-healed" into "Cluster member healed". */
-export function formatAction(action: string): string {
-  return capitalize(action.replaceAll("-", " ").replace(" acl ", " ACL "));
+/** A lifecycle event in words, such as "Instance started: instances/web". */
+export function formatEvent(action: string, source: string): string {
+  const object = formatSource(source);
+  if (action === "cluster-member-healed") {
+    return `${object.replace("cluster/members/", "")} was failed over`;
+  }
+  return [capitalize(action.replaceAll("-", " ").replace(" acl ", " ACL ")), object].filter(Boolean).join(": ");
 }

@@ -12,7 +12,7 @@ import {
   operations,
   timeline,
 } from "../data/events";
-import { formatAction, formatSource, formatTime, plural, shortName } from "../data/format";
+import { formatEvent, formatSource, formatTime, plural, shortName } from "../data/format";
 import { link } from "../data/route";
 import { useStore } from "../data/store";
 import type { Operation } from "../data/types";
@@ -45,11 +45,7 @@ export function OperationsBar(): JSX.Element {
           <Progress operation={first} />
         </>
       )}
-      {!first && newest && (
-        <span class="muted">
-          {[formatAction(newest.action), formatSource(newest.source)].filter(Boolean).join(": ")}
-        </span>
-      )}
+      {!first && newest && <span class="muted">{formatEvent(newest.action, newest.source)}</span>}
     </footer>
   );
 }

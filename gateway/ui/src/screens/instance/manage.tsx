@@ -102,7 +102,7 @@ export function ManageActions({ instance }: Props): JSX.Element {
         }
       />
       <AskButton
-        label="Publish"
+        label="Create image"
         title={`Create an image from ${current}`}
         {...needsStop}
         fields={{ alias: { label: "Alias", required: true } }}

@@ -151,8 +151,8 @@ function PlanDialog({ targets, undo = false, options = {}, children }: PlanProps
   const words = [undo ? "unprotect" : "protect", ...names, ...flags, "--project", project];
   return (
     <Dialog
-      title={undo ? `Undo the protection of ${subject}?` : `Protect ${subject}`}
-      button={undo ? "Undo" : "Protect"}
+      title={undo ? `Unprotect ${subject}?` : `Protect ${subject}`}
+      button={undo ? "Unprotect" : "Protect"}
       danger={undo}
       wide
       incomplete={!plan}
@@ -308,7 +308,7 @@ export function ProtectionCard({ instance }: { instance: Instance }): JSX.Elemen
         <>
           {undoable && (
             <button type="button" onClick={() => openDialog(<PlanDialog targets={[instance]} undo />)}>
-              Undo
+              Unprotect
             </button>
           )}
           <ProtectButton targets={[instance]} />
