@@ -57,8 +57,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_REPLICA_STARTED] =
         {.check = "failover",
          .name = "Instance was started from a replica",
-         .fix = "While the former member is online, copy what you need out of the old instance, and then delete that "
-                "instance. To close this report instead, run \"covey warning ack {uuid}\".",
+         .fix = "Check that {name} has the data that you need. To close this report, run \"covey warning ack {uuid}\".",
          .severity = WARNING_MODERATE,
          .names_object = true,
          .event = true},
@@ -355,8 +354,9 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_POOL_FULL] =
         {.check = "pool",
          .name = "Storage pool is almost full",
-         .fix = "Enlarge the pool, or move instances to another pool; \"covey storage info {name}\" lists its "
-                "users. " CONDITION_LAST_RESORT
+         .fix = "See what uses the pool with \"covey storage info {name}{target}\". If the pool is in a loop file, "
+                "enlarge it with \"covey storage set {name} size=SIZE{target}\". Otherwise enlarge its disk, or move "
+                "instances to another pool. " CONDITION_LAST_RESORT
                 "Delete instances, snapshots or images that you no longer need. Their data is then gone.",
          .escalated_name = "Storage pool is full",
          .severity = WARNING_MODERATE,
@@ -575,6 +575,8 @@ const char *condition_default_fix(enum warning_kind kind, const char *url, const
         {"{object}", arena_printf(arena, "%s%s", object.name, project_option(object.project, arena))},
         {"{project}", str_empty(object.project) ? "default" : project_word(object.project, arena)},
         {"{member}", str_empty(member) ? "MEMBER" : member},
+        /* The option that selects the member. A single server has the location "none", and needs no option. */
+        {"{target}", str_empty(member) || str_eq(member, "none") ? "" : arena_printf(arena, " --target %s", member)},
         {"{uuid}", uuid},
     };
     enum { VARIABLES = sizeof variables / sizeof *variables };

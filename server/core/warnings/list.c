@@ -4,6 +4,7 @@
 #include "server/core/base/etag.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/project_name.h"
 #include "server/model/sql_values.h"
 
 #include <inttypes.h>
@@ -55,7 +56,8 @@ enum column {
     PART,
     HEALED,
     ESCALATION,
-    RETURNED
+    RETURNED,
+    LOST_COPY
 };
 
 #define SELECT_WARNINGS(later_columns)                                                                                 \
@@ -88,6 +90,20 @@ static void describe_offline_member(struct sql_stmt *row, Covey__V1__Warning *ou
                                   : arena_printf(arena, ", and run \"covey cluster restore %s\"", out->location);
         out->fix = arena_printf(arena, "Bring the host back%s. %s", restore, last_resort != NULL ? last_resort : "");
     }
+}
+
+/* The advice after a failover whose missing writes are still in an instance on the former member. */
+static char *advise_recovery(struct sql_stmt *row, const Covey__V1__Warning *warning, struct arena *arena)
+{
+    const char *copy = sql_text(row, LOST_COPY), *option = project_option(warning->project, arena);
+    const char *opening =
+        sql_int(row, ONLINE) != 0 ? "Copy" : arena_printf(arena, "When %s is back, copy", warning->location);
+    return arena_printf(arena,
+                        "%s what you need with \"covey file pull %s/PATH .%s\". To close this report and keep %s, run "
+                        "\"covey warning ack %s\". " CONDITION_LAST_RESORT
+                        "When you need nothing more from %s, run \"covey delete %s%s\". The writes that you have not "
+                        "copied are then gone for good.",
+                        opening, copy, option, copy, warning->uuid, copy, copy, option);
 }
 
 static bool is_current(struct sql_stmt *row)
@@ -149,6 +165,9 @@ static Covey__V1__Warning *read_warning(struct sql_stmt *row, bool details, stru
     if (number == WARNING_OFFLINE_MEMBER && sql_int(row, STATUS) != WARNING_RESOLVED) {
         describe_offline_member(row, out, arena);
     }
+    if (!str_empty(sql_text(row, LOST_COPY))) {
+        out->fix = advise_recovery(row, out, arena);
+    }
     if (!details) {
         out->check = out->description = out->fix = (char *)"";
     }
@@ -173,6 +192,9 @@ Covey__V1__Problem *warning_as_problem(const Covey__V1__Warning *warning, const 
 
 #define CONDITION_COLUMNS                                                                                              \
     "holder, fix, part, n.state = " SQL_MEMBER_EVACUATED " AND n.id IN (SELECT node_id FROM nodes_healed)"
+#define LOST_COPY_COLUMN                                                                                               \
+    "(SELECT i.name FROM instances i WHERE i.id ="                                                                     \
+    " (SELECT max(l.instance_id) FROM warnings_lost_copies l WHERE l.warning_id = w.id))"
 
 int warnings_read(struct sql *sql, void *ud, struct error *err)
 {
@@ -182,10 +204,10 @@ int warnings_read(struct sql *sql, void *ud, struct error *err)
         db_schema_has(sql, INCIDENTS_SCHEMA, &has_incidents, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *select = has_incidents ? SELECT_WARNINGS(CONDITION_COLUMNS ", escalation, w.returned_date")
-                         : has_conditions
-                             ? SELECT_WARNINGS(CONDITION_COLUMNS ", 0, CASE WHEN count > 1 THEN last_seen_date END")
-                             : SELECT_WARNINGS("0, '', '', 0, 0, CASE WHEN count > 1 THEN last_seen_date END");
+    const char *select =
+        has_incidents    ? SELECT_WARNINGS(CONDITION_COLUMNS ", escalation, w.returned_date, " LOST_COPY_COLUMN)
+        : has_conditions ? SELECT_WARNINGS(CONDITION_COLUMNS ", 0, CASE WHEN count > 1 THEN last_seen_date END, ''")
+                         : SELECT_WARNINGS("0, '', '', 0, 0, CASE WHEN count > 1 THEN last_seen_date END, ''");
     const char *order = list_window_is_page(query->window) ? "uuid >= ?4 ORDER BY uuid" : "?4 = '' ORDER BY w.id";
     struct sql_stmt *row =
         sql_query(sql, arena_printf(query->arena, "%s AND %s", select, order), "ssis", query->uuid, query->project,

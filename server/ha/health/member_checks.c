@@ -32,13 +32,16 @@ static const char *describe_stranded(const struct absent *member, struct arena *
                             member->name);
     }
     if (!member->online) {
-        return arena_printf(arena, "It should run, but its member %s is offline, and it has not failed over.",
-                            member->name);
+        return arena_printf(
+            arena, "The instance should run, but is down: its member %s is offline, and it has not failed over.",
+            member->name);
     }
-    return arena_printf(arena,
-                        member->failed_over ? "It should run, but its member %s has not been restored since it failed."
-                                            : "It should run, but the evacuation of %s has left it stopped.",
-                        member->name);
+    return arena_printf(
+        arena,
+        member->failed_over
+            ? "The instance should run, but is down: its member %s has not been restored since its failure."
+            : "The instance should run, but the evacuation of %s has left it stopped.",
+        member->name);
 }
 
 static const char *advise_stranded(const struct absent *member, struct arena *arena)

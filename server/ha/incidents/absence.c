@@ -4,9 +4,11 @@
 
 #include "proto/core/url.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/project_name.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum {
     FAILOVER_BEGINS_S = 30, /* after cluster.healing_threshold; a new leader first watches the member itself */
@@ -198,6 +200,19 @@ static const char *describe_cost(const struct scene_member *member, struct arena
                         member->local_volumes > 0 ? volumes : "", replicas);
 }
 
+/* The command is that for the first instance. */
+static const char *advise_promotion(const struct name_list *instances, struct arena *arena)
+{
+    const char *first = instances->items[0], *slash = strrchr(first, '/');
+    const char *project = slash != NULL ? arena_strndup(arena, first, (size_t)(slash - first)) : "";
+    return arena_printf(arena,
+                        CONDITION_LAST_RESORT
+                        "If %s cannot wait, switch the host off, and run \"covey replica promote "
+                        "%s%s --host-is-off\"%s. That gives up the changes since the last replica.",
+                        name_list_join(instances, arena), slash != NULL ? slash + 1 : first,
+                        project_option(project, arena), instances->count > 1 ? ", and likewise for the others" : "");
+}
+
 void absence__conclude(struct story *story)
 {
     struct arena *arena = story->arena;
@@ -216,12 +231,7 @@ void absence__conclude(struct story *story)
     }
     if (story->scene->healing_threshold_s == 0 && stranded != NULL && member->replicated.count > 0 &&
         find_part(story, WARNING_FAILOVER_SUSPENDED) == NULL) {
-        story__add_step(story, stranded,
-                        arena_printf(arena,
-                                     CONDITION_LAST_RESORT "If %s cannot wait, switch the host off, and run \"covey "
-                                                           "replica promote NAME --host-is-off\". That gives up the "
-                                                           "changes since the last replica.",
-                                     name_list_join(&member->replicated, arena)));
+        story__add_step(story, stranded, advise_promotion(&member->replicated, arena));
     }
     story__add_step(
         story, story->parts[0],

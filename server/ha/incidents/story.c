@@ -90,7 +90,8 @@ static void add_descriptions(struct story *story, struct facts facts, struct par
         const struct part *part = parts[first];
         const Covey__V1__Problem *problem = part->condition->problem;
         const bool is_known =
-            story->member != NULL && part != story->parts[0] && str_eq(problem->location, story->member->name);
+            str_prefix(problem->description, arena_printf(arena, "%s ", problem->location)) ||
+            (story->member != NULL && part != story->parts[0] && str_eq(problem->location, story->member->name));
         const char *members = "";
         size_t listed = 0;
         for (; first < count && str_eq(parts[first]->condition->problem->description, problem->description); first++) {
@@ -125,7 +126,17 @@ static void add_effects(struct story *story, struct part *const *parts, size_t c
         arena_printf(story->arena, "%s: %s", kind_name(parts[0]->condition), name_objects(parts, count, story->arena)));
 }
 
-/* Failovers say what was lost, or else what covey has done. Their fixes become one step. */
+/* One step for the parts whose own fixes are left out. */
+static void add_likewise(struct story *story, struct part *const *parts, size_t count)
+{
+    if (count > 0) {
+        story__add_step(story, parts[0],
+                        arena_printf(story->arena, "Do likewise for %s; \"covey warning list -c omF\" has each fix.",
+                                     name_objects(parts, count, story->arena)));
+    }
+}
+
+/* Failovers say what was lost, or else what covey has done. Only the first loss has its fix written out. */
 static void add_failovers(struct story *story, struct part *const *parts, size_t count)
 {
     struct part **lost = arena_alloc(story->arena, count * sizeof(void *));
@@ -140,13 +151,9 @@ static void add_failovers(struct story *story, struct part *const *parts, size_t
     }
     add_descriptions(story, FACTS(story, lost), lost, lost_count);
     add_descriptions(story, FACTS(story, done), saved, saved_count);
-    if (lost_count == 1) {
+    if (lost_count > 0) {
         story__add_step(story, lost[0], lost[0]->condition->problem->fix);
-    } else if (lost_count > 1) {
-        story__add_step(story, lost[0],
-                        "While the former member is online, copy what you need out of the old instances, and then "
-                        "delete those instances. To close these reports instead, acknowledge their warnings, which "
-                        "\"covey warning list\" shows.");
+        add_likewise(story, lost + 1, lost_count - 1);
     }
     if (story->incident->n_failed == 0) {
         add_fact(story, FACTS(story, failed), parts[0], "",
@@ -222,11 +229,7 @@ static void add_fixes(struct story *story, struct part *const *parts, size_t cou
             rest[rest_count++] = parts[i];
         }
     }
-    if (rest_count > 0) {
-        story__add_step(story, rest[0],
-                        arena_printf(story->arena, "Do likewise for %s; \"covey warning list -c omF\" has each fix.",
-                                     name_objects(rest, rest_count, story->arena)));
-    }
+    add_likewise(story, rest, rest_count);
 }
 
 static const char *join_steps(const Covey__V1__Incident *incident, struct arena *arena)

@@ -32,8 +32,13 @@ static const char *describe(const struct failover_switch *over, const struct rep
                    ? moved
                    : arena_printf(arena, "%s. Later changes were lost with %s", moved, over->was->member_name);
     }
+    const char *volumes = name_left_volumes(&over->volumes, arena);
+    if (!chosen->final) {
+        return arena_printf(arena, "%s. Later writes are missing; they are still on %s, in instance \"%s\"%s", moved,
+                            over->was->member_name, over->left, volumes);
+    }
     return arena_printf(arena, "%s. The old data on %s is in instance \"%s\"%s; delete it when no longer required",
-                        moved, over->was->member_name, over->left, name_left_volumes(&over->volumes, arena));
+                        moved, over->was->member_name, over->left, volumes);
 }
 
 int failover_warning_raise(struct sql *sql, struct failover_switch *over, const struct replica_status *chosen,

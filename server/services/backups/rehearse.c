@@ -60,7 +60,8 @@ static int record_result(struct sql *sql, const struct rehearsal_run *run, const
             .kind = WARNING_BACKUP_REHEARSAL,
             .project = project,
             .entity_url = url,
-            .message = arena_printf(&arena, "The last rehearsal of its backup has failed: %s", failure)};
+            .message = arena_printf(&arena, "The last rehearsal of its backup in the target %s has failed: %s",
+                                    run->request->backup_target, failure)};
         status = warning_raise(sql, &warning, time_unix_ns(), err);
     } else {
         status = warnings_settle(sql, WARNING_BACKUP_REHEARSAL, url, time_unix_ns(), err);

@@ -10,6 +10,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/scheduler/timetable.h"
+#include "server/model/project_name.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -264,6 +265,20 @@ static const char *check_object(struct round *round, struct watched *one)
     return one->is_late ? arena_printf(arena, "%s has received no backup since %s.", bucket.label, date) : NULL;
 }
 
+static const char *advise_backup(const struct backup_age *age, struct arena *arena)
+{
+    const char *object = age->kind == STORED_DATABASE ? "--database" : age->name;
+    if (age->kind == STORED_VOLUME) {
+        const bool needs_member = daemon_clustered(the_daemon) && !str_empty(age->member);
+        object = arena_printf(arena, "%s/%s%s%s", age->pool, age->name, needs_member ? " --target " : "",
+                              needs_member ? age->member : "");
+    }
+    return arena_printf(arena,
+                        "Correct the reported error. To have a backup before the next scheduled one, run \"covey "
+                        "backup create %s %s%s\".",
+                        age->target, object, project_option(age->project, arena));
+}
+
 static void check_objects(struct round *round)
 {
     struct condition *found = arena_alloc(&round->arena, (round->count + 1) * sizeof *found);
@@ -278,6 +293,7 @@ static void check_objects(struct round *round)
                 .pool = one->age.pool,
                 .name = one->age.name,
                 .part = one->age.member,
+                .fix = advise_backup(&one->age, &round->arena),
                 .cause = one->age.kind == STORED_DATABASE ? arena_printf(&round->arena, "Database: %s", cause) : cause};
         }
     }

@@ -2,8 +2,9 @@
 import pathlib
 
 import harness
+from faults import SECONDS, advised_commands
 from forming import Command, unattended
-from harness import Cluster, Member, main, needs_covey, program, test
+from harness import Cluster, Member, main, needs_covey, program, test, wait_until
 from host_cluster import HostCluster
 from replicated import fails
 
@@ -88,12 +89,18 @@ def third_host_is_offered_failover() -> None:
     unattended(cluster[1], "--expect", "2", "--yes").ends(0, "with 2 members", "nothing fails over")
     joining.ends(0)
 
+    def quorum_problems() -> list:
+        return [one for one in cluster[1].rest.get("/1.0/cluster/problems") if one["check"] == "quorum"]
+    problem = wait_until(lambda: [one for one in quorum_problems() if "no reserve" in one["description"]], SECONDS,
+                         "the quorum without a reserve", every=0.5)[0]
+    assert advised_commands(problem, ends="quorum") == [["cluster", "form"], ["cluster", "form", "--join"]], problem
     joining = unattended(cluster[3], "--join", "--address", cluster[1].host)
     first = unattended(cluster[1], "--expect", "3", terminal=True)
     first.expect("Fail over automatically?").type("").expect(QUESTION).type("yes").ends(0, "with 3 members")
     joining.ends(0)
     assert "failover is off" not in first.text and "Evacuate hosts" not in first.text, first.text
     assert cluster[3].covey("config", "get", "cluster.healing_threshold").stdout == "60\n"
+    wait_until(lambda: not quorum_problems(), SECONDS, "the end of the problem quorum", every=0.5)
 
 
 main()

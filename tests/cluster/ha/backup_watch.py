@@ -62,7 +62,7 @@ def failed_backup_lasts_until_a_success() -> None:
     wait_until(lambda: any("renamed" in text for text in problems(holder, "backup")), SECONDS,
                "the next leader's condition", every=0.5)
     assert "The last scheduled backup has failed" in " ".join(holder.covey("info", "renamed").stdout.split())
-    follow_fix(holder, ends="backup", TARGET="off", NAME="renamed")
+    follow_fix(holder, ends="backup")
 
 
 @test(180)

@@ -82,8 +82,11 @@ def incident_of_a_dead_host_ends_by_its_advice():
     assert incident["title"] == f"{dead.name} is offline" and incident["needs_action"], incident
     assert shown["health"] == "attention" and states(shown)[dead.name] == "offline", shown
     assert '"db" moved to' in incident["lost"][0]["text"] and "moved db to" in incident["done"][0]["text"], incident
-    *steps, last = incident["steps"]
+    *steps, deletion, last = incident["steps"]
     assert last["destructive"] and "only there: db-lost and web." in last["text"], last
+    assert "Later writes are missing" in incident["lost"][0]["text"], incident
+    assert f'When {dead.name} is back, copy what you need with "covey file pull db-lost/PATH ."' in str(steps), steps
+    assert deletion["destructive"] and '"covey delete db-lost"' in deletion["text"], deletion
     assert not any(step["destructive"] or "replica update" in step["text"] for step in steps), steps
     printed(asked, "status")
     wait_until(lambda: only_incident_has({"member", "quorum"})(asked.rest.get("/1.0/incidents")), SECONDS, "the doctor")
@@ -94,6 +97,7 @@ def incident_of_a_dead_host_ends_by_its_advice():
     text = wait_until(lambda: next((step["text"] for one in serious(status(asked)) for step in one["steps"]
                                     if "cluster restore" in step["text"]), None), SECONDS, "the advice to restore")
     asked.covey(*text.split('"')[1].split()[1:], "--force")
+    assert "root:" in asked.covey("file", "pull", "db-lost/etc/passwd", "-").stdout
     follow_fix(asked, ends="failover")
     await_status(asked, "the end of the incident", lambda shown: not serious(shown))
     dead.covey("stop", "--all", "--force")
@@ -174,10 +178,23 @@ def incident_of_a_pool_is_sent_again_when_it_is_full():
     incident, = serious(shown)
     assert incident["title"] == "Storage pool is full" and not incident["acknowledged"], incident
     assert incident["steps"][-1]["destructive"] and not shown["clustered"], shown
+    assert '"covey storage set small size=SIZE"' in incident["steps"][0]["text"], incident
     printed(member, "doctor")
 
     in_mounts_of(member, "rm", f"{disk}/first", f"{disk}/second")
     wait_until(lambda: not serious(member.rest.get("/1.0/incidents")), SECONDS, "the end", every=0.5)
+
+
+@test(300)
+def incident_of_a_full_loop_file_ends_by_its_advice():
+    needs_covey("LXD has no incidents")
+    member = Cluster(1)[1]
+    member.covey("storage", "create", "small", "btrfs", "size=300MiB")
+    pool = f"{member.dir}/storage-pools/small"
+    in_mounts_of(member, "sh", "-c", f"fallocate -l $(($(stat -f -c '%a * %S' {pool}) * 95 / 100)) {pool}/filler"
+                 f" && sync -f {pool}")
+    printed(member, "doctor")
+    follow_fix(member, ends="pool", about="pool small is", **{"size=SIZE": "size=600MiB"})
 
 
 @test(120)

@@ -116,17 +116,19 @@ static const char *find_cause(const struct instance *instance, const struct mism
                               struct arena *arena)
 {
     if (!str_empty(one->power.error)) {
-        return arena_printf(arena, "It should run, but does not: %s", one->power.error);
+        return arena_printf(arena, "The instance should run, but is down. Cause: %s", one->power.error);
     }
     AUTO(job_end) struct job *job = job_try(JOB_INSPECT, one->id);
     if (job == NULL || time_mono_ms() - one->since_ms < UNEXPLAINED_MS) {
         return NULL;
     }
     if (one->code == CODE_ERROR) {
-        return "It should run, but its monitor process does not answer";
+        return "The instance should run, but its monitor process, which covey starts with each instance, does not "
+               "answer";
     }
     return is_due || config_flag(&instance->expanded.config, "boot.autostart", true) != 0
-               ? "It should run, but has not been started again since its host, a lost lease or an operation stopped it"
+               ? "The instance should run, but has not been started again. It was stopped by a restart of its host, by "
+                 "a lost connection to the cluster, or by an operation such as a move"
                : NULL;
 }
 

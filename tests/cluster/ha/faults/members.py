@@ -1,5 +1,5 @@
 """Members that die, are healed or evacuated, or differ from the others."""
-from faults import Finding, fault, run_fix
+from faults import Finding, advised_commands, fault, run_fix
 from harness import wait_until
 
 SECONDS = 120
@@ -35,7 +35,7 @@ def dead_member(cluster):
 
     def warnings():  # the next health check after the healing changes the text
         listed = first.covey("warning", "list", "-c", "omF", "-f", "csv").stdout
-        return f'{web},"It should run' in listed and f"cluster restore {dead.name}" in listed
+        return f'{web},"The instance should run' in listed and f"cluster restore {dead.name}" in listed
     wait_until(warnings, SECONDS, "the warning that web should run", every=0.5)
     first.rest.post("/1.0/instances/wide/replicas", {})
     yield Finding("replica-missing", "Only 1 of the 2", f"{dead.name}: is offline", url="/1.0/instances/wide")
@@ -50,7 +50,8 @@ def dead_member(cluster):
     assert "maintenance" not in state_of(cluster, dead)[1] and not runs(cluster, "web")
     run_fix(first, restore, "--force", ends="restore")
     run_fix(first, missing, ends="replica-missing")
-    run_fix(first, (yield Finding("failover", "db-lost")), ends="failover")
+    _, acknowledge, _ = advised_commands((yield Finding("failover", "db-lost")), ends="failover")
+    first.covey(*acknowledge)
     yield
     wait_until(lambda: runs(cluster, "web") and runs(cluster, "db"), SECONDS, "both instances to run")
     first.covey("delete", "--force", *first.covey("list", "-c", "n", "-f", "csv").stdout.split())
