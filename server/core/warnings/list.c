@@ -101,8 +101,8 @@ static char *advise_recovery(struct sql_stmt *row, const Covey__V1__Warning *war
     return arena_printf(arena,
                         "%s what you need with \"covey file pull %s/PATH .%s\". To close this report and keep %s, run "
                         "\"covey warning ack %s\". " CONDITION_LAST_RESORT
-                        "When you need nothing more from %s, run \"covey delete %s%s\". The writes that you have not "
-                        "copied are then gone for good.",
+                        "When you need nothing more from %s, run \"covey delete %s%s\". That deletes the writes that "
+                        "you have not copied, and the snapshots taken since the last replica update.",
                         opening, copy, option, copy, warning->uuid, copy, copy, option);
 }
 

@@ -102,6 +102,7 @@ static void tell_return(struct story *story)
     const struct scene_member *member = story->member;
     const struct part *awaits = find_part(story, WARNING_AWAITS_RESTORE);
     const bool is_back = !is_silent(story) && !has_shut_down(member);
+    const bool has_stranded = find_part(story, WARNING_INSTANCE_STRANDED) != NULL;
     const bool returns_soon = !is_back || story->planned_until_ns != 0;
     if (member->being_restored) {
         story__add_next(story, arena_printf(arena, "covey is moving the instances of %s back.", member->name));
@@ -109,15 +110,25 @@ static void tell_return(struct story *story)
         story__add_next(story,
                         arena_printf(arena, "When %s has started, covey moves its instances back.", member->name));
     } else if (member->failed_over && story->scene->restore_delay_s > 0) {
-        story__add_next(
-            story, arena_printf(arena, "When %s has been back for %s, covey restores it, and moves its instances back.",
-                                member->name, duration_text(story->scene->restore_delay_s, arena)));
+        const char *sooner =
+            is_back && has_stranded
+                ? arena_printf(arena, " To start its stopped instances now, run \"covey cluster restore %s\".",
+                               member->name)
+                : "";
+        story__add_next(story,
+                        arena_printf(arena,
+                                     "When %s has been back for %s, covey restores it, and moves its instances back.%s",
+                                     member->name, duration_text(story->scene->restore_delay_s, arena), sooner));
     } else if (awaits != NULL || member->evacuated || member->failed_over || member->moved.count > 0) {
         story__add_step(story, awaits != NULL ? awaits : story->parts[0],
                         arena_printf(arena, "When %s is %s, run \"covey cluster restore %s\".", member->name,
                                      is_back ? "ready for instances" : "back", member->name));
-    } else if (!is_back && find_part(story, WARNING_INSTANCE_STRANDED) != NULL) {
-        story__add_next(story, arena_printf(arena, "When %s is back, it starts its instances again.", member->name));
+    } else if (!is_back && has_stranded) {
+        const char *unless = story->scene->healing_threshold_s > 0
+                                 ? " If the member has failed over by then, they start only when it has been restored."
+                                 : "";
+        story__add_next(story,
+                        arena_printf(arena, "When %s is back, it starts its instances again.%s", member->name, unless));
     }
     if (find_part(story, WARNING_REPLICAS_MISSING) != NULL || find_part(story, WARNING_REPLICA_STALE) != NULL) {
         story__add_next(story,

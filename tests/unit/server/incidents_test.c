@@ -134,6 +134,11 @@ static void automatic_restore_needs_no_action(void **state)
     assert_true(expect(1, 0)->needs_action);
     world.scene.restore_delay_s = 300;
     assert_false(expect(1, 0)->needs_action);
+    assert_null(strstr(expect(1, 0)->next[0], "covey cluster restore"));
+    assert_string_equal(expect(1, 0)->failed[0]->text, "node2 is back");
+    add(WARNING_INSTANCE_STRANDED, "node2", "/1.0/instances/web", "It should run");
+    assert_false(expect(1, 0)->needs_action);
+    assert_non_null(strstr(expect(1, 0)->next[0], "now, run \"covey cluster restore node2\""));
 }
 
 static void coming_failover_is_announced_and_not_advised(void **state)
