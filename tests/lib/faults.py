@@ -73,15 +73,15 @@ def load_faults():
 
 def advised_commands(problem, *, ends):
     """The arguments of each covey command that the problem's fix names. `ends` has the problem's check, as a literal:
-    doctor_property.py searches for it, to find the kinds whose advice no test follows. The caller must run the commands,
-    and see the condition end."""
+    doctor_property.py searches for it, to find the kinds whose advice no test follows. The caller must run the
+    commands, and see the condition end."""
     assert problem["check"] in ((ends,) if isinstance(ends, str) else ends), problem
     return [shlex.split(command) for command in re.findall(r'"covey ([^"]+)"', problem["fix"])]
 
 
 def run_fix(member, problem, *more, ends, **names):
-    """Runs the last of the advised commands, with `more` arguments, and returns its result. `names` replace placeholders
-    such as MEMBER."""
+    """Runs the last of the advised commands, with `more` arguments, and returns its result. `names` replace
+    placeholders such as MEMBER."""
     words = advised_commands(problem, ends=ends)[-1]
     return member.covey(*(names.get(word, word) for word in words), *more)
 

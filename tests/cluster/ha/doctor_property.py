@@ -59,7 +59,7 @@ def every_condition_has_a_fault_and_a_row_in_the_manual():
 # These commands only show something, or need a value that the administrator must choose.
 SHOWS = re.compile(r"\b(list|show|info|console)\b")
 OPEN_ENDED = {"config", "network", "config edit", "config set", "config set --target {member}", "config device set",
-              "network zone record", "config set network.ovn.northbound_connection=ADDRESS"}
+              "network zone record"}
 
 
 @test(60)

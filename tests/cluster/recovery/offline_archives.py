@@ -30,7 +30,8 @@ def run(work, *command, **options):
 
 
 def follow_manual(work, block):
-    result = run(work, "bash", "-ec", block.text)
+    """The manual's pool is `local`, and that of these archives is `default`."""
+    result = run(work, "bash", "-ec", block.text.replace("/local/", "/default/"))
     assert result.returncode == 0, result.stderr
 
 

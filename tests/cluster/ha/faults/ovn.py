@@ -3,7 +3,7 @@ import json
 import os
 import socket
 
-from faults import SECONDS, Finding, fault
+from faults import SECONDS, Finding, fault, run_fix
 from harness import wait_until
 from ovn_lab import SCHEMAS, UPLINK, UPLINK_PARENT
 
@@ -55,6 +55,16 @@ def changes_do_not_reach_the_hosts(cluster):
     central.start("sb", "northd")
     yield Finding("ovn-stalled", "ovn-controller", "wrong.sock", member=member)
     connect_chassis(central.southbound)
+    yield
+    reaches_outside(cluster)
+
+
+@fault("ovn", lab="ovn")
+def wrong_address_of_ovn(cluster):
+    member, key = cluster[1], "network.ovn.northbound_connection"
+    member.covey("config", "set", f"{key}=unix:{cluster.central.dir}/absent.sock")
+    problem = yield Finding("ovn", "absent.sock")
+    run_fix(member, problem, ends="ovn", **{f"{key}=ADDRESS": f"{key}={cluster.central.northbound}"})
     yield
     reaches_outside(cluster)
 
