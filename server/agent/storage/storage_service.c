@@ -2,11 +2,19 @@
 #include "covey/internal/v1/agent.rpc.h"
 #include "links.h"
 #include "pool_probe.h"
+#include "proto/rpc/response_warnings.h"
 #include "proto/rpc/rpc.h"
+#include "server/agent/storage/drivers/disks.h"
 #include "storage.h"
 #include "volume_access.h"
 #include "volume_descriptions.h"
 #include "volume_visits.h"
+
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+
+enum { BYTES_PER_GIB = 1 << 30 };
 
 static int create_pool(struct rpc_call *call, const PoolSpec *request, Covey__Internal__V1__PoolResponse **response,
                        struct error *err, void *ud)
@@ -20,10 +28,34 @@ static int delete_pool(struct rpc_call *call, const PoolSpec *request, Covey__V1
     return pools__delete(ud, request, err);
 }
 
+/* A loop file is sparse, so its size can exceed what the host's disk could hold. */
+static void warn_of_oversized_loop_file(struct rpc_call *call, const struct host *host, const PoolSpec *spec)
+{
+    char *path = loop__path(host, spec->name);
+    struct stat file;
+    struct statvfs disk;
+    if (loop__is_source(host, spec) && stat(path, &file) == 0 && statvfs(path, &disk) == 0) {
+        const double size = (double)file.st_size, occupied = (double)file.st_blocks * S_BLKSIZE;
+        const double available = (double)disk.f_bavail * (double)disk.f_frsize;
+        if (size > occupied + available) {
+            rpc_warn(call,
+                     "The loop file of storage pool \"%s\" has a size of %.1f GiB, but the host's disk has only "
+                     "%.1f GiB free. Writes in the pool will fail when that disk is full. A pool cannot shrink, so "
+                     "watch the disk's free space.",
+                     spec->name, size / BYTES_PER_GIB, available / BYTES_PER_GIB);
+        }
+    }
+    free(path);
+}
+
 static int update_pool(struct rpc_call *call, const PoolSpec *request, Covey__V1__Empty **response, struct error *err,
                        void *ud)
 {
-    return pools__update(ud, request, err);
+    const int status = pools__update(ud, request, err);
+    if (status == STATUS_OK) {
+        warn_of_oversized_loop_file(call, ud, request);
+    }
+    return status;
 }
 
 static int get_pool_resources(struct rpc_call *call, const PoolSpec *request,

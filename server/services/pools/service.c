@@ -1,7 +1,9 @@
 /* covey.v1.StoragePools: reading, changing keys, usage of the disk; create.c makes and removes. All handlers run on the leader, on worker threads. */
 #include "pools.h"
 
+#include "proto/core/hint.h"
 #include "proto/core/url.h"
+#include "proto/rpc/response_warnings.h"
 #include "proto/rpc/roles.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
@@ -196,7 +198,8 @@ static int check_keys(const struct update *in, uint64_t member, struct error *er
             return err->code;
         }
         if (local && member == 0) {
-            return error_invalid(err, "config", "Config key \"%s\" is cluster member specific", key);
+            error_invalid(err, "config", "Config key \"%s\" is cluster member specific", key);
+            return error_hint(err, "name the member with --target MEMBER");
         }
         if (!local && !standalone && member != 0 && !same) {
             return error_invalid(err, "config", "Config key \"%s\" may not be used as cluster member specific key", key);
@@ -337,7 +340,17 @@ static int require_answers(const struct update *in, struct error *err)
     return STATUS_OK;
 }
 
-static int put_in_force(struct update *in, struct error *err)
+static void relay_warnings(struct rpc_call *call, const ProtobufCMessage *response)
+{
+    struct warning_texts warnings = {0};
+    warning_texts_read(&warnings, response);
+    for (size_t i = 0; i < warnings.count; i++) {
+        rpc_warn(call, "%s", warnings.items[i]);
+    }
+    warning_texts_clear(&warnings);
+}
+
+static int put_in_force(struct rpc_call *call, struct update *in, struct error *err)
 {
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_effects, in, NULL, err);
     if (status == STATUS_ABORTED && err->cause == CAUSE_ETAG) { /* only the transaction knows a repeated request */
@@ -350,6 +363,7 @@ static int put_in_force(struct update *in, struct error *err)
     for (size_t i = 0; i < in->effect_count && status == STATUS_OK; i++) {
         ProtobufCMessage *response = NULL;
         status = agent_call(the_daemon, in->effects[i].member, "UpdatePool", &in->effects[i].spec->base, &response, in->arena, POOL_AGENT_TIMEOUT_MS, err);
+        relay_warnings(call, response);
     }
     return status;
 }
@@ -388,7 +402,7 @@ int pool_update(struct rpc_call *call, const Covey__V1__UpdateStoragePoolRequest
     }
     members_all_up(&in.down);
     static const struct change_kind change = {.step = "update", .write = update_write, .tell = updated, .then = view_propagated, .then_blocks = true};
-    int status = put_in_force(&in, err);
+    int status = put_in_force(call, &in, err);
     return status == STATUS_OK ? change_start(call, &change, &in, sizeof in, err) : status;
 }
 

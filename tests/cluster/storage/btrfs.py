@@ -4,6 +4,7 @@ import ctypes
 import os
 import pathlib
 import select
+import shutil
 import subprocess
 import tarfile
 
@@ -226,6 +227,13 @@ def btrfs_pools():
     with open("/proc/mounts", encoding="utf-8") as mounts:
         (options,) = [line.split()[3] for line in mounts if line.split()[1] == f"{first.dir}/storage-pools/fast"]
     assert "noatime" in options.split(","), options
+
+    # A size that the host's disk could not hold is accepted with a warning.
+    first.covey("storage", "create", "huge", "btrfs", "size=300MiB")
+    size = (shutil.disk_usage(first.dir).total >> 30) + 1
+    said = first.covey("storage", "set", "huge", f"size={size}GiB").stderr
+    assert f"a size of {size}.0 GiB, but the host's disk has only" in said, said
+    first.covey("storage", "delete", "huge")
 
     if cluster.single:
         return
