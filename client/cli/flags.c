@@ -107,7 +107,7 @@ const struct flag flag_table[] = {
     {"env-file", "env-file", 0, "file", "File with a KEY=value on each line (repeatable)"},
     {"environment-file", "environment-file", 0, "file", "Same as --env-file"},
     {"launch-volume", "volume", 0, "volume:path", "Volume to attach, which is created if it is missing (repeatable)"},
-    {"launch-publish", "publish", 0, "host-port:port", "Port to forward from the instance's member (repeatable)"},
+    {"launch-publish", "publish", 0, "host-port:port", "Member's port to forward, for an OCI image (repeatable)"},
     {"launch-spread", "spread", 0, "label", "Prefer a member that has no other instance with this label"},
     {"no-failover", "no-failover", 0, NULL, "Set up only backups"},
     {"protect-replicas", "replicas", 0, "count", "Number of other members that keep a replica (default: up to 2)"},

@@ -8,6 +8,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
+#include "proto/core/hint.h"
 #include "server/model/spelling.h"
 #include <stdlib.h>
 #include <string.h>
@@ -124,12 +125,14 @@ static int change_one(struct cli *cli, const char *arg, const char *action, int6
             action = "unfreeze";
         else
             stateful = json_is_true(json_object_get(instance, "stateful")) && !cli_switch(cli, "stateless-start");
-        json_decref(instance);
     }
     const bool watch_stop = strcmp(action, "stop") == 0 && cli_switch(cli, "console");
     if (!status)
         status = watch_stop ? stop_with_console(cli, client, name, timeout, err)
                             : change_and_wait(cli, client, name, action, timeout, cli_switch(cli, "force"), stateful, err);
+    if (status && err->cause == CAUSE_MEMBER_EVACUATED)
+        error_hint(err, "return it to service with \"%s cluster restore %s\"", cli->program, instance ? json_text(instance, "location") : "MEMBER");
+    json_decref(instance);
     if (!status && !watch_stop && cli_switch(cli, "console"))
         status = cli_console(cli, client, name, NULL, err);
     free(name);

@@ -171,6 +171,20 @@ static json_t *users_of(const json_t *pool)
     return users;
 }
 
+/* Without --target, the space of a local pool is that of the member that was asked. */
+static void note_member_of_space(struct cli *cli, struct covey_client *client, const json_t *pool)
+{
+    json_t *server = NULL;
+    if (cli->quiet || cli_is_stock(cli) || !str_empty(cli_flag(cli, "target")) || json_array_size(json_object_get(pool, "locations")) < 2 ||
+        str_prefix(json_text(pool, "driver"), "ceph"))
+        return;
+    if (cli_call(cli, client, "Server/GetServer", NULL, &server, ERROR_IGNORED) == STATUS_OK) { /* the note is optional */
+        fprintf(stderr, "The space is that of the member %s. For another member, add --target MEMBER.\n",
+                json_text(json_object_get(server, "environment"), "server_name"));
+        json_decref(server);
+    }
+}
+
 int run_storage_info(struct cli *cli, struct error *err)
 {
     struct covey_client *client;
@@ -186,6 +200,7 @@ int run_storage_info(struct cli *cli, struct error *err)
         json_t *shown = json_pack("{s:{s:s,s:s,s:s,s:o,s:o},s:o}", "info", "description", json_text(pool, "description"), "driver", json_text(pool, "driver"),
                                   "name", json_text(pool, "name"), "space used", size_text(cli, json_object_get(space, "used")), "total space",
                                   size_text(cli, json_object_get(space, "total")), "used by", users_of(pool));
+        note_member_of_space(cli, client, pool);
         status = cli_print_yaml(shown);
         json_decref(shown);
     }

@@ -111,6 +111,7 @@ static const struct habit flags[] = {
     {"stop,restart", "-t,--time", "use --timeout"},
     {"move", "--online,--live", "a running virtual machine moves live without a flag"},
     {"expose,unexpose", "-p,--publish", "use --port"},
+    {"cluster evacuate,cluster restore", "-y,--yes", "--force skips the question"},
 };
 
 static const char *find(const struct habit *table, size_t count, const char *place, const char *word)
@@ -172,7 +173,10 @@ static const struct {
 } misread[] = {
     {{CREATING, "-e", "-e means --ephemeral; set a variable with --env NAME=VALUE"}, is_variable},
     {{CREATING, "-v", "-v means --verbose; attach a volume with --volume VOLUME:/PATH"}, is_mount},
-    {{CREATING, "-p", "-p means --profile; forward a port with --publish HOST_PORT:PORT"}, is_port_mapping},
+    {{CREATING, "-p",
+      "-p means --profile; forward a port with --publish HOST_PORT:PORT for an OCI image, or with \"covey expose\" "
+      "after the launch"},
+     is_port_mapping},
     {{CREATING, "-d", "-d means --device; an instance always runs in the background"}, is_no_device},
     {{"snapshot", "rollback,revert", "use \"covey snapshot restore INSTANCE SNAPSHOT\""}, is_any},
     {{"snapshot", "ls", "use \"covey snapshot list INSTANCE\""}, is_any},

@@ -137,7 +137,9 @@ int command_unknown(const char *program, const char *group, const char *word, co
     const struct command *turned = find_swapped_command(group, word, next);
     const char *near = find_nearest_command(group, word);
     const char *habit = habit_command(group, word), *advice = habit_command_advice(group, word);
-    if (turned != NULL || habit != NULL) {
+    if (turned == NULL && habit != NULL && !str_prefix(habit, group)) { /* the command is outside the group */
+        buf_printf(&meant, "\"%s %s\"", program, habit);
+    } else if (turned != NULL || habit != NULL) {
         buf_printf(&meant, "\"%s\"", turned != NULL ? turned->path : habit);
     } else if (advice == NULL) {
         list_in_other_groups(word, &meant);

@@ -157,6 +157,18 @@ static int follow_attachment(struct reading *in, const struct bucket *bucket, co
 
 /* ---- lists ---- */
 
+static int refuse_archive(enum stored_kind kind, struct error *err)
+{
+    error_set(err, STATUS_FAILED_PRECONDITION, "Only restic backups of instances and volumes offer single files");
+    if (kind != STORED_INSTANCE && kind != STORED_VOLUME) {
+        return error_hint(err, "export this backup instead");
+    }
+    return error_hint(err,
+                      "restore a copy with \"covey backup restore TARGET NAME NEW-NAME\", and then use "
+                      "\"covey %sfile pull\"",
+                      kind == STORED_VOLUME ? "storage volume " : "");
+}
+
 /* `request` has "backup_target", "key", "snapshot" and "path". Call restic_upload_close() after a failure too. */
 static int open_path(struct reading *in, const ProtobufCMessage *request, struct error *err)
 {
@@ -177,8 +189,7 @@ static int open_path(struct reading *in, const ProtobufCMessage *request, struct
         return (int)err->code;
     }
     if (!backup.name.restic) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Only restic backups of instances and volumes offer single files; export this backup instead");
+        return refuse_archive(backup.name.kind, err);
     }
     if (restic_read_record(&bucket, &backup, &in->backup, err) != STATUS_OK ||
         find_volume(in->backup.record, snapshot, &volume, err) != STATUS_OK ||
@@ -282,8 +293,9 @@ static int send_file(struct reading *in, const Covey__V1__PullBackupFileRequest 
         return (int)err->code;
     }
     if (found == NULL || found->n_files == 0) {
-        return error_set(err, STATUS_NOT_FOUND, "The backup%s%s has no file \"%.200s\"",
-                         *in->volume != '\0' ? " of the volume " : "", in->volume, request->path);
+        error_set(err, STATUS_NOT_FOUND, "The backup%s%s has no file \"%.200s\"",
+                  *in->volume != '\0' ? " of the volume " : "", in->volume, request->path);
+        return error_hint(err, "\"covey backup list %.64s\" shows the IDs of older backups", request->backup_target);
     }
     const Covey__V1__BackupFile *file = found->files[0];
     if (!str_eq(file->type, "file")) {

@@ -21,6 +21,7 @@ config set c1 limits.disk=5GiB | covey config device override INSTANCE root size
 config device set c1 root size=5GiB | cannot be modified | covey config device override c1 root
 config device override c1 v path=/w | The device already exists; | covey config device set c1 v
 init busybox z -e A=1 | Error: Invalid number of arguments | --env NAME=VALUE | Usage:
+init busybox z -p 80:8080 | --publish HOST_PORT:PORT for an OCI image | covey expose
 init busybox -v a:/b | --volume VOLUME:/PATH
 config set c1 limits.kernel.files=1 | Unknown configuration key | nofile
 config set c1 security.nesting=maybe | Invalid value for a boolean "maybe"; use true or false
@@ -36,6 +37,9 @@ cluster role add node1 boss | Invalid cluster role "boss"; use event-hub or ovn-
 project set p limits.memory=1t | "1t"; use 1TiB or 1TB
 storage set default volume.size=5G | not a size: "5G"; use 5GiB or 5GB
 storage set default lvm.use_thinpool=false --target node1 | Invalid option | the type "dir" does not have this key
+storage set default source=/x | is cluster member specific; | --target MEMBER
+network set br0 bridge.external_interfaces=x0 | is cluster member specific; | --target MEMBER
+unexpose 192.0.2.41 | use --address 192.0.2.41
 storage volume set default v sise=1GiB | did you mean "size"?
 profile device add web d dsk | Invalid device type dsk; use none, disk, nic
 profile device add web d disk path=/a sorce=/a | did you mean "source"?
@@ -131,6 +135,12 @@ def check_api(member):
     assert "hidden" not in error.text and "shared" not in error.text, error.text
 
 
+def check_member_is_named(member):
+    assert f"that of the member {member.name}." in member.covey("storage", "info", "default").stderr
+    error = member.covey("cluster", "evacuate", member.name, "--action", "stop", stdin="", check=False).stderr
+    assert error.endswith("The question was not answered; --force skips it\n"), error
+
+
 @test(240)
 def hints():
     needs_covey("LXD gives no hints")
@@ -140,6 +150,7 @@ def hints():
     assert not wrong, "\n" + "\n".join(wrong)
     check_advice_works(cluster[1])
     check_api(cluster[1])
+    check_member_is_named(cluster[2])
 
 
 main()

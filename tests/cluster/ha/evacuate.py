@@ -62,6 +62,8 @@ def evacuate_in_place():
     refused(403, "Cluster member is evacuated", launch, cluster, "c3", source)
     for action in ("start", "restart", "freeze"):
         refused(403, "Cluster member is evacuated", other.rest.put, "/1.0/instances/c1/state", {"action": action})
+    if not harness.peer_is_lxd():
+        assert f'"covey cluster restore {source.name}"' in other.covey("start", "c1", check=False).stderr
     source.restart()
     token = other.rest.post("/1.0/cluster/members", {"server_name": "node4"}, wait=False)["metadata"]
     assert sorted(token["addresses"]) == [cluster[1].address, other.address], token

@@ -22,7 +22,7 @@ def expose(member: Member, address: str, port: int, *instances: str, project: st
 
 def check_refusals(member: Member) -> None:
     said = fails(member, "cannot be a failover address", "expose", "web", "--address", OWN, "--port", "80")
-    assert 'set "failover"' not in said, said
+    assert 'set "failover"' not in said and "choose a free address" in said, said
     fails(member, 'Instance "wep" not found', "expose", "wep", "--address", ADDRESS, "--port", "80")
     refused(400, "from 1 to 65535", expose, member, ADDRESS, 0, "web")
     refused(400, "instance or a listen address", member.rest.post, "/1.0/exposures/undo", {})
@@ -56,7 +56,9 @@ def check_partial_undo(member: Member) -> None:
     expose(member, SECOND, 81, "idle")
     before = exposed(member)
     fails(member, '"wep" is not exposed', "unexpose", "idle", "wep")
-    fails(member, "Port 99 is not exposed", "unexpose", "idle", "--port", "81", "--port", "99")
+    fails(member, "Port 99 does not lead to idle", "unexpose", "idle", "--port", "81", "--port", "99")
+    fails(member, f"Port 81 of {SECOND} does not lead to web", "unexpose", "web", "--address", SECOND, "--port", "81")
+    fails(member, f"Port 99 is not exposed at {SECOND}", "unexpose", "--address", SECOND, "--port", "99")
     assert exposed(member) == before
     member.covey("unexpose", "web", "--port", "81")
     assert before - exposed(member) == {f"{ADDRESS}:81 web"}

@@ -247,6 +247,7 @@ def backup_directory_archives():
     (member, clock, data), nas = single_server(), new_directory("nas")
     add_target(member, "nas", str(nas), "format=archive")
     keep_by_period(member, clock, "nas")
+    fails(member, "covey backup restore TARGET NAME NEW-NAME", "pull", "nas", "c1", "/root/data", "-")
     check_lists(member)
     check_bandwidth(member, data)
     check_long_list(member, nas)
@@ -257,7 +258,7 @@ def check_files(member, data):
     assert re.search(r"^data,file,1.05MB,0640,0:0,", rows, re.MULTILINE), rows
     local = new_directory("local")
     member.covey("backup", "pull", "nas", "c1", "/root/data", str(local))
-    fails(member, "absent", "pull", "nas", "c1", "/root/absent", str(local / "data"))
+    fails(member, 'absent"; "covey backup list nas"', "pull", "nas", "c1", "/root/absent", str(local / "data"))
     assert os.listdir(local) == ["data"] and (local / "data").read_bytes() == data
     assert (local / "data").stat().st_mode & 0o777 == 0o640
     assert member.covey("backup", "pull", "nas", "c1", "/root/note", "-").stdout == "new"

@@ -629,6 +629,10 @@ static void volumes(void **state)
     fake_set("GetStoragePool", 0,
              "{\"name\":\"p\",\"driver\":\"dir\",\"used_by\":[\"/1.0/profiles/a%20b?project=x\",\"/1.0/storage-pools/p/volumes/custom/v?project=x&target=n1\"]}");
     expect_in(run_input(NULL, "$C storage info p"), 0, "used by:\n  profiles:\n  - a b (project \"x\")\n  volumes:\n  - v (project \"x\", target \"n1\")\n", "");
+    fake_set("GetClusterStatus", 0,
+             "{\"health\":\"healthy\",\"instances\":{\"total\":4,\"running\":3},\"members\":[{\"name\":\"n1\",\"state\":\"online\",\"running_instances\":1},"
+             "{\"name\":\"n2\",\"state\":\"silent\",\"running_instances\":2}]}");
+    expect_in(run_input(NULL, "$C status"), 0, "1 of 4 running, 2 unknown (on a silent member)\n", "");
 }
 
 static void watch(void **state)

@@ -161,6 +161,8 @@ static void refuses(void **state)
         {"rename a", "Missing required arguments", "rename"},
         {"rename a b c", "Invalid number of arguments; \"c\" is not expected", "rename"},
         {"cluster join", "unknown command \"join\" for \"covey cluster\"; did you mean \"cluster form --join\"?", "cluster"},
+        {"cluster status", "unknown command \"status\" for \"covey cluster\"; did you mean \"covey status\"?", "cluster"},
+        {"cluster restore node3 --yes", "unknown flag: --yes; --force skips the question", "cluster restore"},
         {"destroy web", "unknown command \"destroy\" for \"covey\"; did you mean \"delete\"?", ""},
         {"vm list", "unknown command \"vm\" for \"covey\"; the commands for instances need no such word, as in \"covey list\"", ""},
         {"launch bb --name web", "unknown flag: --name; the name is the argument after the image", "launch"},

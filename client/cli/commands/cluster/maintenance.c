@@ -172,7 +172,11 @@ static int confirm(struct cli *cli, const struct state_change *change, bool *sur
         "Are you sure you want to %s cluster member \"%s\"? (yes/no) [default=no]: ", change->action, change->member);
     const int status = cli_ask_bool(cli, question, "no", sure, err);
     free(question);
-    return status == STATUS_OK ? STATUS_OK : error_prefix(err, "The question was not answered; --force skips it");
+    if (status != STATUS_OK) {
+        printf("\n");
+        return error_set(err, err->code, "The question was not answered; --force skips it");
+    }
+    return STATUS_OK;
 }
 
 /* A failed operation also says what it has done. */

@@ -184,11 +184,26 @@ static void print_names(const json_t *list)
     }
 }
 
-static void print_instances(const json_t *instances)
+/* The server counts the instances of a silent member by that member's last report. */
+static double count_unknown(const json_t *members)
+{
+    double count = 0;
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        const json_t *member = json_array_get(members, i);
+        count += str_eq(json_text(member, "state"), "silent") ? number_of(member, "running_instances") : 0;
+    }
+    return count;
+}
+
+static void print_instances(const json_t *instances, double unknown)
 {
     const json_t *down = json_object_get(instances, "down"), *unprotected = json_object_get(instances, "unprotected");
     print_label("Instances:");
-    printf("%.0f of %.0f running\n", number_of(instances, "running"), number_of(instances, "total"));
+    printf("%.0f of %.0f running", number_of(instances, "running") - unknown, number_of(instances, "total"));
+    if (unknown > 0) {
+        printf(", %.0f unknown (on a silent member)", unknown);
+    }
+    printf("\n");
     if (json_array_size(down) > 0) {
         print_label("Down:");
         print_names(down);
@@ -246,7 +261,7 @@ static void print_status(const json_t *status)
     print_members(status);
     print_pools(json_object_get(status, "pools"));
     if (json_is_object(instances)) {
-        print_instances(instances);
+        print_instances(instances, count_unknown(json_object_get(status, "members")));
         print_addresses(json_object_get(status, "addresses"));
     }
     if (is_set(status, "restricted")) {

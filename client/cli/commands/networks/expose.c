@@ -6,6 +6,7 @@
 #include "client/cli/core/remote.h"
 #include "proto/core/hint.h"
 
+#include <arpa/inet.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
@@ -262,6 +263,13 @@ int run_unexpose(struct cli *cli, struct error *err)
     if (cli->argc == 0 && address == NULL) {
         return error_because(err, CAUSE_TOO_FEW_ARGUMENTS, STATUS_INVALID_ARGUMENT,
                              "Missing required arguments; name an instance, or give --address");
+    }
+    for (int i = 0; i < cli->argc; i++) {
+        struct in6_addr parsed;
+        if (inet_pton(AF_INET, cli->argv[i], &parsed) == 1 || inet_pton(AF_INET6, cli->argv[i], &parsed) == 1) {
+            error_set(err, STATUS_INVALID_ARGUMENT, "%s is an address, and not an instance", cli->argv[i]);
+            return error_hint(err, "use --address %s", cli->argv[i]);
+        }
     }
     return end_run(&in, unexpose(&in, err));
 }

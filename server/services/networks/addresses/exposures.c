@@ -364,6 +364,18 @@ static int refuse_unmatched(const struct search *search, const char *subject, st
     return error_hint(err, "\"covey expose list\" shows what is");
 }
 
+/* If the request names instances, the port may well be exposed, but to other ones. */
+static int refuse_unmatched_port(const struct search *search, int port, struct error *err)
+{
+    if (search->instance_count == 0) {
+        return refuse_unmatched(search, arena_printf(search->arena, "Port %d", port), err);
+    }
+    error_set(err, STATUS_NOT_FOUND, "Port %d%s%.64s does not lead to %.64s", port,
+              search->address != NULL ? " of " : "", search->address != NULL ? search->address : "",
+              search->instance_count == 1 ? search->instances[0] : "any of these instances");
+    return error_hint(err, "\"covey expose list\" shows the exposed ports");
+}
+
 /* A misspelled name or port must not look like a success. */
 static int check_all_matched(const struct search *search, struct error *err)
 {
@@ -373,7 +385,7 @@ static int check_all_matched(const struct search *search, struct error *err)
             at++;
         }
         if (at == search->found_count) {
-            return refuse_unmatched(search, arena_printf(search->arena, "Port %d", search->ports[i]->listen_port), err);
+            return refuse_unmatched_port(search, search->ports[i]->listen_port, err);
         }
     }
     for (size_t i = 0; i < search->instance_count; i++) {

@@ -1,6 +1,7 @@
 /* See failover_addresses.h. */
 #include "failover_addresses.h"
 
+#include "proto/core/hint.h"
 #include "server/agent/network/failover.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
@@ -73,6 +74,12 @@ static int refuse(const char *address, const char *reason, struct error *err)
                          address, reason);
 }
 
+static int refuse_taken(const char *address, const char *reason, struct error *err)
+{
+    refuse(address, reason, err);
+    return error_hint(err, "choose a free address of the LAN");
+}
+
 /* A member that is offline answers no probe. */
 static int check_not_member_address(struct sql *sql, const char *address, struct error *err)
 {
@@ -82,7 +89,7 @@ static int check_not_member_address(struct sql *sql, const char *address, struct
                     address) != STATUS_OK) {
         return (int)err->code;
     }
-    return members > 0 ? refuse(address, "is the address of a cluster member", err) : STATUS_OK;
+    return members > 0 ? refuse_taken(address, "is the address of a cluster member", err) : STATUS_OK;
 }
 
 static int check_new_address(struct sql *sql, const struct stored_network *network,
@@ -177,7 +184,8 @@ static int check_answers(const char *address, const struct agent_probe_link_addr
     bool on_link = false;
     for (size_t i = 0; i < view->n_members; i++) {
         if (questions[i].answer != NULL && questions[i].answer->own) {
-            return refuse(address, arena_printf(arena, "is in use on the host of %s", view->members[i]->name), err);
+            return refuse_taken(address, arena_printf(arena, "is in use on the host of %s", view->members[i]->name),
+                                err);
         }
     }
     for (size_t i = 0; i < view->n_members; i++) {
@@ -185,8 +193,8 @@ static int check_answers(const char *address, const struct agent_probe_link_addr
         if (answer == NULL) {
             failure = arena_printf(arena, " (%s could not check: %s)", view->members[i]->name, questions[i].err.text);
         } else if (*answer->hwaddr != '\0') {
-            return refuse(address, arena_printf(arena, "is in use by the host with MAC address %s", answer->hwaddr),
-                          err);
+            return refuse_taken(address,
+                                arena_printf(arena, "is in use by the host with MAC address %s", answer->hwaddr), err);
         } else {
             on_link = on_link || answer->on_link;
         }
