@@ -26,6 +26,7 @@ const ONE_LINE_PX = 50;
 async function loseHost(page) {
   await follow(page, "Overview");
   await sees(card(page, "Health"), "No problems found");
+  await picture(page, "web-ui");
   await host("cut_power", "node3");
   const story = incident(page, "node3 is offline");
   await sees(story, "covey has moved db to");
@@ -34,7 +35,7 @@ async function loseHost(page) {
   await sees(story.getByRole("definition").last(), "covey cluster remove --force node3");
   assert.deepEqual(await story.getByRole("button").allInnerTexts(), ["Acknowledge"]);
   await until(async () => (await card(page, "Health").getByRole("article").count()) === 1);
-  await picture(page, "web-ui");
+  await picture(page, "web-ui-incident");
 
   await covey("profile", "set", "default", "limits.processes=500");
   await showInstance(page, "web2", "Summary");

@@ -97,13 +97,14 @@ static char *advise_recovery(struct sql_stmt *row, const Covey__V1__Warning *war
 {
     const char *copy = sql_text(row, LOST_COPY), *option = project_option(warning->project, arena);
     const char *opening =
-        sql_int(row, ONLINE) != 0 ? "Copy" : arena_printf(arena, "When %s is back, copy", warning->location);
-    return arena_printf(arena,
-                        "%s what you need with \"covey file pull %s/PATH .%s\". To close this report and keep %s, run "
-                        "\"covey warning ack %s\". " CONDITION_LAST_RESORT
-                        "When you need nothing more from %s, run \"covey delete %s%s\". That deletes the writes that "
-                        "you have not copied, and the snapshots taken since the last replica update.",
-                        opening, copy, option, copy, warning->uuid, copy, copy, option);
+        sql_int(row, ONLINE) != 0 ? "Run" : arena_printf(arena, "When %s is back, run", warning->location);
+    return arena_printf(
+        arena,
+        "%s \"covey file pull %s/PATH .%s\" to copy what you need. To close this report and keep %s, run "
+        "\"covey warning ack %s\". " CONDITION_LAST_RESORT
+        "When you need nothing more from %s, run \"covey delete %s%s\". That deletes the writes that "
+        "you have not copied, and the snapshots taken since the last replica update.",
+        opening, copy, option, copy, warning->uuid, copy, copy, option);
 }
 
 static bool is_current(struct sql_stmt *row)

@@ -85,7 +85,7 @@ def incident_of_a_dead_host_ends_by_its_advice():
     *steps, deletion, last = incident["steps"]
     assert last["destructive"] and "only there: db-lost and web." in last["text"], last
     assert "Later writes are missing" in incident["lost"][0]["text"], incident
-    assert f'When {dead.name} is back, copy what you need with "covey file pull db-lost/PATH ."' in str(steps), steps
+    assert f'When {dead.name} is back, run "covey file pull db-lost/PATH ." to copy what you need' in str(steps), steps
     assert deletion["destructive"] and '"covey delete db-lost"' in deletion["text"], deletion
     assert not any(step["destructive"] or "replica update" in step["text"] for step in steps), steps
     printed(asked, "status")
