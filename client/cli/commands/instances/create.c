@@ -115,7 +115,7 @@ static int set_source(struct cli *cli, struct covey_client *client, const char *
         return STATUS_OK;
     }
     json_t *alias;
-    image = *image != '\0' ? image : IMAGE_DEFAULT_ALIAS;
+    image = str_empty(image) ? IMAGE_DEFAULT_ALIAS : image;
     int status = cli_call(cli, client, "Images/GetImageAlias", json_pack("{s:s}", "name", image), &alias, err);
     if (!status) {
         json_object_set_new(request, "source", json_pack("{s:s,s:s}", "type", "image", "alias", image));
