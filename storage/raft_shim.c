@@ -354,21 +354,6 @@ static bool has_caught_up(const struct raft_shim *shim)
     return last_term != 0 && last_term >= shim->first_term;
 }
 
-/* N25: a sole voter that has promoted this member cannot lead again without its vote, so the member gives that vote
- * even if it has no record of its first term. */
-static bool is_only_voter(const struct raft *raft, raft_id id)
-{
-    bool found = false;
-    for (unsigned i = 0; i < raft->configuration.n; i++) {
-        const struct raft_server *server = &raft->configuration.servers[i];
-        if (server->role == RAFT_VOTER && server->id != id) {
-            return false;
-        }
-        found = found || server->role == RAFT_VOTER;
-    }
-    return found;
-}
-
 /* N25: libraft refuses the vote of a member that has not received its promotion yet, although the candidate may need
  * it. The member therefore counts as a voter for this one message, which cannot replace the configuration. libraft
  * still checks the term, the previous vote and the log, and stores the vote before it answers. */
@@ -376,8 +361,7 @@ static void pass_vote_request(struct raft_shim *shim, struct raft_message *messa
 {
     struct raft *raft = shim->raft;
     struct raft_server *self = own_server(raft);
-    if (raft->state != RAFT_FOLLOWER || self == NULL || self->role == RAFT_VOTER ||
-        !(has_caught_up(shim) || is_only_voter(raft, message->request_vote.candidate_id))) {
+    if (raft->state != RAFT_FOLLOWER || self == NULL || self->role == RAFT_VOTER || !has_caught_up(shim)) {
         pass_on(shim, message);
         return;
     }
