@@ -3,6 +3,7 @@
 #include "devices.h"
 
 #include "device_parts.h"
+#include "device_retry.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/model/device_options.h"
@@ -107,21 +108,24 @@ static void build_response(const struct device_view *view, Covey__Internal__V1__
     }
 }
 
+typedef int parts_changer(const struct part_owner *owner, json_t *record, const json_t *wanted, struct error *err);
+
 /* Changes the container to view->parts. The record is written after a failure too, because it lists what is attached.
  */
-static int apply_parts(struct device_view *view, const struct part_owner *owner, json_t *record, struct error *err)
+static int apply_parts(struct device_view *view, const struct part_owner *owner, json_t *record, parts_changer *change,
+                       struct error *err)
 {
     const char *root = arena_printf(view->arena, "/proc/%lld/root", (long long)owner->pid);
     if (!devices__is_machine(view) && mount_places__choose(view, root, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool changed = (view->spec != NULL ? device_retry__change(owner, record, view->parts, err)
-                                             : parts__change(owner, record, view->parts, err)) == STATUS_OK;
+    const bool changed = change(owner, record, view->parts, err) == STATUS_OK;
     if (changed) {
         json_object_del(record, "rescan_error");
     }
     if (changed && view->spec != NULL) { /* the container has all its devices */
         json_object_del(record, "missing");
+        json_object_del(record, "failed");
     }
     const bool written =
         device_record__write(view->host, view->key, record, changed ? err : ERROR_IGNORED) == STATUS_OK;
@@ -130,7 +134,8 @@ static int apply_parts(struct device_view *view, const struct part_owner *owner,
 }
 
 /* Computes the wanted parts and, unless `owner` is NULL, applies them. */
-static int update_devices(struct device_view *view, const struct part_owner *owner, json_t *record, struct error *err)
+static int update_devices(struct device_view *view, const struct part_owner *owner, json_t *record,
+                          parts_changer *change, struct error *err)
 {
     struct id_ranges ids = {0};
     view->devices = view->devices != NULL ? view->devices : config__devices(view->spec, view->arena, &view->count);
@@ -143,7 +148,7 @@ static int update_devices(struct device_view *view, const struct part_owner *own
         status = devices__describe(view, err);
     }
     if (status == STATUS_OK && owner != NULL) {
-        status = apply_parts(view, owner, record, err);
+        status = apply_parts(view, owner, record, change, err);
     }
     json_decref(view->parts);
     view->parts = NULL;
@@ -171,8 +176,8 @@ static void clear_removed_nics(struct device_view *view, const json_t *now)
     }
 }
 
-int devices__apply(const struct host_job *job, const InstanceSpec *spec, struct arena *arena,
-                   Covey__Internal__V1__InstanceKeys **out, struct error *err)
+static int apply_devices(const struct host_job *job, const InstanceSpec *spec, parts_changer *change,
+                         struct arena *arena, Covey__Internal__V1__InstanceKeys **out, struct error *err)
 {
     struct host *host = job->host;
     const struct instance *one = job->instance;
@@ -189,7 +194,7 @@ int devices__apply(const struct host_job *job, const InstanceSpec *spec, struct 
         view.devices = config__devices(spec, arena, &view.count);
         json_object_set_new(record, "waiting", device_record__waiting(&view));
         clear_removed_nics(&view, json_object_get(record, "now"));
-        status = update_devices(&view, &owner, record, err);
+        status = update_devices(&view, &owner, record, change, err);
         if (status == STATUS_OK) {
             device_record__watch(host, one->key, record);
             build_response(&view, out);
@@ -198,6 +203,18 @@ int devices__apply(const struct host_job *job, const InstanceSpec *spec, struct 
         json_decref(record);
     }
     return status;
+}
+
+int devices__apply(const struct host_job *job, const InstanceSpec *spec, struct arena *arena,
+                   Covey__Internal__V1__InstanceKeys **out, struct error *err)
+{
+    return apply_devices(job, spec, parts__change, arena, out, err);
+}
+
+int devices__apply_stored(const struct host_job *job, const InstanceSpec *spec, struct arena *arena,
+                          Covey__Internal__V1__InstanceKeys **out, struct error *err)
+{
+    return apply_devices(job, spec, device_retry__change, arena, out, err);
 }
 
 int devices__validate(struct host *host, const InstanceSpec *spec, struct error *err)
@@ -216,7 +233,7 @@ int devices__validate(struct host *host, const InstanceSpec *spec, struct error 
     } else {
         arena_init(&arena);
         struct device_view view = {.host = host, .spec = spec, .key = key, .arena = &arena, .dry_run = true};
-        status = update_devices(&view, NULL, record, err);
+        status = update_devices(&view, NULL, record, parts__change, err);
         free_keys(&view);
         arena_clear(&arena);
     }
@@ -270,7 +287,7 @@ void devices__rescan(struct host *host, const char *key)
     const struct part_owner owner = {host, key, pid};
     if (record == NULL) {
         json_decref(parts);
-    } else if (update_devices(&view, &owner, record, &err) != STATUS_OK) {
+    } else if (update_devices(&view, &owner, record, parts__change, &err) != STATUS_OK) {
         log_warn("host.devices", "instance=%s text=\"%s\"", key, err.text);
         json_object_set_new(record, "rescan_error", json_string(err.text));
         device_record__write(host, key, record, ERROR_IGNORED); /* the error has been logged */

@@ -3,6 +3,7 @@
 #include "covey/internal/v1/agent.rpc.h"
 #include "covey/internal/v1/change.rpc.h"
 #include "instance.h"
+#include "server/agent/devices/device_retry.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/idmaps.h"
@@ -101,7 +102,9 @@ static int apply_part(const struct change *change, enum change_part part, struct
         status = instances__resize_root(change->job, spec, change->is_running, err);
     } else if (part == CHANGE_DEVICES && change->is_running) {
         crash_point("change:devices");
-        status = devices__apply(change->job, spec, change->arena, &keys, err);
+        status = change->request->may_be_withdrawn
+                     ? devices__apply(change->job, spec, change->arena, &keys, err)
+                     : devices__apply_stored(change->job, spec, change->arena, &keys, err);
     } else if (part == CHANGE_LIMITS && change->is_running) {
         crash_point("change:limits");
         status = instances__apply_limits(change->job, spec, err);
