@@ -129,10 +129,11 @@ static int record(struct run *run, const struct error *failure, struct error *er
         run->error = NULL;
     } else if (run->pass->may_be_withdrawn || run->delivery.parts == 0) {
         return STATUS_OK;
-    } else if (run->pending.has_table && !is_temporary(failure) && !str_eq(failure->text, run->pending.error)) {
+    } else if (run->pending.has_table && !is_temporary(failure)) {
         run->error = failure->text;
     }
-    if (run->delivery.applied == 0 && run->error == NULL) {
+    const bool is_stored = run->error == NULL || str_eq(run->error, run->pending.error);
+    if (run->delivery.applied == 0 && is_stored) {
         return STATUS_OK;
     }
     crash_point("change:applied");
