@@ -1,6 +1,6 @@
 /* Failover while an upgrade blocks the cluster. No operation runs then, and no instance can start, but the upgrade may
  * be waiting for the removal of the dead member. The instances therefore only switch to their replicas, with the usual
- * writes. Each member starts those that were running once it serves (server/services/instances/sweep.c).
+ * writes. Each member starts those that were running once it serves (server/services/instances/run/due_start_step.c).
  *
  * Meanwhile, the row of a failover keeps the dead member from getting a lease. It is deleted with the member. If the
  * removal fails, the first leader that serves runs it. */

@@ -133,7 +133,7 @@ int instance_store_profiles(struct sql *sql, const struct instance *instance, co
 /* MAC addresses for NICs without one, as volatile keys of `own`. Inside a transaction. */
 int instance_fill_volatile(struct sql *sql, struct spec *own, const struct device_set *expanded, struct arena *arena, struct error *err);
 
-/* ---- autostart.c, shutdown.c, sweep.c ---- */
+/* ---- autostart.c, shutdown.c, reconciler.c ---- */
 /* Instances of this member whose configuration or last state says so are started (asynchronously, through the leader). */
 void instances_autostart(struct daemon *daemon);
 /* Some of these are still to be started: who waits for the daemon waits for them, too, but not for ever (delays, no leader). */
