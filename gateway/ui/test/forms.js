@@ -94,16 +94,30 @@ async function errorsInZones(page) {
   await follow(page, "Networks");
 }
 
+/** Holds back the server's key tables until `work` has ended. */
+async function withLateKeyTables(page, work) {
+  let release;
+  const released = new Promise((resolve) => (release = resolve));
+  await page.route("**/metadata/configuration*", (route) => released.then(() => route.continue()));
+  await work();
+  release();
+  await page.unrouteAll({ behavior: "wait" });
+}
+
 async function memberValues(page) {
   await button(page, "Create network").click();
   await refusedAt(page, { Name: "a b" }, "Name", "invalid characters");
   await refusedAt(page, { Name: "up", Type: "physical" }, "Host interface", "is required");
   await fillDialog(page, { "Host interface": "eth0" });
   await page.locator("dialog").waitFor({ state: "detached" });
-  await button(row(page, "physical"), "Edit").click();
-  if (!SINGLE) {
-    await field(page, "Values").selectOption("node2");
-  }
+  await withLateKeyTables(page, async () => {
+    await button(row(page, "physical"), "Edit").click();
+    if (!SINGLE) {
+      await field(page, "Values").selectOption("node2");
+    }
+    await page.waitForFunction(() => document.querySelector("dialog [aria-label=YAML]")?.value.includes("eth0"));
+    assert.equal(await field(page, "parent").count(), 0, "the key tables would replace this field and lose its edit");
+  });
   await field(page, "Find a key").fill("parent");
   await field(page, "parent").fill("spare0");
   await screenshot(page, "member-values");

@@ -3,10 +3,10 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { type Query, apiUrl, change, segments } from "../data/api";
-import { keyGroups, memberKeyTest, useKeyTables, withValue } from "../data/keys";
+import { keyGroups, loadKeyTables, memberKeyTest, useKeyTables, withValue } from "../data/keys";
 import { isClustered, members } from "../data/session";
 import type { Config, CreateNetworkRequest, CreateStoragePoolRequest, Input } from "../data/types";
-import { Notice } from "./basics";
+import { Loaded, Notice } from "./basics";
 import { NAME_FIELD } from "./collection";
 import { Dialog, Field, type FieldSpec, openDialog } from "./dialog";
 import { KeyForm } from "./key_form";
@@ -52,13 +52,13 @@ function CreateDialog({ kind, path, choice, variants }: Props): JSX.Element {
   /** The name of the object that a failed attempt has left behind. */
   const [leftover, setLeftover] = useState("");
   const variant = variants.find((one) => one.id === id) as Variant;
-  const isLocal = memberKeyTest(tables, variant.entity);
   const targets = isClustered() && !variant.direct ? members.value.map((member) => member.server_name) : [];
-  const groups = keyGroups(tables, variant.entity);
-  const localKeys = groups.flatMap(([, keys]) => keys).filter((key) => isLocal(key.name));
+  const groups = keyGroups(tables.value, variant.entity);
+  const localKeys = groups.flatMap(([, keys]) => keys).filter((key) => key.scope === "local");
   const varied = localKeys.filter((key) => key.name in variant.keys || key.name in config);
 
   const create = async (): Promise<void> => {
+    const isLocal = memberKeyTest(tables.value ?? (await loadKeyTables()), variant.entity);
     const all = Object.entries({ ...config, ...variant.config });
     const part = (local: boolean): Config =>
       Object.fromEntries(all.filter(([key]) => (targets.length > 0 && isLocal(key)) === local));
@@ -118,7 +118,17 @@ function CreateDialog({ kind, path, choice, variants }: Props): JSX.Element {
       )}
       <details>
         <summary>All configuration keys</summary>
-        <KeyForm key={id} omitted={Object.keys(variant.keys)} groups={groups} config={config} onChange={setConfig} />
+        <Loaded from={tables}>
+          {() => (
+            <KeyForm
+              key={id}
+              omitted={Object.keys(variant.keys)}
+              groups={groups}
+              config={config}
+              onChange={setConfig}
+            />
+          )}
+        </Loaded>
       </details>
       {leftover && (
         <Notice tone="warn">

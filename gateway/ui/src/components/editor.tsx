@@ -17,12 +17,12 @@ import {
   withFormConfig,
   withText,
 } from "../data/draft";
-import { isTrue, keyGroups, useKeyTables, withValue } from "../data/keys";
+import { type KeyTables, isTrue, keyGroups, useKeyTables, withValue } from "../data/keys";
 import { isClustered, isDown, members } from "../data/session";
 import { useLatest } from "../data/store";
 import type { Input } from "../data/types";
 import { useUnsaved } from "../data/unsaved";
-import { Notice } from "./basics";
+import { Loaded, Notice } from "./basics";
 import { Dialog, Field, type FieldSpec, openDialog } from "./dialog";
 import { Action, notify } from "./feedback";
 import { useFormError } from "./form_errors";
@@ -79,7 +79,7 @@ function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft)
     );
   }
   const edit = (changes: Document): void => onChange(withChanges(draft, changes));
-  const groups = keyGroups(tables, entity);
+  const groups = keyGroups(tables.value, entity);
   const omitted = groups
     .flatMap(([, keys]) => keys)
     .filter(({ scope }) => shape.memberKeys === (scope !== "local"))
@@ -102,6 +102,27 @@ function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft)
     }
     return spec && <ValueField key={name} names={[name]} {...spec} value={value} onChange={set} />;
   };
+  const keyForms = (known: KeyTables): JSX.Element => (
+    <>
+      <KeyForm
+        omitted={[...omitted, ...Object.keys(switches)]}
+        groups={groups}
+        config={formConfig(draft)}
+        inherited={shape.inherited}
+        onChange={(config) => onChange(withFormConfig(draft, config))}
+      />
+      {fields.includes("devices") && <h3>Devices</h3>}
+      {fields.includes("devices") && (
+        <DevicesForm
+          project={shape.project ?? "default"}
+          tables={known}
+          devices={document.devices ?? {}}
+          inherited={shape.inheritedDevices}
+          onChange={(devices) => edit({ devices })}
+        />
+      )}
+    </>
+  );
   return (
     <div class="editor">
       {/* An edit in the form would replace the text, whose changes the form does not have. */}
@@ -110,25 +131,7 @@ function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft)
         {Object.entries(switches).map(switchOf)}
         {fields.filter((name) => lists[name]).map(formOf)}
         {fields.includes("config") && fields.length > 1 && <h3>Keys</h3>}
-        {fields.includes("config") && (
-          <KeyForm
-            omitted={[...omitted, ...Object.keys(switches)]}
-            groups={groups}
-            config={formConfig(draft)}
-            inherited={shape.inherited}
-            onChange={(config) => onChange(withFormConfig(draft, config))}
-          />
-        )}
-        {fields.includes("devices") && <h3>Devices</h3>}
-        {fields.includes("devices") && (
-          <DevicesForm
-            project={shape.project ?? "default"}
-            tables={tables}
-            devices={document.devices ?? {}}
-            inherited={shape.inheritedDevices}
-            onChange={(devices) => edit({ devices })}
-          />
-        )}
+        {fields.includes("config") && <Loaded from={tables}>{keyForms}</Loaded>}
       </fieldset>
       <div class="yaml">
         {hasSecrets(draft) && (

@@ -236,7 +236,7 @@ function useSuggestions(project: string): (device: Config, option: string) => st
 
 interface DevicesProps {
   project: string;
-  tables?: KeyTables;
+  tables: KeyTables;
   devices: Devices;
   inherited?: InheritedDevices;
   onChange: (devices: Devices) => void;

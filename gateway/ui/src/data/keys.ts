@@ -1,14 +1,19 @@
 /** The server's key tables, from which the configuration forms are built. */
-import { apiUrl } from "./api";
-import { useResource } from "./resource";
+import { apiUrl, get } from "./api";
+import { type Resource, useLoaded } from "./resource";
 import type { Config, ConfigurationKey, ConfigurationMetadata } from "./types";
 
 export type KeyInfo = ConfigurationKey & { name: string };
 export type KeyTables = ConfigurationMetadata["configs"];
 export type KeyGroups = [title: string, keys: KeyInfo[]][];
 
-export function useKeyTables(): KeyTables | undefined {
-  return useResource<ConfigurationMetadata>(apiUrl("/metadata/configuration")).value?.configs;
+export async function loadKeyTables(): Promise<KeyTables> {
+  return (await get<ConfigurationMetadata>(apiUrl("/metadata/configuration"))).configs;
+}
+
+/** Show a key's field only when the tables have arrived. They decide its place and control, so they would replace it. */
+export function useKeyTables(): Resource<KeyTables> {
+  return useLoaded("key tables", loadKeyTables);
 }
 
 /** Returns an entity's settable keys by group. Patterns such as `user.*` have no field of their own. */
@@ -24,7 +29,7 @@ export function keyGroups(tables: KeyTables | undefined, entity: string): KeyGro
 }
 
 /** Returns a test for whether a key of the entity has a separate value on each member. */
-export function memberKeyTest(tables: KeyTables | undefined, entity: string): (name: string) => boolean {
+export function memberKeyTest(tables: KeyTables, entity: string): (name: string) => boolean {
   const keys = keyGroups(tables, entity).flatMap(([, group]) => group);
   return (name) => keys.some((key) => key.name === name && key.scope === "local");
 }

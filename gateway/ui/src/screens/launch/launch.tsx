@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
 import { DiskSize, MemorySize } from "../../components/amounts";
-import { Card, Empty, Notice, Page } from "../../components/basics";
+import { Card, Empty, Loaded, Notice, Page } from "../../components/basics";
 import { Field, type FieldSpec } from "../../components/dialog";
 import { notify } from "../../components/feedback";
 import { useFormError } from "../../components/form_errors";
@@ -264,12 +264,16 @@ export function LaunchScreen(): JSX.Element {
       <Field label="cloud-init user data" multiline {...bindKey(MAIN_KEYS.userData)} />
       <details>
         <summary>All configuration keys</summary>
-        <KeyForm
-          omitted={Object.values(MAIN_KEYS)}
-          groups={keyGroups(tables, "instance")}
-          config={config}
-          onChange={setConfig}
-        />
+        <Loaded from={tables}>
+          {(known) => (
+            <KeyForm
+              omitted={Object.values(MAIN_KEYS)}
+              groups={keyGroups(known, "instance")}
+              config={config}
+              onChange={setConfig}
+            />
+          )}
+        </Loaded>
       </details>
     </>
   );
