@@ -11,7 +11,7 @@ extern const struct value_type failover_value;
 #define FAILOVER_KEY_ROW                                                                                               \
     {                                                                                                                  \
         FAILOVER_KEY, &failover_value, "false", KEY_LIVE,                                                              \
-            "On an overlay: one member answers for the listen address on the hosts' link, and another takes over."     \
+            "On an overlay: one member serves the listen address in the hosts' LAN; if it fails, another one does."    \
     }
 extern const struct key_table forward_keys;
 
