@@ -127,11 +127,11 @@ def runner_selects_suites():
         assert tree.ran == [], arguments
 
 
-@test(300)
+@test(600)
 def ci_rotates_through_all_shares():
     tree, ran = Tree(), {}
-    for number in range(4):  # four commits between two runs would keep a share that followed their number
-        for step in range(4):
+    for number in range(8):  # eight commits between two runs would keep a share that followed their number
+        for step in range(8):
             tree.commit(f"file-{number}-{step}")
         output = tree.run(".ci/run")
         share = int(re.search(r"^share .*: \.ci/run --share (\d)\n\d+ passed, 0 failed\n\Z", output, re.MULTILINE)[1])
@@ -140,9 +140,9 @@ def ci_rotates_through_all_shares():
         assert ("build asan -DCOVEY_WERROR=ON" in tree.ran) == (share == 2), tree.ran
         assert "build release" not in tree.ran, "warnings are errors from the first build on"
     every_time, in_turns = ["quick", "usual", "long_0"], ["moved", "slow", "asan/quick", *LONG[1:]]
-    assert sorted(sum(ran.values(), [])) == sorted(every_time * 4 + in_turns), ran
+    assert sorted(sum(ran.values(), [])) == sorted(every_time * 8 + in_turns), ran
     assert tree.share() == share, "a commit keeps its share"
-    assert {tree.share(COVEY_CI_RUN=str(number)) for number in range(7, 11)} == {1, 2, 3, 4}
+    assert {tree.share(COVEY_CI_RUN=str(number)) for number in range(7, 15)} == set(range(1, 9))
 
     tree.commit("broken")
     failing = tree.share()

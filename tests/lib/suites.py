@@ -12,9 +12,10 @@ import zlib
 DIRECTORY = pathlib.Path(__file__).resolve().parents[1] / "suites"
 OWN_BUILDS = ("debian13", "asan", "tsan")
 WORLDS = tuple(sorted(path.name for path in (DIRECTORY / "worlds").iterdir()))
-SHARES = (1, 2, 3, 4)
-# The rotating tests are spread over these slots. Shares 1 and 2 get fewer, because each has another build.
-SLOTS = (1, 1, 3, 2, 2, 2, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4)
+SHARES = (1, 2, 3, 4, 5, 6, 7, 8)
+# The rotating tests are spread over these slots. Shares 1 to 4 get fewer, because they have another build or kernel.
+SLOTS = (1, 1, 3, 2, 2, 5, 3, 3, 3, 5, 5, 4, 4, 4, 4, 5,
+         5, 6, 6, 6, 6, 6, 7, 7, 7, 7, 7, 8, 8, 8, 8, 8)
 ALWAYS = "always"
 ROTATING_SHARD = "ordinary"  # CI rotates through the tests of this shard
 
