@@ -122,7 +122,7 @@ def runner_selects_suites():
                              ("cluster/h cluster/long_1$", ["cluster/heavy", "cluster/long_1"]),
                              ("--world names", ["names/cluster/heavy", "names/cluster/quick"])):
         assert tree.run(f"tests/run {arguments} --list").split() == names and tree.ran == [], arguments
-    for arguments in "--ci 5", "--ci", "--shard none", "--release none", "--main --slow", "--world":
+    for arguments in "--ci 9", "--ci", "--shard none", "--release none", "--main --slow", "--world":
         tree.run(f"tests/run {arguments}", status=2)
         assert tree.ran == [], arguments
 

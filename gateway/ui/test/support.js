@@ -17,6 +17,7 @@ export const SINGLE = process.env.COVEY_WORLD === "single";
 export const NARROW_PX = 390;
 const TIMEOUT_MS = 60_000;
 const RETRY_MS = 200;
+const SLOW_NETWORK_MS = Number(process.env.COVEY_SLOW_NETWORK_MS ?? 0);
 const FAILED_REQUEST = /^(Failed to load resource|WebSocket connection to)/;
 /** Chromium aborts its requests when a test adds or changes a network interface. */
 const NETWORK_CHANGED = /net::ERR_NETWORK_CHANGED/;
@@ -198,6 +199,9 @@ export async function inBrowser(test) {
   const pages = [];
   const open = async (url, options = {}) => {
     const context = await browser.newContext({ ignoreHTTPSErrors: true, viewport: WINDOW, ...options });
+    if (SLOW_NETWORK_MS > 0) {
+      await context.route("**/1.0/**", (route) => sleep(Math.random() * SLOW_NETWORK_MS).then(() => route.continue()));
+    }
     const page = await context.newPage();
     pages.push(page);
     page.setDefaultTimeout(TIMEOUT_MS);
