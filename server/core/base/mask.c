@@ -130,7 +130,7 @@ static bool is_parameter(const ProtobufCMessageDescriptor *message, const char *
 {
     static const char *const parameters[] = {
         MASK_FIELD, "if_match", "etag", "omitted", "client", "force", "restore", "restore_disk_volumes_mode",
-        "name", "project", "target", "fingerprint", "uuid", "network", "listen_address", "zone", "pool", "type",
+        "disk_only", "name", "project", "target", "fingerprint", "uuid", "network", "listen_address", "zone", "pool", "type",
         "volume"};
     if (message == &covey__v1__update_certificate_request__descriptor &&
         (str_eq(name, "name") || str_eq(name, "type"))) {
