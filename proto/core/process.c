@@ -6,6 +6,8 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/pidfd.h>
 #include <sys/wait.h>
@@ -16,6 +18,7 @@ enum {
     KILL_WAIT_MS = 5000,          /* for a killed process to be gone; only one stuck in the kernel takes longer */
     POLL_MS_MAX = 1000,           /* when the exit of the child can be polled */
     POLL_MS_NO_PIDFD = 10,        /* when it cannot */
+    SCHEDSTAT_BYTES_MAX = 256,
     DRAIN_ROUNDS_MAX = 64,        /* after the exit: more than a pipe holds, in case a grandchild goes on writing */
 };
 
@@ -151,11 +154,28 @@ static bool reap(struct run *run)
     return run->exited;
 }
 
+/* The part of limit.cpu_grace_ms that the child has used. It is 0 if the kernel keeps no statistics. */
+static int64_t used_grace_ms(const struct run *run)
+{
+    char path[40], *rest = NULL;
+    struct buf text = {0};
+    int64_t used_ms = 0;
+    snprintf(path, sizeof(path), "/proc/%d/schedstat", (int)run->pid);
+    if (run->limit.cpu_grace_ms > 0 && file_read(path, SCHEDSTAT_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK && text.len > 0) {
+        const int64_t running_ns = strtoll(text.data, &rest, 10);
+        used_ms = (running_ns + strtoll(rest, NULL, 10)) / 1000000;
+    }
+    buf_free(&text);
+    return used_ms < run->limit.cpu_grace_ms ? used_ms : run->limit.cpu_grace_ms;
+}
+
 /* Until the child has ended (what its own children still hold open is not waited for) or the time is up. */
 static bool pump(struct run *run, int64_t deadline_ms)
 {
     while (!reap(run)) {
         int64_t left = deadline_ms - time_mono_ms(), longest = run->pidfd < 0 ? POLL_MS_NO_PIDFD : POLL_MS_MAX;
+        if (left <= 0)
+            left += used_grace_ms(run);
         run->unwanted = run->limit.may_continue && !run->limit.may_continue(run->started_ms);
         if (left <= 0 || run->unwanted)
             return false;

@@ -6,6 +6,9 @@
 
 struct process_limit {
     int64_t timeout_ms;
+    /* For a program that waits for a server: up to this much of the time in which its main thread runs or waits for a
+     * CPU does not count, so that a loaded host is not mistaken for a silent server. */
+    int64_t cpu_grace_ms;
     /* NULL, or called at least once a second with the program's start by time_mono_ms(). If it returns false, the
      * program is killed, and the result is STATUS_CANCELLED. */
     bool (*may_continue)(int64_t started_ms);

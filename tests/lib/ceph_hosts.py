@@ -329,7 +329,9 @@ def wait_for_state(member, wanted):
 
 
 def osds(member, owner):
-    return [one["name"] for one in status(member)["osds"] if one["member"] == owner.name]
+    shown = status(member)
+    assert shown["monitors"], f"Ceph has not answered: {shown}"
+    return [one["name"] for one in shown["osds"] if one["member"] == owner.name]
 
 
 def change(member, *arguments, **options):

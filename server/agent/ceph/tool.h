@@ -15,6 +15,8 @@ enum {
 /* Returns the JSON object that `ceph` prints, as a new reference, or NULL with an error. */
 #define CEPH_QUERY(ms, err, ...) ceph_tool_json(CEPH_WORDS("ceph", "--format", "json", __VA_ARGS__), ms, err)
 
+/* The time limits of these two leave out the time that the program needs on this host's CPUs. */
+int ceph_tool_ask(const char *const argv[], struct error *err); /* waits CEPH_QUERY_MS, and discards the output */
 json_t *ceph_tool_json(const char *const argv[], int64_t timeout_ms, struct error *err);
 /* Returns what a program prints, without the last line break, or NULL with an error. `input` may be NULL. */
 char *ceph_tool_text(const char *const argv[], const char *input, struct arena *arena, struct error *err);

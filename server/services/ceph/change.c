@@ -446,7 +446,7 @@ static bool may_destroy(struct change *change)
     report(change, arena_printf(&change->arena,
                                 "Waiting until Ceph no longer needs the OSDs: %zu placement groups to move", held));
     return state->groups_known && held == 0 && ceph_state_stalled_groups(state, lost) == 0 &&
-           (words == first_osd || tool__run_for(argv, NULL, NULL, CEPH_QUERY_MS, ERROR_IGNORED) == STATUS_OK);
+           (words == first_osd || ceph_tool_ask(argv, ERROR_IGNORED) == STATUS_OK);
 }
 
 /* Copying terabytes has no useful time limit. */

@@ -33,8 +33,7 @@ static const char *find_stop_objection(const struct ceph_state *state, uint64_t 
             argv[words++] = arena_printf(arena, "%d", state->osds[i].id);
         }
     }
-    if (outage == NULL && words > first_osd &&
-        tool__run_for(argv, NULL, NULL, CEPH_QUERY_MS, ERROR_IGNORED) != STATUS_OK) {
+    if (outage == NULL && words > first_osd && ceph_tool_ask(argv, ERROR_IGNORED) != STATUS_OK) {
         return "\"ceph osd ok-to-stop\" does not agree";
     }
     return outage;
@@ -229,8 +228,8 @@ void ceph_prepare_shutdown(bool (*is_interrupted)(void))
         usleep(POLL_MS * 1000);
     }
     if (err.code != STATUS_OK || file_write_atomic(NOOUT_MARK, "", 0, 0600, &err) != STATUS_OK ||
-        tool__run_for(CEPH_WORDS("ceph", "osd", "set-group", "noout", ceph_config_get("host", &arena)), NULL, NULL,
-                      CEPH_QUERY_MS, &err) != STATUS_OK) {
+        ceph_tool_ask(CEPH_WORDS("ceph", "osd", "set-group", "noout", ceph_config_get("host", &arena)), &err) !=
+            STATUS_OK) {
         log_warn("ceph.shutdown", "text=\"noout is not set\" error=\"%s\"", err.text);
     }
     arena_clear(&arena);

@@ -49,8 +49,7 @@ static bool publish(const char *value)
     struct error err = ERROR_INIT;
     arena_init(&arena);
     const char *key = key_of(daemon_id(the_daemon), &arena);
-    if (tool__run_for(CEPH_WORDS("ceph", "config-key", "set", key, value), NULL, NULL, CEPH_QUERY_MS, &err) !=
-        STATUS_OK) {
+    if (ceph_tool_ask(CEPH_WORDS("ceph", "config-key", "set", key, value), &err) != STATUS_OK) {
         log_warn("ceph.shutdown", "text=\"the other members are not told\" error=\"%s\"", err.text);
     }
     arena_clear(&arena);
@@ -59,8 +58,7 @@ static bool publish(const char *value)
 
 int ceph__withdraw_shutdown(struct arena *arena, struct error *err)
 {
-    return tool__run_for(CEPH_WORDS("ceph", "config-key", "rm", key_of(daemon_id(the_daemon), arena)), NULL, NULL,
-                         CEPH_QUERY_MS, err);
+    return ceph_tool_ask(CEPH_WORDS("ceph", "config-key", "rm", key_of(daemon_id(the_daemon), arena)), err);
 }
 
 static void *confirm_main(void *ud)
