@@ -190,6 +190,17 @@ def members_outside_the_groups(cluster, tenant):
     refused(403, 'this cluster member: "node2"', import_backup, cluster[2].rest, backup("new", Rule("")))
 
 
+def move_finds_an_allowed_member(cluster, tenant):
+    """A move into a project that may not use the instance's member chooses another, unless it names that member."""
+    admin = cluster[1].rest
+    admin.post("/1.0/instances?project=free&target=node2", {"name": "guest", "source": EMPTY})
+    path, move = "/1.0/instances/guest?project=free", {"migration": True, "project": "t"}
+    refused(403, "isn't allowed to use this cluster member", admin.post, f"{path}&target=node2", move)
+    tenant.post(path, move)
+    assert admin.get("/1.0/instances/guest?project=t")["location"] == "node1"
+    admin.delete("/1.0/instances/guest?project=t")
+
+
 def rebalance_keeps_to_the_rules(cluster, tenant):
     """A rebalance changes only the member. It obeys the project's cluster groups, and moves stored settings that would
     be refused today without making them usable."""
@@ -245,6 +256,7 @@ def admission_on_every_path():
     cluster[2].join(cluster[1])
     cluster.wait_online()
     members_outside_the_groups(cluster, tenant)
+    move_finds_an_allowed_member(cluster, tenant)
     rebalance_keeps_to_the_rules(cluster, tenant)
 
 

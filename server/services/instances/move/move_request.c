@@ -6,9 +6,14 @@
 /* The positions in MoveRequest.values, which is all that version 0.1 reads and writes. */
 enum { OLD_INSTANCE, OLD_PROJECT, OLD_NAME, OLD_MEMBER, OLD_LIVE, OLD_RAN, OLD_GROUP, OLD_CHANGES, OLD_COUNT };
 
+bool move_request_needs_placement(const MoveRequest *request)
+{
+    return request->placed || !str_empty(request->group);
+}
+
 bool move_request_leaves_member(const MoveRequest *request)
 {
-    return request->member != 0 || !str_empty(request->group);
+    return request->member != 0 || move_request_needs_placement(request);
 }
 
 bool move_request_moves(const MoveRequest *request)

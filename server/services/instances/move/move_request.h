@@ -6,7 +6,9 @@
 
 typedef Covey__Internal__V1__MoveRequest MoveRequest;
 
-/* Whether the request names a member or a cluster group. */
+/* Whether the placement rules choose the new member. */
+bool move_request_needs_placement(const MoveRequest *request);
+/* Whether the request names a member, or needs a placement. */
 bool move_request_leaves_member(const MoveRequest *request);
 /* False for a plain rename. */
 bool move_request_moves(const MoveRequest *request);

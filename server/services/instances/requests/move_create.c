@@ -10,6 +10,7 @@
 #include "server/services/instances/move/rename.h"
 #include "server/services/instances/rules.h"
 #include "server/services/pools/rules.h"
+#include "server/services/volumes/admission.h"
 #include "server/services/volumes/backup_rows.h"
 
 /* For the transaction that stores the operation. */
@@ -68,8 +69,10 @@ static int place(struct sql *sql, struct move_plan *plan, const char *uuid, stru
                              "Wait for other cluster nodes to upgrade their versions");
     }
     status = target_choice_decide(sql, &plan->choice, uuid, err);
-    if (status != STATUS_OK ||
-        (status = restriction_check_target(sql, &query->limits, query->group, plan->admin, err)) != STATUS_OK) {
+    if (status == STATUS_OK && !plan->request.placed) {
+        status = restriction_check_target(sql, &query->limits, query->group, plan->admin, err);
+    }
+    if (status != STATUS_OK) {
         return status;
     }
     if (query->target != 0) {
@@ -80,18 +83,26 @@ static int place(struct sql *sql, struct move_plan *plan, const char *uuid, stru
     return query->member != 0 ? STATUS_OK : placement_none(query, err);
 }
 
+/* Loads the members as the instance's new project sees them. */
+static int load_members(struct sql *sql, const struct move_plan *plan, struct placement_query *query, struct error *err)
+{
+    const struct instance *there = &plan->there;
+    *query = (struct placement_query){.project = there->project_id,
+                                      .instance = there->id,
+                                      .type = there->type,
+                                      .architecture = architecture_name((int)there->architecture),
+                                      .config = &there->expanded.config,
+                                      .devices = &there->expanded.devices,
+                                      .online = plan->choice.query.online};
+    return placement_load(sql, query, plan->arena, err);
+}
+
 /* The instance stays on its member, which its new project may not be allowed to use. */
 static int check_stay(struct sql *sql, const struct move_plan *plan, struct error *err)
 {
     const struct instance *there = &plan->there;
-    struct placement_query query = {.project = there->project_id,
-                                    .instance = there->id,
-                                    .type = there->type,
-                                    .architecture = architecture_name((int)there->architecture),
-                                    .config = &there->expanded.config,
-                                    .devices = &there->expanded.devices,
-                                    .online = plan->choice.query.online};
-    if (placement_load(sql, &query, plan->arena, err) != STATUS_OK) {
+    struct placement_query query;
+    if (load_members(sql, plan, &query, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct placement_member *here = placement_member_of(&query, there->member);
@@ -117,19 +128,45 @@ static int check_backups(struct sql *sql, const struct move_plan *plan, struct e
     return status;
 }
 
+/* Applies the request's changes, except for the member, to the instance that is to be placed. */
+static int compose_changes(struct sql *sql, struct move_plan *plan, struct error *err)
+{
+    struct destination to = move_request_destination(&plan->request);
+    struct instance *now = NULL;
+    to.member = 0;
+    to.asked = true;
+    if (instance_load_id(sql, plan->request.instance, plan->arena, &now, err) != STATUS_OK ||
+        destination_compose(sql, now, &to, plan->arena, &plan->there, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    plan->choice.instance = &plan->there;
+    return STATUS_OK;
+}
+
+/* Leaves the member to the placement rules if the new project may use others, but not the instance's own. A leader of
+ * version 0.3 would resume such a move without changing the member. */
+static int read_need_of_placement(struct sql *sql, void *ud, struct error *err)
+{
+    struct move_plan *plan = ud;
+    struct placement_query query;
+    if (compose_changes(sql, plan, err) != STATUS_OK || load_members(sql, plan, &query, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct placement_member *here = placement_member_of(&query, plan->there.member);
+    bool has_others = false;
+    for (size_t i = 0; i < query.count; i++) {
+        has_others = has_others || query.members[i].project_may;
+    }
+    plan->request.placed = plan->there.project_id != plan->from && here != NULL && !here->project_may && has_others &&
+                           volume_require_level(sql, COVEY_API_0_4, ERROR_IGNORED) == STATUS_OK;
+    return STATUS_OK;
+}
+
 static int prepare_move(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     struct move_plan *plan = ud;
-    if (plan->request.has_changes) {
-        struct destination to = move_request_destination(&plan->request);
-        struct instance *now = NULL;
-        to.member = 0; /* validated below */
-        to.asked = true;
-        if (instance_load_id(sql, plan->request.instance, plan->arena, &now, err) != STATUS_OK ||
-            destination_compose(sql, now, &to, plan->arena, &plan->there, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        plan->choice.instance = &plan->there;
+    if (plan->request.has_changes && compose_changes(sql, plan, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (move_request_leaves_member(&plan->request)) {
         if (check_backups(sql, plan, err) != STATUS_OK || place(sql, plan, uuid, err) != STATUS_OK) {
@@ -227,7 +264,10 @@ int move_create(struct rpc_call *call, const Covey__V1__RenameInstanceRequest *r
         return rename__create(call, request, response, err);
     }
     online_members(&plan.choice.query.online, arena);
-    const int checks = find_instance(&plan, request->old_name, err);
+    int checks = find_instance(&plan, request->old_name, err);
+    if (checks == STATUS_OK && str_empty(request->target) && !str_empty(request->target_project)) {
+        checks = daemon_read(the_daemon, DB_LINEARIZABLE, read_need_of_placement, &plan, NULL, err);
+    }
     struct op_spec op = {.kind = plan.live ? &live_move_operation_kind : &move_operation_kind,
                          .project = plan.request.source_project,
                          .member = plan.member,
@@ -238,7 +278,7 @@ int move_create(struct rpc_call *call, const Covey__V1__RenameInstanceRequest *r
     unsigned tries = 0;
     int status = STATUS_OK;
     do {
-        const int consulted = checks == STATUS_OK && !str_empty(plan.request.group)
+        const int consulted = checks == STATUS_OK && move_request_needs_placement(&plan.request)
                                   ? target_choice_consult(&plan.choice, call, err)
                                   : checks;
         status = op_create_checked(call, &op, consulted, response, err);

@@ -26,7 +26,7 @@ bool move_needs_fence(const char *driver, int64_t pool, int64_t target_pool)
     return driver != NULL && pool_driver_remote(driver) && target_pool == pool;
 }
 
-/* The member of a cluster group was chosen when the operation was created. */
+/* The member was chosen when the operation was created. */
 static int read_target(struct sql *sql, void *ud, struct error *err)
 {
     struct rename_run *run = ud;
@@ -139,7 +139,7 @@ static int relocate_held(struct rename_run *run, struct held *held, struct error
 
 static int move_locked(struct rename_run *run, struct error *err)
 {
-    if (!str_empty(run->request.group) &&
+    if (move_request_needs_placement(&run->request) &&
         daemon_read(the_daemon, DB_LINEARIZABLE, read_target, run, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
