@@ -17,10 +17,12 @@
 enum {
     TOKEN_BYTES_MAX = 1 << 20,
     INDEX_DEPTH_MAX = 3,
+    HTTP_BAD_REQUEST = 400,
     HTTP_UNAUTHORIZED = 401,
     HTTP_FORBIDDEN = 403,
     HTTP_NOT_FOUND = 404,
     HTTP_TOO_MANY_REQUESTS = 429,
+    HTTP_INTERNAL_ERROR = 500,
 };
 
 struct session {
@@ -29,6 +31,7 @@ struct session {
     const char *credentials, *repository;
     const char *authorization; /* the whole header, or NULL */
     const char *tag_digest;    /* of the manifest or index that the name leads to */
+    int64_t last_status;       /* of the last HTTP response that was checked */
 };
 
 /* Counts and hashes a body on its way to another sink. */
@@ -49,9 +52,10 @@ static int session_open(const json_t *in, struct session *session, struct error 
 
 /* ---- requests ---- */
 
-static int check_answer(const struct session *session, const struct web_answer *answer, struct error *err)
+static int check_answer(struct session *session, const struct web_answer *answer, struct error *err)
 {
     const char *host = session->registry.host;
+    session->last_status = answer->status;
     switch (answer->status) {
     case HTTP_UNAUTHORIZED:
     case HTTP_FORBIDDEN:
@@ -279,17 +283,28 @@ static bool is_absent(int status)
     return status == STATUS_NOT_FOUND || status == STATUS_PERMISSION_DENIED;
 }
 
-/* Some registries keep their official images under "library/", which users leave out. So do their caches. */
-static int find_repository(struct session *session, const struct oci_reference *reference, const json_t *architectures,
+/* A cache may report its upstream's refusal of a name as a bad request, or as an error of its own. */
+static bool may_be_absent(const struct session *session)
+{
+    return session->last_status == HTTP_BAD_REQUEST || session->last_status == HTTP_INTERNAL_ERROR;
+}
+
+/* Some registries keep their official images under "library/", which users leave out. So do their caches. An image that
+ * is known under its short name changes its repository only if the registry clearly lacks that name. */
+static int find_repository(struct session *session, const struct oci_reference *reference, const json_t *in,
                            json_t **out, const char **digest, struct error *err)
 {
+    const json_t *architectures = json_object_get(in, "architectures");
+    const char *known = text_of(json_object_get(json_object_get(in, "known"), "oci"), "repository");
     const char *prefix = session->registry.prefix;
     const char *name = reference->digest[0] != '\0' ? reference->digest : reference->tag;
     struct error second = ERROR_INIT;
     session->repository =
         arena_printf(&session->arena, "%s%s%s", prefix, *prefix != '\0' ? "/" : "", reference->repository);
+    session->last_status = 0;
     const int status = find_manifest(session, name, architectures, out, digest, err);
-    if (!is_absent(status) || strchr(reference->repository, '/') != NULL) {
+    const bool is_unclear = status != STATUS_OK && may_be_absent(session) && !str_eq(known, session->repository);
+    if ((!is_absent(status) && !is_unclear) || strchr(reference->repository, '/') != NULL) {
         return status;
     }
     session->repository =
@@ -358,8 +373,7 @@ static int resolve_name(struct session *session, const json_t *in, json_t **imag
         *image = json_incref(known);
         return STATUS_OK;
     }
-    const bool found = find_repository(session, &reference, json_object_get(in, "architectures"), &manifest, &digest,
-                                       err) == STATUS_OK &&
+    const bool found = find_repository(session, &reference, in, &manifest, &digest, err) == STATUS_OK &&
                        describe_image(session, manifest, &plan, err) == STATUS_OK;
     if (found) {
         *image = build_image(session, text_of(in, "alias"), digest, json_object_get(manifest, "layers"), plan);

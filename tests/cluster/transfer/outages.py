@@ -119,6 +119,11 @@ def outage_of_registry():
         member.covey("rebuild", "own:app:1", "app")
         assert not [one for one in front.downloads if "/manifests/" in one[0]], "an unchanged tag costs no pull"
 
+        front.fault = lambda path, body: path.startswith("/v2/cache/app/") and (500, {}, b"")  # as some caches do
+        registry.push("cache/library/app:2", layers[:1], shell("true"))
+        member.covey("init", "own:app:2", "official")
+        assert 500 in [one[1] for one in front.downloads], front.downloads
+
 
 @test(180)
 def outage_of_image_server():
