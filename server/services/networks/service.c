@@ -5,6 +5,7 @@
 #include "proto/rpc/roles.h"
 #include "server/core/base/conceal.h"
 #include "server/services/networks/addresses/addresses.h"
+#include "server/services/networks/addresses/lease_owners.h"
 #include "server/services/networks/delivery/catch_up.h"
 #include "networks.h"
 #include "server/services/networks/delivery/overlay.h"
@@ -511,29 +512,10 @@ static int add_dynamic(struct rpc_call *call, struct leases *in, struct error *e
     return status;
 }
 
-/* A project that shares a network is not shown the leases of other projects' instances. */
 static int keep_leases_of_project(struct sql *sql, void *ud, struct error *err)
 {
     struct leases *in = ud;
-    size_t kept = 0;
-    for (size_t i = 0; i < in->out->n_leases; i++) {
-        Covey__V1__NetworkLease *lease = in->out->leases[i];
-        int64_t foreign = 0;
-        if (str_eq(lease->type, "dynamic") &&
-            sql_get_int(sql, &foreign, err,
-                        "SELECT coalesce(min(p.name <> ?2), 0) FROM instances i JOIN projects p ON p.id = i.project_id WHERE i.id IN ("
-                        "SELECT instance_id FROM instances_config WHERE key LIKE 'volatile.%.hwaddr' AND value = ?1 COLLATE NOCASE UNION ALL"
-                        " SELECT d.instance_id FROM instances_devices_config c JOIN instances_devices d ON d.id = c.instance_device_id"
-                        " WHERE c.key = 'hwaddr' AND c.value = ?1 COLLATE NOCASE)",
-                        "ss", lease->hwaddr, in->project) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (foreign == 0) {
-            in->out->leases[kept++] = lease;
-        }
-    }
-    in->out->n_leases = kept;
-    return STATUS_OK;
+    return leases_drop_foreign(sql, in->project, in->out, in->arena, err);
 }
 
 static int list_leases(struct rpc_call *call, const Covey__V1__ListNetworkLeasesRequest *request,
@@ -545,7 +527,7 @@ static int list_leases(struct rpc_call *call, const Covey__V1__ListNetworkLeases
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_leases, &in, NULL, err);
     /* A restricted client sees the addresses of its own instances; leases do not tell whose they are. */
     status = status == STATUS_OK && rpc_views_server(in.caller) ? add_dynamic(call, &in, err) : status;
-    if (status == STATUS_OK && !str_eq(in.project, in.network.project)) {
+    if (status == STATUS_OK && !in.network.driver->spans_cluster) {
         status = daemon_read(the_daemon, DB_LINEARIZABLE, keep_leases_of_project, &in, NULL, err);
     }
     *response = in.out;

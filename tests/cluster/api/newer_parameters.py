@@ -98,10 +98,12 @@ def check_networks(member: Member) -> None:
         member.rest.post(f"/1.0/instances?project={project}",
                          {"name": f"db{number}", "source": EMPTY, "devices": {"eth0": nic}})
         lines.append(f"4000000000 {nic['hwaddr']} 10.201.0.{number} {project} *\n")
+        lines.append(f"4000000000 {number} fd42::{number} db{number} 00:02:00:00:ab:11:0{number}\n")  # has no MAC
+    lines.append("4000000000 02:00:00:00:00:09 10.201.0.9 printer *\n")  # of no instance
     pathlib.Path(member.dir, "networks/net0/dnsmasq.leases").write_text("".join(lines), encoding="utf-8")
-    for project, expected in (("default", ["default", "shop"]), ("shop", ["shop"])):
+    for project, expected in (("default", ["db2", "default", "printer"]), ("shop", ["db3", "printer", "shop"])):
         leases = member.rest.get(f"/1.0/networks/net0/leases?project={project}&filter=type+eq+dynamic")
-        assert [lease["hostname"] for lease in leases] == expected, leases
+        assert sorted(lease["hostname"] for lease in leases) == expected, leases
     assert "/1.0/networks/net0" in member.rest.get(f"/1.0/networks?target={member.name}")
     refused(404, "member", member.rest.get, "/1.0/networks?target=absent")
 
