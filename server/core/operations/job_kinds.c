@@ -36,6 +36,7 @@ static const struct job_kind_info kinds[JOB_KINDS] = {
                     .is_automatic = true},
     [JOB_CHECK] = {"check", "check", "examines an exit that the host has reported", .is_automatic = true},
     [JOB_INSPECT] = {"inspect", "check", "draws a conclusion from the state of an instance that nothing is changing"},
+    [JOB_DUE_START] = {"due-start", "check", "decides whether to request a start that is owed"},
     [JOB_VISIT] = {"visit", "update", "admits a change of files, metadata or templates", true},
     [JOB_READ_DATA] = {"read-data", "backup", "begins a backup, which must not read a root that is shrinking", true},
     [JOB_LEASE] = {"lease", "check", "promises a member that the instance keeps its name and place briefly"},
@@ -71,8 +72,9 @@ _Static_assert(JOB_KINDS < 64, "a set of kinds is one word");
 /* These only read the instance, and must cope with its crash anyway. A replica is not among them, because a torn one
  * would replace the last good one. */
 #define READERS (SNAPSHOTS | KIND(COPY) | KIND(SEND) | KIND(PUBLISH) | KIND(BACKUP))
+#define INSPECTIONS (KIND(INSPECT) | KIND(DUE_START))
 #define KEEP_LOCATION                                                                                                  \
-    (KIND(CREATE) | KIND(START) | STOPS | RESTARTS | KIND(FREEZE) | KIND(UNFREEZE) | SNAPSHOTS | KIND(INSPECT))
+    (KIND(CREATE) | KIND(START) | STOPS | RESTARTS | KIND(FREEZE) | KIND(UNFREEZE) | SNAPSHOTS | INSPECTIONS)
 #define REPLACE_CONTENT                                                                                                \
     (KIND(VOLUME_MOVE) | KIND(VOLUME_REFRESH) | KIND(VOLUME_RESTORE) | KIND(VOLUME_RECOVER) | KIND(VOLUME_REMAP))
 
@@ -83,9 +85,11 @@ static const struct rule {
     bool is_one_way; /* it applies only if `first` is requested while `second` is held */
 } rules[] = {
     {FORCED_STOPS | KIND(FORCE_RESTART), STOPS, JOB_COEXISTS, true},
-    {FORCED_STOPS, KIND(INSPECT), JOB_COEXISTS, true},
+    {FORCED_STOPS, INSPECTIONS, JOB_COEXISTS, true},
     {KIND(FORCE_STOP), KIND(RESTART) | READERS, JOB_COEXISTS, true},
-    {KIND(INSPECT), KIND(INSPECT) | KIND(CHECK), JOB_COEXISTS},
+    {INSPECTIONS, INSPECTIONS | KIND(CHECK), JOB_COEXISTS},
+    /* The same sweep finds a pending change. The start itself waits for that, and so keeps its place in the order. */
+    {KIND(DUE_START), KIND(APPLY), JOB_COEXISTS},
     {KIND(VISIT), ANY & ~(KIND(MIGRATE) | KIND(SEND)), JOB_COEXISTS},
     {KIND(READ_DATA), ANY & ~(KIND(UPDATE) | KIND(APPLY)), JOB_COEXISTS},
     {KIND(LEASE), KIND(LEASE) | KEEP_LOCATION, JOB_COEXISTS},

@@ -36,6 +36,7 @@ enum job_kind {
     JOB_BACKUP,
     JOB_CHECK,
     JOB_INSPECT,
+    JOB_DUE_START,
     JOB_VISIT,
     JOB_READ_DATA,
     JOB_LEASE,

@@ -72,7 +72,7 @@ ON_VOLUMES = {
 }
 # These need another server, Ceph or a backup target, or cannot be requested. unit/server/jobs has all pairs.
 NOT_ON_INSTANCES = {"create", "force-stop-ephemeral", "recover", "send", "replicate", "backup", "check", "inspect",
-                    "visit", "read-data", "lease", "apply", "scheduled-snapshot"}
+                    "visit", "read-data", "lease", "apply", "due-start", "scheduled-snapshot"}
 NOT_ON_VOLUMES = {"recover", "hand-over", "delete", "keep-owners", "change-owners", "visit", "pin",
                   "scheduled-snapshot"}
 

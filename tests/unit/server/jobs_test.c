@@ -173,7 +173,9 @@ static void the_table_protects_data(void **state)
                                            JOB_FORCE_RESTART, JOB_FORCE_STOP_EPHEMERAL, JOB_CHECK, JOB_INSPECT));
     expect_exclusion(KINDS(JOB_FORCE_STOP_EPHEMERAL), KINDS(READERS, JOB_RESTART));
     expect_exclusion(KINDS(JOB_FORCE_STOP), KINDS(JOB_REPLICATE));
-    expect_exclusion(KINDS(JOB_INSPECT), KINDS(JOB_RESTART, JOB_FORCE_RESTART, JOB_START));
+    expect_exclusion(KINDS(JOB_INSPECT, JOB_DUE_START), KINDS(JOB_RESTART, JOB_FORCE_RESTART, JOB_START));
+    expect_exclusion(KINDS(JOB_DUE_START), KINDS(JOB_CREATE, JOB_RENAME, JOB_MIGRATE, JOB_DELETE, JOB_REBUILD,
+                                                 JOB_REFRESH, JOB_RESTORE, JOB_RECOVER));
     expect_exclusion(KINDS(JOB_START), KINDS(JOB_STOP, JOB_FORCE_STOP));
     expect_exclusion(KINDS(JOB_VISIT), KINDS(JOB_MIGRATE, JOB_SEND));
     expect_exclusion(KINDS(JOB_READ_DATA), KINDS(JOB_UPDATE, JOB_APPLY));
@@ -200,6 +202,16 @@ static void waiters_are_served_in_order(void **state)
     job_end(&holder);
     for (size_t i = 0; i < sizeof waiters / sizeof *waiters; i++) {
         expect_turn(&waiters[i]); /* it would never come if a later waiter had the instance */
+    }
+}
+
+/* A due start that found its instance busy would let one of lower priority go first. */
+static void the_reconciler_does_not_turn_a_due_start_away(void **state)
+{
+    for (const enum job_kind *kind = KINDS(JOB_APPLY, JOB_CHECK, JOB_INSPECT); *kind != JOB_KINDS; kind++) {
+        struct job *holder = hold(*kind, ID);
+        assert_true(is_free(JOB_DUE_START, ID));
+        job_end(&holder);
     }
 }
 
@@ -367,6 +379,7 @@ int main(void)
         cmocka_unit_test(each_kind_is_requested_during_each_other),
         cmocka_unit_test(the_table_protects_data),
         cmocka_unit_test(waiters_are_served_in_order),
+        cmocka_unit_test(the_reconciler_does_not_turn_a_due_start_away),
         cmocka_unit_test(shared_claims_do_not_starve_a_waiter),
         cmocka_unit_test(a_forced_stop_passes_waiters),
         cmocka_unit_test(a_job_gets_all_claims_or_none),

@@ -6,7 +6,6 @@
 #include "power.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
-#include "server/services/instances/apply/pending.h"
 #include "server/services/instances/read/pass_instance.h"
 
 enum {
@@ -32,7 +31,6 @@ struct attempts { /* for one record, while its member stays connected */
 struct due {
     struct pass *pass;
     struct pass_instance found;
-    struct pending change;
     const char *operation; /* NULL if no start is due */
 };
 
@@ -116,36 +114,10 @@ static int attempt_start(const struct due *due, struct attempts *attempts, struc
     return is_first && operation != NULL ? automatic_start_await(&operation, due->pass->arena, err) : STATUS_OK;
 }
 
-static int read_pending(struct sql *sql, void *ud, struct error *err)
-{
-    struct due *due = ud;
-    return pending_read(sql, due->pass->item.id, due->pass->arena, &due->change, err);
-}
-
-/* Brief work must not change the order of the starts. JOB_INSPECT coexists with the check after a reconnection, and a
- * pending change, which the same sweep has found, is awaited. */
-static bool claim(struct due *due)
-{
-    struct pass *pass = due->pass;
-    pass->job = job_try(JOB_INSPECT, pass->item.id);
-    if (pass->job != NULL) {
-        return true;
-    }
-    const bool is_changing =
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_pending, due, NULL, ERROR_IGNORED) == STATUS_OK &&
-        due->change.parts != 0;
-    return job_begin_one(JOB_INSPECT, pass->item.id, is_changing ? JOB_WAIT_USER : JOB_WAIT_NONE, &pass->job,
-                         ERROR_IGNORED) == STATUS_OK;
-}
-
 static int run_due_start(struct pass *pass, struct error *err)
 {
     struct due due = {.pass = pass};
     Covey__Internal__V1__ListInstancesResponse *list = NULL;
-    if (!claim(&due)) {
-        pass->outcome = PASS_BUSY;
-        return STATUS_OK;
-    }
     const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_due, &due, NULL, err);
     if (status != STATUS_OK || due.operation == NULL || due.found.instance->member != pass->item.member) {
         return status; /* after a move, the next sweep queues it in the order of the new member */
@@ -179,7 +151,7 @@ static int run_due_start(struct pass *pass, struct error *err)
 }
 
 const struct reconcile_step due_start_step = {.name = "due-start",
-                                              .job = RECONCILE_NO_JOB,
+                                              .job = JOB_DUE_START,
                                               .member_limit = INSTANCE_BULK_PARALLEL,
                                               .state_size = sizeof(struct attempts),
                                               .find = find_due_starts,
