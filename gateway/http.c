@@ -121,6 +121,9 @@ const char *request_header(const struct request *r, const char *name)
 {
     static const char lxd[] = GATEWAY_HEADER_PREFIX;
     const char *value = MHD_lookup_connection_value(r->connection, MHD_HEADER_KIND, name);
+    /* "incus admin waitready" and "incus admin init" send only Go's default, as the commands of LXD do. */
+    if (value != NULL && str_eq(name, "User-Agent") && str_prefix(value, "Go-http-client/") && peer_is_local_incus(r->peer))
+        return "Incus (local)";
     if (value != NULL || !str_prefix(name, lxd))
         return value;
     char other[64];

@@ -14,7 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { USER_NAME_BYTES = 4096, NAMESPACES_DEEP_MAX = 33 /* the kernel allows 32 */ };
+enum { USER_NAME_BYTES = 4096, PROCESS_NAME_BYTES = 64, NAMESPACES_DEEP_MAX = 33 /* the kernel allows 32 */ };
 
 static void peer_user(struct peer *peer, const struct ucred *cred)
 {
@@ -118,6 +118,22 @@ static void local_peer(struct peer *peer, struct MHD_Connection *connection)
     else
         snprintf(peer->user, sizeof(peer->user), "unknown");
     snprintf(peer->address, sizeof(peer->address), "@");
+}
+
+bool peer_is_local_incus(const struct peer *peer)
+{
+    char path[64];
+    struct buf name = {0};
+    struct ucred cred = {0};
+    socklen_t len = sizeof(cred);
+    if (peer->kind != PEER_LOCAL || getsockopt(peer->fd, SOL_SOCKET, SO_PEERCRED, &cred, &len) != 0) {
+        return false;
+    }
+    snprintf(path, sizeof(path), "/proc/%d/comm", (int)cred.pid);
+    const bool is_incus =
+        file_read(path, PROCESS_NAME_BYTES, &name, ERROR_IGNORED) == STATUS_OK && str_eq(name.data, "incus\n");
+    buf_free(&name);
+    return is_incus;
 }
 
 struct peer *peer_open(struct MHD_Connection *connection, enum peer_kind kind)

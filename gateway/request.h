@@ -220,6 +220,7 @@ void handshakes_settle(void); /* while the gateway drains: no connection is susp
 /* ---- peers.c ---- */
 struct peer *peer_open(struct MHD_Connection *connection, enum peer_kind kind);
 void peer_close(struct peer *peer);
+bool peer_is_local_incus(const struct peer *peer); /* the process at the local socket is named "incus" */
 
 /* ---- guest.c: the guest socket ---- */
 void guest_route(struct request *r); /* what is asked for; answers what does not exist */

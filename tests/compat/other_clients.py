@@ -131,6 +131,7 @@ def incus(cluster, program):
         return said
 
     assert 'core.trust_password: "true"' in run("config", "show")
+    run("admin", "waitready", "--timeout", "60")  # it does not call itself Incus
     token = run("config", "trust", "add", "here").strip().splitlines()[-1]
     run("remote", "add", "c", token)
     run("remote", "switch", "c")
