@@ -4,6 +4,12 @@
 
 enum { INTERRUPTIONS_MAX = 3 };
 
+/* The attempts for one change that have interrupted parts. The record stores them, so they outlast the daemon. */
+struct failures {
+    int64_t count;
+    const char *error; /* of the last one */
+};
+
 static bool interrupts(const json_t *now, const json_t *wanted)
 {
     const json_t *part = NULL;
@@ -47,25 +53,40 @@ static int add_new_proxies(const struct part_owner *owner, json_t *record, const
     return status;
 }
 
+/* The text belongs to the record. Another change than `wanted` has no failures. */
+static struct failures read_failures(const json_t *record, const json_t *wanted)
+{
+    const json_t *stored = json_object_get(record, "failed");
+    if (!json_equal(json_object_get(stored, "wanted"), wanted)) {
+        return (struct failures){.error = ""};
+    }
+    return (struct failures){json_integer_value(json_object_get(stored, "count")), part_text(stored, "error")};
+}
+
+static void store_failures(json_t *record, const json_t *wanted, struct failures failures)
+{
+    json_object_set_new(
+        record, "failed",
+        json_pack("{s:O, s:I, s:s}", "wanted", wanted, "count", (json_int_t)failures.count, "error", failures.error));
+}
+
 int device_retry__change(const struct part_owner *owner, json_t *record, const json_t *wanted, struct error *err)
 {
-    const json_t *failed = json_object_get(record, "failed");
-    const bool is_repeated = json_equal(json_object_get(failed, "wanted"), wanted) != 0;
-    const json_int_t count = is_repeated ? json_integer_value(json_object_get(failed, "count")) : 0;
+    const struct failures before = read_failures(record, wanted);
     const bool is_harmful = interrupts(json_object_get(record, "now"), wanted);
-    if (is_harmful && count >= INTERRUPTIONS_MAX) {
+    if (is_harmful && before.count >= INTERRUPTIONS_MAX) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "%s. Each attempt interrupts other devices, so restart the instance or change the device",
-                         part_text(failed, "error"));
+                         "%.800s. covey has stopped trying, because each attempt interrupts other devices. Restart the "
+                         "instance or change the device",
+                         before.error);
     }
-    if (is_harmful && is_repeated && add_new_proxies(owner, record, wanted, err) != STATUS_OK) {
+    if (is_harmful && before.count > 0 && add_new_proxies(owner, record, wanted, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = parts__change(owner, record, wanted, err);
     json_object_del(record, "failed");
     if (status != STATUS_OK && is_harmful) {
-        json_object_set_new(record, "failed",
-                            json_pack("{s:O, s:I, s:s}", "wanted", wanted, "count", count + 1, "error", err->text));
+        store_failures(record, wanted, (struct failures){before.count + 1, err->text});
     }
     return status;
 }
