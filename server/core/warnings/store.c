@@ -1,6 +1,7 @@
 /* Warnings in the database. Functions with `sql` run within a write (on the executor's thread) or a read. */
 #include "warnings.h"
 
+#include "list.h"
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -37,7 +38,7 @@ static int find(struct sql *sql, const struct warning *warning, const struct key
     return status == STATUS_NOT_FOUND ? STATUS_OK : status;
 }
 
-int warning_raise(struct sql *sql, const struct warning *warning, int64_t now_ns, struct error *err)
+static int write_row(struct sql *sql, const struct warning *warning, int64_t now_ns, struct error *err)
 {
     struct key key;
     int64_t id = 0;
@@ -58,6 +59,24 @@ int warning_raise(struct sql *sql, const struct warning *warning, int64_t now_ns
         "INSERT INTO warnings (uuid, node_id, project_id, type_code, status, entity_type, entity, first_seen_date, last_seen_date, last_message, count)"
         " VALUES (?1, nullif(?2, 0), nullif(?3, 0), ?4, ?5, ?6, ?7, ?8, ?8, ?9, 1)", "siiiissis", uuid, key.node, key.project, (int64_t)warning->kind, (int64_t)WARNING_NEW,
         key.type, key.entity, now_ns, message);
+}
+
+int warning_raise(struct sql *sql, const struct warning *warning, int64_t now_ns, struct error *err)
+{
+    struct key key;
+    int64_t id = 0;
+    bool has_fix = false;
+    if (write_row(sql, warning, now_ns, err) != STATUS_OK ||
+        (warning->fix != NULL && db_schema_has(sql, CONDITIONS_SCHEMA, &has_fix, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (!has_fix) {
+        return STATUS_OK;
+    }
+    if (key_of(sql, warning, &key, err) != STATUS_OK || find(sql, warning, &key, &id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "UPDATE warnings SET fix = ?2 WHERE id = ?1", "is", id, warning->fix);
 }
 
 int warning_resolve(struct sql *sql, const struct warning *warning, int64_t now_ns, struct error *err)
@@ -95,6 +114,14 @@ int warnings_drop(struct sql *sql, const char *url, struct error *err)
 
 int warnings_follow(struct sql *sql, const char *url, const char *to, int64_t project, struct error *err)
 {
+    bool has_fix = false;
+    /* A warning's own fix has the former name. The kind's fix takes the name from the URL. */
+    if (db_schema_has(sql, CONDITIONS_SCHEMA, &has_fix, err) != STATUS_OK ||
+        (has_fix && !str_eq(url, to) &&
+         sql_exec(sql, err, "UPDATE warnings SET fix = '' WHERE entity_type = 'url' AND entity = ?1 AND holder = ?2", "si",
+                  url, (int64_t)HOLDER_DATABASE) != STATUS_OK)) {
+        return (int)err->code;
+    }
     return sql_exec(sql, err, "UPDATE warnings SET entity = ?2, project_id = ?3 WHERE entity_type = 'url' AND entity = ?1", "ssi", url, to, project);
 }
 

@@ -16,6 +16,7 @@ struct warning {
     uint64_t entity_member; /* the entity is this member (it may be renamed), or 0 and … */
     const char *entity_url; /* … a URL below /1.0, NULL = none */
     const char *message; /* replaces the last one */
+    const char *fix;     /* replaces the last one; "" selects the kind's. NULL for a kind that never has its own */
 };
 
 /* ---- store.c: within a write ---- */
