@@ -14,7 +14,6 @@ struct unsupported {
 };
 
 static const struct unsupported table[] = {
-    {{"CreateClusterGroup", "UpdateClusterGroup"}, IN_BODY, "config", NULL, "cluster groups have no configuration"},
     {{"CreateImage"}, IN_BODY, "format", "unified", "an instance is published as a unified image"},
     {{"CreateImage"}, IN_BODY, "source.copy_aliases", NULL, "name the aliases in \"aliases\""},
     {{"CreateImage"}, IN_BODY, "source.image_registry", NULL, "name the server in source.server"},

@@ -136,7 +136,6 @@ struct role_change roles_plan(const struct role_member *members, size_t count, u
 /* ---- rules.c: pure ---- */
 /* A duration like Go's: "20.746432787s", "1m50.4s", "1h2m3.5s". */
 void duration_text(int64_t ns, char *out, size_t size);
-int group_name_check(const char *name, struct error *err); /* groups.c; spec/placement.md 2.2 */
 
 
 /* ---- remove.c (leader's side of a removal), leave.c (the member's that goes), rename.c ---- */

@@ -3,50 +3,21 @@
 #include "cluster.h"
 
 #include "covey/v1/cluster_group.rpc.h"
+#include "group_config.h"
 #include "proto/core/url.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/events/events.h"
+#include "server/model/cluster_group_keys.h"
 #include <stdlib.h>
 #include <string.h>
 
-enum { GROUPS_MAX = 4096, GROUP_MEMBERS_MAX = 4096, GROUP_NAME_MAX = 255 };
+enum { GROUPS_MAX = 4096, GROUP_MEMBERS_MAX = 4096 };
 
 static int need_cluster(struct error *err)
 {
     return daemon_clustered(the_daemon) ? STATUS_OK : error_because(err, CAUSE_NOT_CLUSTERED, STATUS_FAILED_PRECONDITION, "This server is not clustered");
-}
-
-int group_name_check(const char *name, struct error *err)
-{
-    static const struct {
-        const char *bytes, *what;
-    } refused[] = {{"/", "slashes"}, {" ", "spaces"}, {"_", "underscores"}, {"'\"", "quotes"}};
-    if (str_empty(name)) {
-        return error_invalid(err, "name", "No name provided");
-    }
-    if (strlen(name) > GROUP_NAME_MAX) {
-        return error_invalid(err, "name", "Cluster group names may not be longer than %d bytes", GROUP_NAME_MAX);
-    }
-    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
-        if (strpbrk(name, refused[i].bytes) != NULL) {
-            return error_invalid(err, "name", "Cluster group names may not contain %s", refused[i].what);
-        }
-    }
-    if (!str_plain(name)) {
-        return error_invalid(err, "name", "Cluster group names may not contain control characters");
-    }
-    if (name[0] == '@') { /* it marks groups where a member's name may stand, too */
-        return error_invalid(err, "name", "Cluster group names may not begin with \"@\"");
-    }
-    if (strcmp(name, "*") == 0) {
-        return error_invalid(err, "name", "Reserved cluster group name");
-    }
-    if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0) {
-        return error_invalid(err, "name", "Invalid cluster group name \"%s\"", name);
-    }
-    return STATUS_OK;
 }
 
 /* ---- reading ---- */
@@ -73,6 +44,14 @@ static int read_group_members(struct sql *sql, struct arena *arena, int64_t id, 
     return sql_done(s, err);
 }
 
+static int read_group_config(struct sql *sql, struct arena *arena, Covey__V1__ClusterGroup *group, struct error *err)
+{
+    struct settings config;
+    int status = group_config_load(sql, group->name, &config, arena, err);
+    group->config = settings_to_map(&config, &covey__v1__cluster_group__config_entry__descriptor, &group->n_config, arena);
+    return status;
+}
+
 static int read_groups(struct sql *sql, void *ud, struct error *err)
 {
     struct read *read = ud;
@@ -86,7 +65,11 @@ static int read_groups(struct sql *sql, void *ud, struct error *err)
         group->name = arena_strdup(read->arena, sql_text(s, 1));
         group->description = arena_strdup(read->arena, sql_text(s, 2));
         status = read_group_members(sql, read->arena, sql_int(s, 0), group, err);
-        group->etag = etag_make(read->arena, &group->base, "description,members");
+        if (status == STATUS_OK) {
+            status = read_group_config(sql, read->arena, group, err);
+        }
+        /* Without a configuration, the ETag is the one that a leader of an earlier version computes. */
+        group->etag = etag_make(read->arena, &group->base, group->n_config > 0 ? "description,members,config" : "description,members");
         read->groups[read->count++] = group;
     }
     int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
@@ -145,6 +128,8 @@ struct change {
     bool set_members;        /* false = keep */
     char *const *members;
     size_t n_members;
+    struct settings config; /* the changes */
+    bool replace_config;
 };
 
 static int find_group(struct sql *sql, const char *name, int64_t *id, struct error *err)
@@ -219,6 +204,9 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (status == STATUS_OK && count > GROUPS_MAX) {
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d cluster groups", GROUPS_MAX);
     }
+    if (status == STATUS_OK) {
+        status = group_config_change(sql, in->name, &in->config, true, in->arena, err);
+    }
     return status == STATUS_OK ? set_members(sql, id, in, err) : status;
 }
 
@@ -234,6 +222,9 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     }
     if (status == STATUS_OK && in->description != NULL) {
         status = sql_exec(sql, err, "UPDATE cluster_groups SET description = ?2 WHERE id = ?1 AND description <> ?2", "is", id, in->description);
+    }
+    if (status == STATUS_OK) {
+        status = group_config_change(sql, in->name, &in->config, in->replace_config, in->arena, err);
     }
     return status == STATUS_OK && in->set_members ? set_members(sql, id, in, err) : status;
 }
@@ -301,9 +292,11 @@ static int create_group(struct rpc_call *call, const Covey__V1__CreateClusterGro
 {
     struct change in = {.arena = rpc_arena(call), .name = request->name, .description = request->description, .set_members = true, .members = request->members,
         .n_members = request->n_members};
-    if (need_cluster(err) != STATUS_OK || group_name_check(request->name, err) != STATUS_OK || check_members(&in, err) != STATUS_OK) {
+    if (need_cluster(err) != STATUS_OK || group_name_check(request->name, err) != STATUS_OK || check_members(&in, err) != STATUS_OK ||
+        settings_check_count(request->n_config, 0, err) != STATUS_OK) {
         return err->code;
     }
+    changes_from_map(&in.config, request->config, request->n_config, in.arena);
     static const struct change_kind creation = {.step = "create", .write = create_write, .tell = created};
     return change_start(call, &creation, &in, sizeof in, err);
 }
@@ -330,10 +323,11 @@ static int update_group(struct rpc_call *call, const Covey__V1__UpdateClusterGro
 {
     struct change in = {.arena = rpc_arena(call), .name = request->name, .if_match = request->if_match,
         .description = mask_has(request->update_mask, "description") ? request->description : NULL, .set_members = mask_has(request->update_mask, "members"),
-        .members = request->members, .n_members = request->n_members};
-    if (need_cluster(err) != STATUS_OK || check_members(&in, err) != STATUS_OK) {
+        .members = request->members, .n_members = request->n_members, .replace_config = request->update_mask == NULL};
+    if (need_cluster(err) != STATUS_OK || check_members(&in, err) != STATUS_OK || settings_check_count(request->n_config, 0, err) != STATUS_OK) {
         return err->code;
     }
+    changes_from_map(&in.config, request->config, request->n_config, in.arena);
     static const struct change_kind update = {.step = "update", .write = update_write, .tell = updated};
     return change_start(call, &update, &in, sizeof in, err);
 }

@@ -8,6 +8,7 @@
 #include "proto/rpc/response_warnings.h"
 #include "server/core/base/settings.h"
 #include "server/model/balancer_rules.h"
+#include "server/model/cluster_group_keys.h"
 #include "server/model/device_options.h"
 #include "server/model/schedule.h"
 #include "server/model/spelling.h"
@@ -23,6 +24,7 @@ static const struct {
 } tables[] = {
     {"covey.v1.Server", &server_keys},
     {"covey.v1.Cluster", &member_keys},
+    {"covey.v1.ClusterGroups", &cluster_group_keys},
     {"covey.v1.Projects", &project_keys},
     {"covey.v1.Instances", &instance_keys},
     {"covey.v1.Profiles", &instance_keys},

@@ -2,6 +2,7 @@
 #include "key_catalog.h"
 
 #include "balancer_rules.h"
+#include "cluster_group_keys.h"
 #include "device_options.h"
 #include "failover_rules.h"
 #include "zone_keys.h"
@@ -9,6 +10,7 @@
 const struct key_section key_sections[] = {
     {&server_keys, "server", NULL, "Server", "covey config set"},
     {&member_keys, "cluster", "cluster", "Members", "covey cluster set MEMBER"},
+    {&cluster_group_keys, "cluster_group", "common", "Cluster groups", "covey cluster group set GROUP"},
     {&project_keys, "project", NULL, "Projects", "covey project set PROJECT"},
     {&instance_keys, "instance", NULL, "Instances and profiles", "covey config set INSTANCE", "type"},
     {&disk_options, "devices", "disk", "disk"},

@@ -25,8 +25,9 @@ ENTITY_SCOPES = {"server": ("server",), "instance": ("profile", "instance"), "pr
                  "storage_volume": ("volume",), "storage": ("pool",), "cluster": ("member",),
                  "network_forward": ("forward",),
                  "network": ("bridge", "served-bridge", "tunnel", "macvlan", "physical")}
-# These objects need OVN or a zone server, which the compared servers do not have. Other tests validate their keys.
-NOT_COMPARED = ("network_ovn", "network_load_balancer", "network_peer", "network_zone")
+# These objects need OVN or a zone server, which the compared servers do not have, or have no keys in LXD 5.0. Other
+# tests validate their keys.
+NOT_COMPARED = ("cluster_group", "network_ovn", "network_load_balancer", "network_peer", "network_zone")
 
 
 def on_both(observe):

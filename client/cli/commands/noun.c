@@ -21,7 +21,7 @@ static int managed_only(const json_t *network, struct error *err)
     return json_is_false(json_object_get(network, "managed")) ? error_set(err, STATUS_FAILED_PRECONDITION, "Only managed networks can be modified") : STATUS_OK;
 }
 
-static const char *const group_fields[] = {"description", "members", NULL};
+static const char *const group_fields[] = {"description", "members", "config", NULL};
 static const char *const image_fields[] = {"auto_update", "properties", "public", "expires_at", "profiles", NULL};
 static const char *const acl_fields[] = {"description", "egress", "ingress", "config", NULL};
 static const char *const forward_fields[] = {"description", "config", "ports", NULL};
@@ -32,7 +32,7 @@ static const char *const volume_snapshot_fields[] = {"description", "expires_at"
 static const char *const instance_fields[] = {"architecture", "config", "devices", "ephemeral", "profiles", "stateful", "description", NULL};
 
 const struct noun noun_certificates = {"Certificates", "Certificate", "fingerprint", "Certificate", "certificate fingerprint"};
-const struct noun noun_cluster_groups = {"ClusterGroups", "ClusterGroup", "name", "Cluster group", "cluster group name", .writable = group_fields};
+const struct noun noun_cluster_groups = {"ClusterGroups", "ClusterGroup", "name", "Cluster group", "cluster group name", "config", .writable = group_fields};
 const struct noun noun_images = {"Images", "Image", "fingerprint", "Image", "image identifier", "properties", "Property not found", image_fields, .find = image_find};
 const struct noun noun_instances = {"Instances", "Instance", "name", "Instance", "instance name", "config", .writable = instance_fields, .operation = true};
 const struct noun noun_networks = {"Networks", "Network", "name", "Network", "network name", "config", .check = managed_only};

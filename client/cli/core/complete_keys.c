@@ -2,6 +2,7 @@
 #include "complete_keys.h"
 
 #include "server/model/balancer_rules.h"
+#include "server/model/cluster_group_keys.h"
 #include "server/model/zone_keys.h"
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +13,7 @@ static const struct key_table *table_of_command(const char *command)
         const char *prefix;
         const struct key_table *table;
     } tables[] = {
+        {"cluster group ", &cluster_group_keys},
         {"cluster ", &member_keys},
         {"network acl ", &user_only_keys},
         {"network forward ", &user_only_keys},
@@ -24,8 +26,8 @@ static const struct key_table *table_of_command(const char *command)
         {"storage volume ", &volume_keys},
         {"storage ", &pool_keys},
     };
-    if (strstr(command, " device ") != NULL || str_prefix(command, "image ") || str_prefix(command, "cluster group ")) {
-        return NULL; /* the options depend on the device's type, and the others have no table */
+    if (strstr(command, " device ") != NULL || str_prefix(command, "image ")) {
+        return NULL; /* the options depend on the device's type, and images have no table */
     }
     for (size_t i = 0; i < sizeof tables / sizeof *tables; i++) {
         if (str_prefix(command, tables[i].prefix)) {

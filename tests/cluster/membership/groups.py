@@ -20,7 +20,7 @@ def groups_rest():
     events = cluster[3].events("lifecycle")
     assert rest.get("/1.0/cluster/groups") == ["/1.0/cluster/groups/default"]
     assert rest.get("/1.0/cluster/groups/default") == {
-        "description": "Default cluster group", "members": ["node1", "node2", "node3"], "name": "default"}
+        "description": "Default cluster group", "members": ["node1", "node2", "node3"], "name": "default", "config": {}}
     # Names
     for name, text in (("", "No name provided"), ("a/b", "Cluster group names may not contain slashes"),
                        ("a b", "Cluster group names may not contain spaces"), ("a_b", "Cluster group names may not contain underscores"),
@@ -35,20 +35,20 @@ def groups_rest():
     refused(404, "Cluster member not found", rest.post, "/1.0/cluster/groups", {"name": "other", "members": ["node1", "node9"]})
     assert rest.get("/1.0/cluster/groups") == ["/1.0/cluster/groups/default", "/1.0/cluster/groups/gpu"]  # nothing of "other"
     rest.post("/1.0/cluster/groups", {"name": "empty"})
-    assert rest.get("/1.0/cluster/groups?recursion=1")[1] == {"description": "", "members": [], "name": "empty"}
-    assert rest.get("/1.0/cluster/groups/gpu") == {"description": "with cards", "members": ["node1", "node3"], "name": "gpu"}
+    assert rest.get("/1.0/cluster/groups?recursion=1")[1] == {"description": "", "members": [], "name": "empty", "config": {}}
+    assert rest.get("/1.0/cluster/groups/gpu") == {"description": "with cards", "members": ["node1", "node3"], "name": "gpu", "config": {}}
     assert cluster[1].members()["node3"]["groups"] == ["default", "gpu"]
     # PUT, PATCH, ETag
     tag = rest.request("GET", "/1.0/cluster/groups/gpu").headers["ETag"]
     rest.put("/1.0/cluster/groups/gpu", {"description": "cards", "members": ["node2"]}, headers={"If-Match": tag})
-    assert rest.get("/1.0/cluster/groups/gpu") == {"description": "cards", "members": ["node2"], "name": "gpu"}
+    assert rest.get("/1.0/cluster/groups/gpu") == {"description": "cards", "members": ["node2"], "name": "gpu", "config": {}}
     for verb in ("PUT", "PATCH"):
         reply = rest.request(verb, "/1.0/cluster/groups/gpu", {"description": "late", "members": []}, headers={"If-Match": tag})
         assert reply.code == 412 and "ETag doesn't match" in reply.json["error"], reply.body
     tag = rest.request("GET", "/1.0/cluster/groups/gpu").headers["ETag"]
     rest.patch("/1.0/cluster/groups/gpu", {"description": "patched"}, headers={"If-Match": tag})
     rest.patch("/1.0/cluster/groups/gpu", {"members": None})
-    assert rest.get("/1.0/cluster/groups/gpu") == {"description": "patched", "members": ["node2"], "name": "gpu"}
+    assert rest.get("/1.0/cluster/groups/gpu") == {"description": "patched", "members": ["node2"], "name": "gpu", "config": {}}
     rest.patch("/1.0/cluster/groups/gpu", {"members": ["node2", "node1"]})
     assert rest.get("/1.0/cluster/groups/gpu")["members"] == ["node1", "node2"]
     refused(404, "Cluster member not found", rest.put, "/1.0/cluster/groups/gpu", {"members": ["nobody"]})
@@ -117,7 +117,7 @@ def groups_command_line():
     fails("Cluster members need to belong to at least one group", "cluster", "group", "remove", "node1", "default")
     assert covey("cluster", "group", "create", "blah", stdin="").stdout == "Cluster group blah created\n"
     assert covey("cluster", "group", "create", "foobar", stdin="description: from YAML\nmembers:\n- node3\n").stdout == "Cluster group foobar created\n"
-    assert covey("cluster", "group", "show", "foobar").stdout == "description: from YAML\nmembers:\n- node3\nname: foobar\n"
+    assert covey("cluster", "group", "show", "foobar").stdout == "description: from YAML\nmembers:\n- node3\nname: foobar\nconfig: {}\n"
     shown = covey("cluster", "group", "show", "default").stdout
     covey("cluster", "group", "edit", "foobar", stdin=shown)
     assert covey("cluster", "group", "show", "foobar").stdout == shown.replace("name: default", "name: foobar")
