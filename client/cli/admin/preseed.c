@@ -1,6 +1,7 @@
 /* Preseed: reading the YAML against a table of its keys, and applying it step by step with undo. Order, texts and rollback are
  * spec/cluster.md 3.3. A step that fails undoes the earlier ones in reverse; an undo that fails itself is reported and the others go on. */
 #include "client/cli/admin/preseed.h"
+#include "client/cli/admin/preseed_groups.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/yaml_json.h"
@@ -18,7 +19,7 @@ enum {
 
 /* ---- reading ---- */
 
-enum kind { TEXT, BOOL, TEXT_MAP, SERVER_MAP, DEVICE_MAP, LIST };
+enum kind { TEXT, BOOL, TEXT_MAP, SERVER_MAP, DEVICE_MAP, LIST, TEXT_LIST };
 
 struct key {
     const char *name;
@@ -39,13 +40,15 @@ static const struct key acl_keys[] = {{"name", TEXT, NULL}, {"description", TEXT
 static const struct key zone_keys[] = {{"name", TEXT, NULL}, {"description", TEXT, NULL}, {"config", TEXT_MAP, NULL}, {"project", TEXT, NULL}, {NULL, TEXT, NULL}};
 static const struct key volume_keys[] = {{"name", TEXT, NULL}, {"pool", TEXT, NULL}, {"project", TEXT, NULL}, {"type", TEXT, NULL}, {"content_type", TEXT, NULL},
                                          {"description", TEXT, NULL}, {"config", TEXT_MAP, NULL}, {NULL, TEXT, NULL}};
+static const struct key group_keys[] = {{"name", TEXT, NULL}, {"description", TEXT, NULL}, {"config", TEXT_MAP, NULL}, {"members", TEXT_LIST, NULL}, {NULL, TEXT, NULL}};
 static const struct key member_keys[] = {{"entity", TEXT, NULL}, {"name", TEXT, NULL}, {"key", TEXT, NULL}, {"value", TEXT, NULL}, {"description", TEXT, NULL}, {NULL, TEXT, NULL}};
 static const struct key cluster_keys[] = {{"enabled", BOOL, NULL}, {"server_name", TEXT, NULL}, {"server_address", TEXT, NULL}, {"cluster_address", TEXT, NULL},
                                           {"cluster_certificate", TEXT, NULL}, {"cluster_certificate_path", TEXT, NULL}, {"cluster_password", TEXT, NULL},
                                           {"cluster_token", TEXT, NULL}, {"member_config", LIST, member_keys}, {NULL, TEXT, NULL}};
 static const struct key top_keys[] = {{"config", SERVER_MAP, NULL}, {"storage_pools", LIST, pool_keys}, {"networks", LIST, network_keys},
                                       {"projects", LIST, project_keys}, {"profiles", LIST, profile_keys}, {"network_acls", LIST, acl_keys},
-                                      {"network_zones", LIST, zone_keys}, {"storage_volumes", LIST, volume_keys}, {NULL, TEXT, NULL}};
+                                      {"network_zones", LIST, zone_keys}, {"storage_volumes", LIST, volume_keys},
+                                      {"cluster_groups", LIST, group_keys}, {NULL, TEXT, NULL}};
 
 #define PARSE_PREFIX "Failed to parse the preseed: yaml: unmarshal errors: "
 
@@ -108,7 +111,9 @@ static json_t *read_list(const json_t *value, const struct key *key, const char 
     json_array_foreach((json_t *)value, index, item)
     {
         char *inner = xasprintf("%s%s%s[%zu]", where, *where ? "." : "", key->name, index);
-        json_t *object = read_keys(item, key->items, inner, err);
+        json_t *object = key->kind == TEXT_LIST ? scalar_text(item) : read_keys(item, key->items, inner, err);
+        if (!object && key->kind == TEXT_LIST)
+            wrong_type(err, "", inner, "a string");
         free(inner);
         if (!object) {
             json_decref(list);
@@ -162,6 +167,7 @@ static json_t *read_value(const json_t *value, const struct key *key, const char
     case DEVICE_MAP:
         return read_devices(value, where, key->name, err);
     case LIST:
+    case TEXT_LIST:
         return read_list(value, key, where, err);
     }
     return NULL;
@@ -542,7 +548,7 @@ static int apply_all(struct apply *apply, json_t *preseed, const json_t *cluster
     return status;
 }
 
-int preseed_apply(struct cli *cli, struct covey_client *client, json_t *preseed, struct error *err)
+static int apply_server(struct cli *cli, struct covey_client *client, json_t *preseed, struct error *err)
 {
     json_t *cluster = json_object_get(preseed, "cluster");
     if (!json_is_true(json_object_get(cluster, "enabled")))
@@ -562,6 +568,15 @@ int preseed_apply(struct cli *cli, struct covey_client *client, json_t *preseed,
     json_decref(apply.undo);
     json_decref(apply.late);
     return status;
+}
+
+/* Groups come last, because they need the cluster, which cannot be undone. */
+int preseed_apply(struct cli *cli, struct covey_client *client, json_t *preseed, struct error *err)
+{
+    const json_t *groups = json_object_get(preseed, "cluster_groups");
+    if (preseed_groups_check(groups, err) || apply_server(cli, client, preseed, err))
+        return (int)err->code;
+    return preseed_groups_apply(client, groups, err);
 }
 
 static int default_profile_has_nic(struct covey_client *client, bool *found, struct error *err)

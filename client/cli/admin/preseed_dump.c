@@ -1,5 +1,6 @@
 /* `covey admin init --dump`. The preseed has the sections that LXD prints, and further ones only if the server has the
- * ACLs, zones or volumes that those may refer to. Warnings on standard error name the remaining configuration. */
+ * cluster groups, ACLs, zones or volumes that those may refer to. Warnings on standard error name the remaining
+ * configuration. */
 #include "client/cli/admin/preseed.h"
 
 #include "client/cli/core/remote.h"
@@ -89,6 +90,25 @@ static int add_sections(const struct dump *dump, struct error *err)
         }
     }
     return STATUS_OK;
+}
+
+/* The group "default" exists in every cluster and gets every new member, so it matters only with a configuration. */
+static int add_cluster_groups(const struct dump *dump, struct error *err)
+{
+    if (!dump->clustered) {
+        return STATUS_OK;
+    }
+    json_t *groups = NULL, *one = NULL;
+    const int status = read_list(dump, "ClusterGroups/ListClusterGroups", NULL, "groups", &groups, err);
+    size_t i = 0;
+    json_array_foreach(groups, i, one)
+    {
+        if (!str_eq(json_text(one, "name"), "default") || json_object_size(json_object_get(one, "config")) > 0) {
+            append_to(dump, "cluster_groups", select_fields(one, "config description members name"));
+        }
+    }
+    json_decref(groups);
+    return status;
 }
 
 static bool has_feature(const json_t *project, const char *feature)
@@ -343,9 +363,8 @@ static int warn_of_server(const struct dump *dump, struct error *err)
         }
     }
     if (dump->clustered) {
-        fprintf(stderr,
-                "Warning: the preseed describes one server. It leaves out the cluster's members and groups, and "
-                "the members' own keys of pools and networks, except for this member's parent interfaces\n");
+        fprintf(stderr, "Warning: the preseed describes one server. It leaves out the cluster's members, and "
+                        "the members' own keys of pools and networks, except for this member's parent interfaces\n");
     }
     if (warn_of_objects(dump, &certificates, NULL, "server", "", err) != STATUS_OK) {
         return (int)err->code;
@@ -369,7 +388,8 @@ int preseed_dump(struct covey_client *client, json_t **preseed, struct error *er
     json_decref(server);
     if (add_sections(&dump, err) != STATUS_OK || add_parents(&dump, err) != STATUS_OK ||
         add_zones(&dump, err) != STATUS_OK || add_volumes(&dump, err) != STATUS_OK ||
-        warn_of_contents(&dump, err) != STATUS_OK || warn_of_server(&dump, err) != STATUS_OK) {
+        add_cluster_groups(&dump, err) != STATUS_OK || warn_of_contents(&dump, err) != STATUS_OK ||
+        warn_of_server(&dump, err) != STATUS_OK) {
         json_decref(dump.preseed);
         return (int)err->code;
     }
