@@ -452,6 +452,9 @@ static const struct config_key rows[] = {
      "Standard streams of an application: `unattended` (set for new ones), `pipes`, `terminal` or `console`.",
      CONTAINERS},
     {"oci.uid", &uint32, NULL, KEY_NEXT_START, "User ID of an application. Default: the image's user.", CONTAINERS},
+    {"placement.group", &group_label, NULL, KEY_LIVE,
+     "LXD's name for anti-affinity among the instances with the same value. It provides the defaults of "
+     "`placement.spread` (`member`) and `placement.spread.among`."},
     {"placement.spread", &spread_scope, NULL, KEY_LIVE,
      "Anti-affinity: place instances that have this key on different members (`member`) or in different failure "
      "domains (`failure-domain`)."},

@@ -99,7 +99,6 @@ static const char *find_advice(const struct key_table *table, const char *name)
         {"security.csm", "disk", ROOT_SIZE_ADVICE},
         {"security.csm", "size", ROOT_SIZE_ADVICE},
         {"security.csm", "rootfs", ROOT_SIZE_ADVICE},
-        {"core.https_address", "core.shutdown_action", "use cluster.shutdown_action"},
         {"core.https_address", "instances.migration.stateful",
          "migration.stateful is true by default, and a profile can turn it off"},
         {"security.shifted", "security.shared",

@@ -30,6 +30,7 @@ enum {
     HTTP_PORT = 80,
     CLUSTER_NAME_BYTES_MAX = 100,
     EVACUATION_PARALLELISM_MAX = 16,
+    REBALANCE_BATCH_MAX = 500,        /* the length of one plan */
     SHUTDOWN_EVACUATION_MAX_S = 1200, /* systemd ends a shutdown by force after 30 minutes */
 };
 
@@ -216,6 +217,11 @@ static const struct value_type parallelism = {VALUE_INTEGER, "Value must be betw
                                               .max = EVACUATION_PARALLELISM_MAX};
 static const struct value_type shutdown_action = {VALUE_STRING, "Value must be stop or evacuate",
                                                   .choices = "stop evacuate"};
+static const struct value_type incus_shutdown_action = {VALUE_STRING, "Value must be shutdown or evacuate",
+                                                        .choices = "shutdown evacuate"};
+static const struct value_type rebalance_batch = {VALUE_INTEGER, "Value must be between 1 and 500", .min = 1,
+                                                  .max = REBALANCE_BATCH_MAX};
+static const struct value_type percentage = {VALUE_INTEGER, "Value must be between 0 and 100", .max = 100};
 static const struct value_type shutdown_seconds = {VALUE_INTEGER, "Value must be between 1 and 1200", .min = 1,
                                                    .max = SHUTDOWN_EVACUATION_MAX_S};
 static const struct value_type as_number = {VALUE_INTEGER, "Value must not be negative", .max = UINT32_MAX - 1};
@@ -443,6 +449,17 @@ static const struct config_key server_rows[] = {
     {"cluster.max_voters", &voter_count, "3", KEY_LIVE, "Maximum number of database voters."},
     {"cluster.offline_threshold", &offline_seconds, "20", KEY_LIVE,
      "Seconds without contact after which a member is offline."},
+    {"cluster.rebalance.batch", &rebalance_batch, "1", KEY_LIVE,
+     "Maximum number of instances that one scheduled rebalance moves.", .later = true},
+    {"cluster.rebalance.cooldown", &expiry, "6H", KEY_LIVE,
+     "Time for which scheduled rebalances leave an instance alone after they have tried to move it.", .later = true},
+    {"cluster.rebalance.interval", &server_count, "0", KEY_LIVE,
+     "Minutes between scheduled rebalances, which restart the containers that they move; 0 disables them.",
+     .later = true},
+    {"cluster.rebalance.threshold", &percentage, "20", KEY_LIVE,
+     "Difference between the busiest and the least busy member, in percent, from which a scheduled rebalance moves "
+     "instances.",
+     .later = true},
     {"cluster.reboot_timeout", &server_count, "600", KEY_LIVE,
      "Seconds for which a member's announced reboot is no incident and causes no alert; 0 reports it at once.",
      .later = true},
@@ -481,6 +498,10 @@ static const struct config_key server_rows[] = {
      "Comma-separated hosts that are reached without the proxy."},
     {"core.remote_token_expiry", &expiry, NULL, KEY_LIVE,
      "Lifetime of a client certificate token; unlimited if empty."},
+    {"core.shutdown_action", &incus_shutdown_action, "shutdown", KEY_LIVE,
+     "Incus's name for `cluster.shutdown_action`, with `shutdown` for `stop`. A member evacuates if either key says "
+     "so.",
+     .later = true},
     {"core.shutdown_timeout", &server_count, "5", KEY_LIVE, "Minutes to wait for operations at shutdown."},
     {"core.timezone", &time_zone, "UTC", KEY_LIVE,
      "Time zone of all schedules and dated names: an IANA name, or `host` for the zone of the leader's host.",

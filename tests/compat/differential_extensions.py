@@ -48,10 +48,11 @@ NOT_ANNOUNCED = {
     "Incus's names for the guest API": "restrict_dev_incus dev_incus_events dev_incus_images",
     "other additions": """
         container_syscall_intercept_hugetlbfs image_template_permissions
-        instance_memory_swap_bytes instances_lxcfs_per_instance cluster_rebalance image_import_alias
+        instance_memory_swap_bytes instances_lxcfs_per_instance image_import_alias
         init_preseed_storage_volumes init_preseed_profile_project api_filtering_extended""",
 }
 # covey's own names, those of later LXD and Incus versions, and one that is only a heading in LXD's documentation.
-OWN = {"backup_s3_upload", "network_bridge_overlay", "proxy_priv_drop", "access_management", "acme_eab",
+OWN = {"clustering_groups_config", "init_preseed_cluster_groups", "server_shutdown_action",
+       "backup_s3_upload", "network_bridge_overlay", "proxy_priv_drop", "access_management", "acme_eab",
        "instance_oci", "instance_oci_entrypoint", "oidc_client_secret", "oidc_device_client_id", "oidc_groups_claim",
        "operation_requestor", "custom_volume_sftp", "file_storage_volume", "instance_snapshots_multi_volume"}

@@ -72,7 +72,10 @@ SERVER = {
                    "candid.expiry rbac.api.expiry rbac.expiry cluster.healing_threshold"),
     **each(("2", "-1"), "cluster.evacuation_parallelism cluster.healing_restore_delay "
                         "cluster.shutdown_evacuation_timeout"),
+    **each(("2", "-1"), "cluster.rebalance.batch cluster.rebalance.interval cluster.rebalance.threshold"),
+    "cluster.rebalance.cooldown": ("2H", "soon"),
     "cluster.shutdown_action": ("stop", "halt"),
+    "core.shutdown_action": ("shutdown", "halt"),
     **each(EXPIRY, "cluster.join_token_expiry core.remote_token_expiry"),
     **each(TEXT, "user.note maas.machine maas.api.key candid.domains rbac.agent.username rbac.agent.private_key "
                  "rbac.agent.public_key rbac.api.key network.ovn.integration_bridge"),
@@ -161,7 +164,7 @@ PROFILE = {
                      "security.syscalls.whitelist"),
     **each(TEXT, "environment.NOTE user.note raw.qemu raw.qemu.conf"),
     **each(USER_DATA, "cloud-init.user-data cloud-init.vendor-data"),
-    **each(WORD, "placement.spread.among placement.together"),
+    **each(WORD, "placement.group placement.spread.among placement.together"),
     **each(("1",), "nonesuch user. user.a.b/c environment.a.b environment.lower linux.sysctl.net/ipv4/ip_forward "
                    "limits.kernel.nonesuch limits.hugepages.4MB image.os volatile.base_image"),
     **each(("64",), " ".join(f"limits.kernel.{name}" for name in (

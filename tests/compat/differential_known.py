@@ -52,6 +52,7 @@ DIFFERENCES = {
     "Additional keys": (COVEY_ONLY, [
         r"server (cluster\.healing_threshold|core\.timezone|instances\.[\w.]+)=(?s:.*)",
         r"server cluster\.(evacuation_parallelism|healing_restore_delay|reboot_timeout|shutdown_\w+)=.*",
+        r"server (cluster\.rebalance\.\w+|core\.shutdown_action)=.*",
         r"(server backups\.(concurrency|database\.|target\.|unconfirmed_restore)|volume backups\.).*",
         r"profile (backups\.|placement\.|replica\.|volumes\.|boot\.autorestart|boot\.host_shutdown_action).*",
         r"(profile|volume) protection\.keep_last_contents=.*",

@@ -4,6 +4,7 @@
 #include "rules.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/services/instances/instance.h"
 #include "server/services/placement/candidates.h"
@@ -14,7 +15,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { MEASURE_MS = 1000, USAGE_MS = 3000 };
+enum { MEASURE_MS = 1000, USAGE_MS = 3000, COOLDOWN_BYTES_MAX = 256 };
 
 /* ---- from the database ---- */
 
@@ -34,6 +35,7 @@ struct fleet_loading {
     struct arena *arena;
     struct online_members online;
     struct eligibility *kinds;
+    const char *cooldown;
 };
 
 static const bool *eligible_members(struct sql *sql, struct fleet_loading *in, const struct instance *instance,
@@ -112,6 +114,15 @@ static bool is_movable(const struct instance *instance, const struct spec *bound
            evacuation_decide("", false, bound, remote, &blocking) == EVACUATION_MIGRATE;
 }
 
+static bool is_cooling_down(const struct instance *instance, const char *cooldown)
+{
+    const char *last_move = settings_get(&instance->own.config, REBALANCE_LAST_MOVE_KEY);
+    int64_t moved_s = 0, end_ns = 0;
+    return cooldown != NULL && last_move != NULL &&
+           parse_i64(last_move, 0, INT64_MAX / LAST_MOVE_UNIT_NS, &moved_s) == 0 &&
+           expiry_add(cooldown, moved_s * LAST_MOVE_UNIT_NS, &end_ns) == 0 && time_unix_ns() < end_ns;
+}
+
 /* Leaves the disks whose volumes follow the instance out of *bound, and the members that have their names out of *may.
  */
 static int apply_followers(struct sql *sql, const struct fleet_loading *in, const struct instance *instance,
@@ -165,7 +176,8 @@ static int read_fleet(struct sql *sql, void *ud, struct error *err)
             continue;
         }
         struct sharing sharing = {0};
-        const bool movable = is_movable(&list[i], &bound, &fleet->members[member], remote);
+        const bool movable =
+            is_movable(&list[i], &bound, &fleet->members[member], remote) && !is_cooling_down(&list[i], in->cooldown);
         if (movable && sharing_find_obstacle(sql, &list[i], &sharing, in->arena, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -285,9 +297,21 @@ static void measure_usage(struct fleet *fleet, struct arena *arena)
     }
 }
 
-int fleet_plan(struct fleet *out, struct arena *arena, struct error *err)
+struct fleet_limits fleet_limits_read(bool limited, struct arena *arena)
 {
-    struct fleet_loading in = {.fleet = out, .arena = arena};
+    if (!limited) {
+        return (struct fleet_limits){.balance.moves_max = BALANCE_MOVES_MAX};
+    }
+    char cooldown[COOLDOWN_BYTES_MAX];
+    config_text("cluster.rebalance.cooldown", cooldown, sizeof cooldown);
+    return (struct fleet_limits){.balance = {.moves_max = (size_t)config_int("cluster.rebalance.batch"),
+                                             .threshold = (double)config_int("cluster.rebalance.threshold") / 100},
+                                 .cooldown = arena_strdup(arena, cooldown)};
+}
+
+int fleet_plan(struct fleet *out, const struct fleet_limits *limits, struct arena *arena, struct error *err)
+{
+    struct fleet_loading in = {.fleet = out, .arena = arena, .cooldown = limits->cooldown};
     *out = (struct fleet){0};
     online_members(&in.online, arena);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_fleet, &in, NULL, err);
@@ -297,8 +321,8 @@ int fleet_plan(struct fleet *out, struct arena *arena, struct error *err)
     measure_usage(out, arena);
     out->before = arena_alloc(arena, (out->member_count + 1) * sizeof *out->before);
     memcpy(out->before, out->members, out->member_count * sizeof *out->before);
-    out->move_count =
-        balance_plan(out->members, out->member_count, out->instances, out->instance_count, arena, &out->moves);
+    out->move_count = balance_plan(out->members, out->member_count, out->instances, out->instance_count,
+                                   limits->balance, arena, &out->moves);
     return STATUS_OK;
 }
 
@@ -316,12 +340,11 @@ static double percent(double part, double whole)
     return whole > 0 ? 100 * part / whole : 0;
 }
 
-int get_rebalance_plan(struct rpc_call *call, const Covey__V1__GetRebalancePlanRequest *request,
-                       Covey__V1__RebalancePlan **response, struct error *err, void *ud)
+int fleet_show_plan(const struct fleet_limits *limits, struct arena *arena, Covey__V1__RebalancePlan **plan,
+                    struct error *err)
 {
-    struct arena *arena = rpc_arena(call);
     struct fleet fleet;
-    int status = fleet_plan(&fleet, arena, err);
+    int status = fleet_plan(&fleet, limits, arena, err);
     if (status != STATUS_OK) {
         return status;
     }
@@ -329,7 +352,7 @@ int get_rebalance_plan(struct rpc_call *call, const Covey__V1__GetRebalancePlanR
     covey__v1__rebalance_plan__init(out);
     out->moves = arena_alloc(arena, (fleet.move_count + 1) * sizeof(void *));
     out->members = arena_alloc(arena, (fleet.member_count + 1) * sizeof(void *));
-    out->more = fleet.move_count == BALANCE_MOVES_MAX;
+    out->more = fleet.move_count == limits->balance.moves_max;
     for (size_t i = 0; i < fleet.move_count; i++) {
         const struct balance_move *move = &fleet.moves[i];
         Covey__V1__RebalanceMove *one = arena_alloc(arena, sizeof *one);
@@ -357,6 +380,13 @@ int get_rebalance_plan(struct rpc_call *call, const Covey__V1__GetRebalancePlanR
         one->cpu_after = percent(after->cpus_used, after->cpus);
         out->members[out->n_members++] = one;
     }
-    *response = out;
+    *plan = out;
     return STATUS_OK;
+}
+
+int get_rebalance_plan(struct rpc_call *call, const Covey__V1__GetRebalancePlanRequest *request,
+                       Covey__V1__RebalancePlan **response, struct error *err, void *ud)
+{
+    const struct fleet_limits limits = fleet_limits_read(false, rpc_arena(call));
+    return fleet_show_plan(&limits, rpc_arena(call), response, err);
 }

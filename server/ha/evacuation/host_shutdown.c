@@ -98,11 +98,17 @@ static int evacuate(bool (*is_interrupted)(void), struct arena *arena, struct er
     return error_set(err, STATUS_DEADLINE_EXCEEDED, "cluster.shutdown_evacuation_timeout has passed");
 }
 
-bool host_shutdown_evacuate(struct daemon *daemon, bool (*is_interrupted)(void))
+static bool asks_for_evacuation(const char *key)
 {
     char action[16];
-    config_text("cluster.shutdown_action", action, sizeof action);
-    if (!str_eq(action, "evacuate") || !daemon_clustered(daemon) || cluster_of_one()) {
+    config_text(key, action, sizeof action);
+    return str_eq(action, "evacuate");
+}
+
+bool host_shutdown_evacuate(struct daemon *daemon, bool (*is_interrupted)(void))
+{
+    const bool wanted = asks_for_evacuation("cluster.shutdown_action") || asks_for_evacuation("core.shutdown_action");
+    if (!wanted || !daemon_clustered(daemon) || cluster_of_one()) {
         return true;
     }
     pthread_mutex_lock(&order.lock);

@@ -2,8 +2,10 @@
  * finds in the stored decisions, and then plans again. */
 #include "departure.h"
 #include "fleet.h"
+#include "rebalance_schedule.h"
 #include "server/cluster/members.h"
 #include "sharing.h"
+#include <inttypes.h>
 
 struct planned_move {
     uint64_t from, target; /* `from` is 0 for an interrupted move */
@@ -164,6 +166,7 @@ static int finish_interrupted(struct transfer *transfer, struct error *err)
 /* The state of a run across plans. An instance whose move has failed is not stopped again for a later plan. */
 struct rebalance_state {
     struct transfer transfer;
+    struct fleet_limits limits;
     int64_t *stayed;
     size_t stayed_count, moved;
     bool more; /* the plan reached BALANCE_MOVES_MAX */
@@ -179,6 +182,19 @@ static bool has_stayed(const struct rebalance_state *round, int64_t instance)
     return false;
 }
 
+/* The cooldown begins before the moves, so that an instance whose move fails is not chosen again by every run. */
+static int write_cooldowns(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct planned_moves *moves = ud;
+    const char *now = arena_printf(op_arena(moves->op), "%" PRId64, time_unix_ns() / LAST_MOVE_UNIT_NS);
+    for (size_t i = 0; i < moves->count; i++) {
+        if (config_put(sql, moves->instances[i], REBALANCE_LAST_MOVE_KEY, now, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int execute_plan(struct rebalance_state *round, const struct fleet *fleet, struct error *err)
 {
     struct planned_moves moves = {.op = round->transfer.op};
@@ -188,6 +204,10 @@ static int execute_plan(struct rebalance_state *round, const struct fleet *fleet
         if (!has_stayed(round, instance)) {
             add_move(&moves, instance, fleet->members[move->from].place.id, fleet->members[move->to].place.id);
         }
+    }
+    if (round->limits.cooldown != NULL &&
+        daemon_write(the_daemon, NULL, write_cooldowns, &moves, NULL, NULL, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
     const int status = run_moves(&round->transfer, &moves, err);
     for (size_t i = 0; i < moves.count; i++) {
@@ -205,7 +225,7 @@ static int plan_and_execute(struct rebalance_state *round, struct error *err)
     struct arena arena;
     struct fleet fleet;
     arena_init(&arena);
-    int status = fleet_plan(&fleet, &arena, err);
+    int status = fleet_plan(&fleet, &round->limits, &arena, err);
     round->moved = 0;
     round->more = status == STATUS_OK && fleet.move_count == BALANCE_MOVES_MAX;
     if (status == STATUS_OK) {
@@ -227,10 +247,19 @@ static int rebalance_run(struct op *op, struct error *err)
         finish_interrupted(&round.transfer, err) != STATUS_OK) {
         return (int)err->code;
     }
+    const Covey__V1__RebalanceClusterRequest *request = (const Covey__V1__RebalanceClusterRequest *)op_request(
+        op, &covey__v1__rebalance_cluster_request__descriptor, err);
+    if (request == NULL) {
+        return (int)err->code;
+    }
+    if (request->limited && round.transfer.outcomes.count > 0) { /* an earlier leader has begun the only batch */
+        return transfer_end(&round.transfer, STATUS_OK, err);
+    }
+    round.limits = fleet_limits_read(request->limited, op_arena(op));
     int status = STATUS_OK;
     do {
         status = plan_and_execute(&round, err);
-    } while (status == STATUS_OK && round.more && round.moved > 0);
+    } while (status == STATUS_OK && round.more && round.moved > 0 && !request->limited);
     return transfer_end(&round.transfer, status, err);
 }
 
@@ -258,7 +287,8 @@ static int rebalance_cluster(struct rpc_call *call, const Covey__V1__RebalanceCl
 {
     if (request->dry_run) {
         Covey__V1__RebalancePlan *plan = NULL;
-        if (get_rebalance_plan(call, NULL, &plan, err, NULL) != STATUS_OK) {
+        const struct fleet_limits limits = fleet_limits_read(request->limited, rpc_arena(call));
+        if (fleet_show_plan(&limits, rpc_arena(call), &plan, err) != STATUS_OK) {
             return (int)err->code;
         }
         return op_dry_run(&plan->base, rpc_arena(call), (ProtobufCMessage **)response, err);
@@ -276,4 +306,5 @@ void rebalance_bind(void)
 {
     rpc_bind("covey.v1.Cluster", bindings, sizeof bindings / sizeof *bindings, NULL);
     op_register(&rebalance_kind);
+    rebalance_schedule_register();
 }

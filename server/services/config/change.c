@@ -128,6 +128,21 @@ void server__keep_shown(Google__Protobuf__Struct *config, const json_t *now)
     }
 }
 
+/* A member evacuates if either spelling of the key says so, which would silently void the other's new value. */
+static int check_shutdown_actions(const struct config_change *change, const json_t *now, struct error *err)
+{
+    static const char *const names[] = {"cluster.shutdown_action", "core.shutdown_action"};
+    for (size_t i = 0; i < 2; i++) {
+        const char *value = json_string_value(json_object_get(change->global, names[i])), *other = names[1 - i];
+        const json_t *others = change->replace || json_object_get(change->global, other) != NULL ? change->global : now;
+        if (!str_empty(value) && !str_eq(value, "evacuate") && str_eq(json_string_value(json_object_get(others, other)), "evacuate")) {
+            error_set(err, STATUS_INVALID_ARGUMENT, "cannot set '%s' to '%s': %s is evacuate; unset that key instead", names[i], value, other);
+            return error_field(err, "config.%s", names[i]);
+        }
+    }
+    return STATUS_OK;
+}
+
 int config_change_read(const Google__Protobuf__Struct *config, const json_t *now, bool replace, struct config_change *out, struct error *err)
 {
     const char *first_name = NULL;
@@ -149,7 +164,7 @@ int config_change_read(const Google__Protobuf__Struct *config, const json_t *now
         }
     }
     if (first_name == NULL) {
-        return STATUS_OK;
+        return check_shutdown_actions(out, now, err);
     }
     if (more == 0) {
         error_set(err, STATUS_INVALID_ARGUMENT, "%s", first.text);

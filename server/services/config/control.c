@@ -155,7 +155,8 @@ static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct 
         const bool lacks_0_4 = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_4;
         view_unref(view);
         const bool too_new = (mixed && (bucket_key_is_new(key->name) || str_prefix(key->name, "alerts."))) ||
-                             (lacks_0_4 && str_eq(key->name, "backups.target.*.addressing"));
+                             (lacks_0_4 && (str_eq(key->name, "backups.target.*.addressing") || str_eq(key->name, "core.shutdown_action") ||
+                                            str_prefix(key->name, "cluster.rebalance.")));
         if (too_new && entry->value[0] != '\0') {
             return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, "Cannot set %s until all members are upgraded", entry->key);
         }

@@ -4,6 +4,7 @@
 #include "balance.h"
 
 #include "server/core/base/daemon.h"
+#include <float.h>
 #include <string.h>
 
 enum { FIGURES = 3 }; /* count, memory, CPU: in the order of enum balance_why */
@@ -17,6 +18,7 @@ struct plan {
     size_t member_count;
     struct balance_instance *instances;
     size_t instance_count;
+    struct balance_limits limits;
     struct arena *arena;
     bool *moved;
     struct balance_move *moves;
@@ -193,7 +195,7 @@ static void add_move(struct plan *plan, size_t index, size_t to, enum balance_wh
 /* Moves instances whose rules are broken, or would be satisfied better on another member. */
 static void plan_rule_moves(struct plan *plan)
 {
-    for (size_t i = 0; i < plan->instance_count && plan->move_count < BALANCE_MOVES_MAX; i++) {
+    for (size_t i = 0; i < plan->instance_count && plan->move_count < plan->limits.moves_max; i++) {
         const struct balance_instance *instance = &plan->instances[i];
         if (!instance->movable || !placement_rules_any(&instance->rules)) {
             continue;
@@ -243,6 +245,24 @@ static bool rules_allow(struct plan *plan, const struct balance_instance *instan
            !there->together_forbids;
 }
 
+/* A member that has not reported its memory or CPUs counts only with its instances. */
+static bool reaches_threshold(const struct plan *plan)
+{
+    double low[FIGURES] = {DBL_MAX, DBL_MAX, DBL_MAX}, high[FIGURES] = {0};
+    for (size_t i = 0; i < plan->member_count; i++) {
+        const struct balance_member *member = &plan->members[i];
+        const bool known[FIGURES] = {true, member->memory > 0, member->cpus > 0};
+        double figures[FIGURES];
+        figures_of(member, (double)member->place.instances, member->memory_used, member->cpus_used, 1, figures);
+        for (size_t k = 0; k < FIGURES && takes_part(member); k++) {
+            low[k] = known[k] && figures[k] < low[k] ? figures[k] : low[k];
+            high[k] = figures[k] > high[k] ? figures[k] : high[k];
+        }
+    }
+    const double threshold = plan->limits.threshold;
+    return high[0] - low[0] >= threshold * high[0] || high[1] - low[1] >= threshold || high[2] - low[2] >= threshold;
+}
+
 /* Plans the best move. Returns false if no move gains enough. */
 static bool plan_best_move(struct plan *plan)
 {
@@ -281,20 +301,22 @@ static bool plan_best_move(struct plan *plan)
 }
 
 size_t balance_plan(struct balance_member *members, size_t member_count, struct balance_instance *instances,
-                    size_t instance_count, struct arena *arena, struct balance_move **out)
+                    size_t instance_count, struct balance_limits limits, struct arena *arena, struct balance_move **out)
 {
     struct plan plan = {.members = members,
                         .member_count = member_count,
                         .instances = instances,
                         .instance_count = instance_count,
+                        .limits = limits,
                         .arena = arena};
+    covey_assert(limits.moves_max <= BALANCE_MOVES_MAX);
     plan.moved = arena_alloc(arena, instance_count + 1);
     plan.places = arena_alloc(arena, (member_count + 1) * sizeof *plan.places);
     plan.peers = arena_alloc(arena, (instance_count + 1) * sizeof *plan.peers);
     plan.idle = arena_alloc(arena, (member_count + 1) * sizeof(void *));
     plan.positions = arena_alloc(arena, (member_count + 1) * sizeof *plan.positions);
     plan_rule_moves(&plan);
-    while (plan.move_count < BALANCE_MOVES_MAX && plan_best_move(&plan)) {
+    while (plan.move_count < limits.moves_max && reaches_threshold(&plan) && plan_best_move(&plan)) {
     }
     *out = plan.moves;
     return plan.move_count;

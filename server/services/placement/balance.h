@@ -30,10 +30,18 @@ struct balance_move {
     enum balance_why why; /* the figure that improves most */
 };
 
+struct balance_limits {
+    size_t moves_max; /* at most BALANCE_MOVES_MAX */
+    /* Balancing ends when the members differ by less than this share, from 0 to 1, in each figure: their use of memory
+     * and CPUs, and their instance count relative to the highest one. Broken rules are repaired regardless. */
+    double threshold;
+};
+
 /* Plans moves one after another, at most one for each instance, and updates `members` and `instances` to the resulting
  * state. Differences that are too small to justify a restart remain. The list is in `arena`. */
 size_t balance_plan(struct balance_member *members, size_t member_count, struct balance_instance *instances,
-                    size_t instance_count, struct arena *arena, struct balance_move **out);
+                    size_t instance_count, struct balance_limits limits, struct arena *arena,
+                    struct balance_move **out);
 /* Returns 0 if all members are equal, and more the more they differ. Unavailable members do not count. */
 double balance_unevenness(const struct balance_member *members, size_t count);
 

@@ -15,6 +15,11 @@ void placement_rules_read(const struct settings *expanded, struct placement_rule
 {
     const char *spread = settings_get(expanded, "placement.spread");
     const char *among = settings_get(expanded, "placement.spread.among");
+    const char *group = settings_get(expanded, "placement.group");
+    if (group != NULL) {
+        spread = spread != NULL ? spread : "member";
+        among = among != NULL ? among : group;
+    }
     *out = (struct placement_rules){
         .among = among != NULL ? among : "",
         .spread_strict = config_is_true(expanded, "placement.spread.strict"),

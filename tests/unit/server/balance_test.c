@@ -58,9 +58,38 @@ static size_t below(size_t limit)
     return limit > 0 ? (size_t)random() % limit : 0;
 }
 
+static size_t plan_within(struct fleet *fleet, struct balance_limits limits, struct arena *arena,
+                          struct balance_move **moves)
+{
+    return balance_plan(fleet->members, fleet->member_count, fleet->instances, fleet->instance_count, limits, arena,
+                        moves);
+}
+
 static size_t plan(struct fleet *fleet, struct arena *arena, struct balance_move **moves)
 {
-    return balance_plan(fleet->members, fleet->member_count, fleet->instances, fleet->instance_count, arena, moves);
+    return plan_within(fleet, (struct balance_limits){.moves_max = BALANCE_MOVES_MAX}, arena, moves);
+}
+
+static void limits_end_a_plan(void **state)
+{
+    struct fleet fleet;
+    struct arena arena;
+    struct balance_move *moves = NULL;
+    arena_init(&arena);
+    add_members(&fleet, 2);
+    for (int i = 0; i < 20; i++) {
+        add(&fleet, 0, 0, 0);
+    }
+    assert_int_equal(plan_within(&fleet, (struct balance_limits){3, 0.2}, &arena, &moves), 3);
+    assert_int_equal(plan_within(&fleet, (struct balance_limits){9, 0.2}, &arena, &moves), 6);
+    assert_int_equal(fleet.members[1].place.instances, 9); /* 18 % fewer than 11 */
+    assert_int_equal(plan_within(&fleet, (struct balance_limits){9, 0.2}, &arena, &moves), 0);
+    fleet.members[0].memory_used = 2 * GIB; /* 25 percentage points more */
+    fleet.members[1].memory = 0;
+    assert_int_equal(plan_within(&fleet, (struct balance_limits){9, 0.2}, &arena, &moves), 0);
+    fleet.members[1].memory = 8 * GIB;
+    assert_int_equal(plan_within(&fleet, (struct balance_limits){9, 0.2}, &arena, &moves), 1);
+    arena_clear(&arena);
 }
 
 static void counts_even_out(void **state)
@@ -211,8 +240,9 @@ static void random_fleets(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(counts_even_out),           cmocka_unit_test(memory_evens_out), cmocka_unit_test(who_stays),
-        cmocka_unit_test(broken_rules_are_repaired), cmocka_unit_test(random_fleets),
+        cmocka_unit_test(counts_even_out), cmocka_unit_test(memory_evens_out),
+        cmocka_unit_test(who_stays),       cmocka_unit_test(broken_rules_are_repaired),
+        cmocka_unit_test(random_fleets),   cmocka_unit_test(limits_end_a_plan),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -316,6 +316,13 @@ static void rules_from_settings(void **state)
     assert_true(placement_rules_any(&rules) && rules.spread == DISTANCE_DOMAIN && rules.spread_strict);
     assert_string_equal(rules.among, "");
     assert_null(rules.together);
+    settings_set(&config, "placement.group", "web", &arena);
+    placement_rules_read(&config, &rules);
+    assert_true(rules.spread == DISTANCE_DOMAIN && str_eq(rules.among, "web"));
+    settings_set(&config, "placement.spread", NULL, &arena);
+    settings_set(&config, "placement.spread.among", "own", &arena);
+    placement_rules_read(&config, &rules);
+    assert_true(rules.spread == DISTANCE_MEMBER && str_eq(rules.among, "own"));
     arena_clear(&arena);
 }
 

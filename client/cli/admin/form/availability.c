@@ -42,7 +42,8 @@ int availability_offer(struct form *form, const struct plan *plan, struct availa
         return (int)err->code;
     }
     const bool has_failover = *json_text(config, FAILOVER_THRESHOLD_KEY) != '\0',
-               has_action = *json_text(config, SHUTDOWN_ACTION_KEY) != '\0';
+               has_action = *json_text(config, SHUTDOWN_ACTION_KEY) != '\0' ||
+                            *json_text(config, "core.shutdown_action") != '\0';
     json_decref(config);
     if (!has_failover && reaches(plan, FAILOVER_MEMBERS_MIN)) {
         printf("\nWhen a host has been offline for %d s, its instances with replicas or on Ceph can\n"
