@@ -557,7 +557,7 @@ int rpc_unary(struct rpc_channel *channel, const char *service, const char *name
             if (*response == NULL)
                 rc = waiter.err.code = STATUS_INTERNAL;
             else if (parent_of(options) != NULL)
-                response_warnings__relay(parent_of(options), *response);
+                rpc_relay_warnings(parent_of(options), *response);
         }
         if (rc != STATUS_OK)
             *err = waiter.err;

@@ -73,9 +73,9 @@ void rpc_warn(struct rpc_call *call, const char *fmt, ...)
     free(text);
 }
 
-void response_warnings__relay(struct rpc_call *call, const ProtobufCMessage *response)
+void rpc_relay_warnings(struct rpc_call *call, const ProtobufCMessage *response)
 {
-    if (response->n_unknown_fields > 0) {
+    if (response != NULL && response->n_unknown_fields > 0) {
         pthread_mutex_lock(&call->lock);
         warning_texts_read(&call->warnings, response);
         pthread_mutex_unlock(&call->lock);

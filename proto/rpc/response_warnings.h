@@ -29,11 +29,11 @@ void warning_texts_clear(struct warning_texts *list);
 struct rpc_call;
 /* Adds complete sentences to the response of a server call. A call that fails returns none. Thread: any. */
 void rpc_warn(struct rpc_call *call, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Passes on the warnings of a response that was requested on behalf of `call`. `response` may be NULL. Thread: any. */
+void rpc_relay_warnings(struct rpc_call *call, const ProtobufCMessage *response);
 
 /* ---- for this directory ---- */
 
-/* Passes on the warnings of a response that was requested on behalf of `call`. */
-void response_warnings__relay(struct rpc_call *call, const ProtobufCMessage *response);
 /* Returns `response` (NULL means an empty one), or a shallow copy in the call's arena that has the call's warnings. */
 const ProtobufCMessage *response_warnings__attach(struct rpc_call *call, const ProtobufCMessage *response);
 

@@ -16,18 +16,6 @@
 
 enum { BYTES_PER_GIB = 1 << 30 };
 
-static int create_pool(struct rpc_call *call, const PoolSpec *request, Covey__Internal__V1__PoolResponse **response,
-                       struct error *err, void *ud)
-{
-    return pools__create(ud, request, rpc_arena(call), response, err);
-}
-
-static int delete_pool(struct rpc_call *call, const PoolSpec *request, Covey__V1__Empty **response, struct error *err,
-                       void *ud)
-{
-    return pools__delete(ud, request, err);
-}
-
 /* A loop file is sparse, so its size can exceed what the host's disk could hold. */
 static void warn_of_oversized_loop_file(struct rpc_call *call, const struct host *host, const PoolSpec *spec)
 {
@@ -46,6 +34,22 @@ static void warn_of_oversized_loop_file(struct rpc_call *call, const struct host
         }
     }
     free(path);
+}
+
+static int create_pool(struct rpc_call *call, const PoolSpec *request, Covey__Internal__V1__PoolResponse **response,
+                       struct error *err, void *ud)
+{
+    const int status = pools__create(ud, request, rpc_arena(call), response, err);
+    if (status == STATUS_OK) {
+        warn_of_oversized_loop_file(call, ud, request);
+    }
+    return status;
+}
+
+static int delete_pool(struct rpc_call *call, const PoolSpec *request, Covey__V1__Empty **response, struct error *err,
+                       void *ud)
+{
+    return pools__delete(ud, request, err);
 }
 
 static int update_pool(struct rpc_call *call, const PoolSpec *request, Covey__V1__Empty **response, struct error *err,

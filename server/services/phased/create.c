@@ -337,11 +337,12 @@ static void undo_creation(const struct creation *in)
 }
 
 /* The member that received the request goes first. If it fails, the others are not changed. */
-static int create_on_members(const struct rpc_call *call, struct creation *in, struct error *err)
+static int create_on_members(struct rpc_call *call, struct creation *in, struct error *err)
 {
     const uint64_t asked = member_asked(call);
     size_t first = 0;
     for (size_t i = 0; i < in->count; i++) {
+        in->tasks[i].call = call;
         if (in->tasks[i].member == asked) {
             struct phased_task task = in->tasks[i];
             in->tasks[i] = in->tasks[0];

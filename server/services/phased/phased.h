@@ -31,6 +31,7 @@ struct phased_task { /* one member's part */
     bool made;              /* the database says that the member has created it */
     struct settings local;  /* the member's own keys */
     ProtobufCMessage *spec; /* the request for the member's agent */
+    struct rpc_call *call;  /* only for `make`: the client's call, which takes warnings */
     int status;
     struct error err;
 };

@@ -3,6 +3,7 @@
 #include "pools.h"
 #include "remote.h"
 
+#include "proto/rpc/response_warnings.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/model/spelling.h"
@@ -21,6 +22,7 @@ static int create_on_member(struct phased_task *task, struct settings *found, st
     int status = agent_create_pool(to_agent(task->member, arena, POOL_AGENT_TIMEOUT_MS), spec, &made, err);
     if (status == STATUS_OK) {
         settings_from_map(found, made->config, made->n_config, arena);
+        rpc_relay_warnings(task->call, &made->base);
     }
     return status;
 }

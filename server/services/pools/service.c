@@ -340,16 +340,6 @@ static int require_answers(const struct update *in, struct error *err)
     return STATUS_OK;
 }
 
-static void relay_warnings(struct rpc_call *call, const ProtobufCMessage *response)
-{
-    struct warning_texts warnings = {0};
-    warning_texts_read(&warnings, response);
-    for (size_t i = 0; i < warnings.count; i++) {
-        rpc_warn(call, "%s", warnings.items[i]);
-    }
-    warning_texts_clear(&warnings);
-}
-
 static int put_in_force(struct rpc_call *call, struct update *in, struct error *err)
 {
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_effects, in, NULL, err);
@@ -363,7 +353,7 @@ static int put_in_force(struct rpc_call *call, struct update *in, struct error *
     for (size_t i = 0; i < in->effect_count && status == STATUS_OK; i++) {
         ProtobufCMessage *response = NULL;
         status = agent_call(the_daemon, in->effects[i].member, "UpdatePool", &in->effects[i].spec->base, &response, in->arena, POOL_AGENT_TIMEOUT_MS, err);
-        relay_warnings(call, response);
+        rpc_relay_warnings(call, response);
     }
     return status;
 }
