@@ -68,6 +68,9 @@ int adapters__describe(struct device_view *view, const struct device *device, st
     json_t *part = json_pack("{s:s, s:s, s:o, s:I}", "device", device->name, "kind", adapter_part.name, "nic",
                              nics__identity(nic), "priority", (json_int_t)hardware__priority(device, BOOT_NIC));
     add_choices(view, device, nic, part);
+    if (!devices__flag(device, "connected", true)) {
+        json_object_set_new(part, "disconnected", json_true());
+    }
     json_array_append_new(view->parts, part);
     return hardware__choose_port(view, part, true, err);
 }
@@ -180,6 +183,15 @@ static json_t *describe_card(const json_t *part, const char *id)
     return card;
 }
 
+/* The guest sees the carrier change, and QEMU drops the packets of a disconnected card. */
+static int set_link(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    char id[HARDWARE_ID_BYTES];
+    hardware__id(part, id);
+    return hardware__run(owner, "set_link",
+                         json_pack("{s:s, s:b}", "name", id, "up", !hardware__flag(part, "disconnected")), err);
+}
+
 static int attach_adapter(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     char id[HARDWARE_ID_BYTES];
@@ -189,7 +201,7 @@ static int attach_adapter(const struct part_owner *owner, const json_t *part, st
         return (int)err->code;
     }
     if (plugged) {
-        return STATUS_OK;
+        return hardware__flag(part, "disconnected") ? set_link(owner, part, err) : STATUS_OK;
     }
     if (!hardware__flag(part, "at_start")) {
         remove_back_end(owner, id); /* of an interrupted attempt */
@@ -201,7 +213,7 @@ static int attach_adapter(const struct part_owner *owner, const json_t *part, st
         remove_back_end(owner, id);
         return (int)err->code;
     }
-    return STATUS_OK;
+    return hardware__flag(part, "disconnected") ? set_link(owner, part, err) : STATUS_OK;
 }
 
 static int detach_adapter(const struct part_owner *owner, const json_t *part, struct error *err)
@@ -219,7 +231,10 @@ static int detach_adapter(const struct part_owner *owner, const json_t *part, st
 static int change_adapter(const struct part_owner *owner, const json_t *from, const json_t *to, bool *done,
                           struct error *err)
 {
-    *done = hardware__differ_only_in(from, to, (const char *const[]){"priority", NULL});
+    *done = hardware__differ_only_in(from, to, (const char *const[]){"priority", "disconnected", NULL});
+    if (*done && hardware__flag(from, "disconnected") != hardware__flag(to, "disconnected")) {
+        return set_link(owner, to, err);
+    }
     return STATUS_OK;
 }
 
