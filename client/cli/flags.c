@@ -145,6 +145,7 @@ const struct flag flag_table[] = {
     {"volume-only", "volume-only", 0, NULL, "Omit the volume's snapshots"},
     {"refresh", "refresh", 0, NULL, "Update an existing copy incrementally"},
     {"no-expiry", "no-expiry", 0, NULL, "Ignore snapshots.expiry, so that the snapshot never expires"},
+    {"recreate", "recreate", 0, NULL, "Create an existing pool again on a member whose disk is lost"},
     {"reuse", "reuse", 0, NULL, "Replace an existing snapshot of the same name"},
     {"backup-percent", "percent", 0, "number", "Read only this percentage of the data"},
     {"backup-snapshot", "snapshot", 0, "name", "Read this snapshot in the backup"},

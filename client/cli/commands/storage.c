@@ -57,9 +57,12 @@ int run_storage_create(struct cli *cli, struct error *err)
         return status;
     }
     status = cli_call(cli, client, "StoragePools/CreateStoragePool",
-                      json_pack("{s:s,s:s,s:s,s:o}", "name", name, "driver", cli->argv[1], "description", description ? description : "", "config", config),
+                      json_pack("{s:s,s:s,s:s,s:o,s:b}", "name", name, "driver", cli->argv[1], "description", description ? description : "", "config", config,
+                                "recreate", cli_switch(cli, "recreate")),
                       NULL, err);
-    if (!status && cli_flag(cli, "target"))
+    if (!status && cli_switch(cli, "recreate"))
+        cli_say(cli, "Storage pool %s created again\n", name);
+    else if (!status && cli_flag(cli, "target"))
         cli_say(cli, "Storage pool %s pending on member %s\n", name, cli_flag(cli, "target"));
     else if (!status)
         cli_say(cli, "Storage pool %s created\n", name);

@@ -3,7 +3,7 @@
  "Manage storage pools and volumes", NULL},
 {"storage list", "ls", "[<remote>:]", 0, 1, "format",
  "List storage pools", run_storage_list},
-{"storage create", "", "[<remote>:]<name> <driver> [<key>=<value>...]", 2, -1, "target,description",
+{"storage create", "", "[<remote>:]<name> <driver> [<key>=<value>...]", 2, -1, "target,description,recreate",
  "Create a storage pool", run_storage_create,
  .description = "The driver is dir, btrfs, lvm, zfs or ceph. In a cluster, first define the pool on every member "
                 "with --target, and then create it without --target.",

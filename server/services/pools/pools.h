@@ -38,6 +38,11 @@ Api_StoragePools_DeleteStoragePool pool_delete;
 Api_StoragePools_UpdateStoragePool pool_update;
 /* Sets the function that removes the volumes that no object names from a pool, before the pool is deleted. */
 void pools_emptied_by(void (*fn)(int64_t pool));
+/* CreateStoragePool with `recreate`. Returns like a handler. */
+int pool_recreate(struct rpc_call *call, const struct phased_request *request, struct error *err);
+/* Sets the function that deletes the rows of the copies that a member has lost with its disk. It runs inside a write. */
+typedef int pool_loss_fn(struct sql *sql, int64_t pool, uint64_t member, struct error *err);
+void pools_on_loss(pool_loss_fn *forget);
 /* GetMemberState of covey.v1.Cluster: the load of a member's host and its pools. */
 Api_Cluster_GetMemberState member_load;
 void pool_lifecycle(struct rpc_call *call, const char *action, const char *name);

@@ -1,5 +1,6 @@
 #include "replica_rows.h"
 
+#include "proto/core/cleanup.h"
 #include "replica_parts.h"
 #include "server/model/consistency.h"
 
@@ -120,6 +121,46 @@ int replicas_drop_copy(struct sql *sql, int64_t instance, const char *volume, st
         }
     }
     return replica_parts_drop_orphans(sql, instance, err);
+}
+
+static int uses_pool(struct sql *sql, const struct replica *replica, int64_t pool, struct arena *arena, bool *uses,
+                     struct error *err)
+{
+    struct replica_parts parts = {0};
+    *uses = replica->pool_id == pool;
+    if (*uses) {
+        return STATUS_OK;
+    }
+    if (replica_parts_load(sql, replica->instance, arena, &parts, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < parts.count; i++) {
+        *uses = *uses || (parts.items[i].member == replica->member && parts.items[i].pool_id == pool);
+    }
+    return STATUS_OK;
+}
+
+int replicas_drop_in_pool(struct sql *sql, int64_t pool, uint64_t member, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    struct replica *replicas = NULL;
+    size_t count = 0;
+    arena_init(&arena);
+    if (replicas_load(sql, &(struct replica_filter){.member = member}, &arena, &replicas, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct replica_filter whole = {.instance = replicas[i].instance, .member = member};
+        bool is_lost = false;
+        if (replicas[i].snapshot != 0) {
+            continue; /* it is in the pool of its root */
+        }
+        if (uses_pool(sql, &replicas[i], pool, &arena, &is_lost, err) != STATUS_OK ||
+            (is_lost && replicas_drop(sql, &whole, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
 int replicas_mark(struct sql *sql, const struct replica_filter *filter, enum replica_state state, struct error *err)

@@ -50,6 +50,8 @@ int replicas_load(struct sql *sql, const struct replica_filter *filter, struct a
 int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct error *err);
 /* The same for one copy: of the root, a custom volume or a snapshot. */
 int replicas_drop_copy(struct sql *sql, int64_t instance, const char *volume, struct error *err);
+/* The same for all of a member's replicas that have their root or another part in this pool. */
+int replicas_drop_in_pool(struct sql *sql, int64_t pool, uint64_t member, struct error *err);
 /* Sets the state of those whose state is better. */
 int replicas_mark(struct sql *sql, const struct replica_filter *filter, enum replica_state state, struct error *err);
 /* Replicas whose instance or snapshot no longer exists, and snapshots in another pool than their root's replica. */

@@ -2,6 +2,7 @@
 #include "files.h"
 #include "handlers.h"
 #include "remote.h"
+#include "replica_rows.h"
 #include "server/cluster/noun.h"
 #include "server/services/pools/pools.h"
 #include "snapshots.h"
@@ -26,6 +27,7 @@ static void bind(struct daemon *daemon)
     volume_snapshots_bind();
     volume_files_bind();
     pools_emptied_by(copies_remove_in);
+    pools_on_loss(replicas_drop_in_pool);
     volume_copy_register();
     volume_move_register();
     volume_offer_register();

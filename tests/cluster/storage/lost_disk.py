@@ -1,0 +1,84 @@
+"""A member's part of a pool is created again after the loss of its disk."""
+import os
+import shutil
+
+from harness import Cluster, main, needs_covey, test, wait_until
+from moving import create_pool
+from replicated import SECONDS, create, fails, replicas, shell, wait_for_updates
+
+
+def source(member):
+    return member.rest.get(f"/1.0/storage-pools/data?target={member.name}")["config"]["source"]
+
+
+@test(300)
+def pool_is_recreated_on_a_new_disk():
+    needs_covey("LXD cannot create a member's part of a pool again")
+    cluster = Cluster(2)
+    cluster.import_image()
+    first, second = cluster
+    old, new = (os.path.join(first.test.dir, name) for name in ("old", "new"))
+    os.mkdir(old)
+    first.covey("storage", "create", "data", "dir", "--target", first.name)
+    first.covey("storage", "create", "data", "dir", f"source={old}", "--target", second.name)
+    first.covey("storage", "create", "data", "dir")
+    for member, name in (first, "kept"), (second, "lost"):
+        create(member, name, "--storage", "data", count=1)
+        first.covey("replica", "update", name)
+    first.covey("storage", "volume", "create", "data", "files", "--target", second.name)
+    wait_for_updates(first)
+    before = {name: replicas(first, name) for name in ("kept", "lost")}
+
+    recreate = ("storage", "create", "data", "dir", "--recreate", "--target", second.name)
+    fails(first, "is available on this member", *recreate, f"source={new}")
+    shutil.rmtree(old)
+    fails(first, "Name the member", *recreate[:-2], f"source={new}")
+    fails(first, "Name the new disk", *recreate)
+    fails(first, "doesn't exist", *recreate, f"source={new}")
+    assert source(second) == old and list(replicas(first, "kept")) == [second.name]
+
+    os.mkdir(new)
+    said = first.covey(*recreate, f"source={new}").stderr
+    assert "1 instance and 1 custom volume" in said, said
+    assert source(second) == new
+    assert replicas(first, "kept").get(second.name, {}).get("taken_at") != before["kept"][second.name]["taken_at"]
+
+    def can_be_replicated():
+        """The leader's condition about the pool lasts until the member's next check."""
+        first.rest.get("/1.0/cluster/problems")
+        return first.covey("replica", "update", "kept", check=False).returncode == 0
+    wait_until(can_be_replicated, SECONDS, "a replica on the new disk", every=1)
+    assert list(replicas(first, "kept")) == [second.name]
+
+    for command in ("start", "lost"), ("replica", "update", "lost"):
+        assert first.covey(*command, check=False).returncode != 0, command
+    assert replicas(first, "lost")[first.name]["taken_at"] == before["lost"][first.name]["taken_at"]
+    first.covey("delete", "lost")
+    first.covey("storage", "volume", "delete", "data", "files")
+    first.covey("launch", "busybox", "fresh", "--storage", "data", "--target", second.name)
+    assert shell(first, "fresh", "echo runs") == "runs"
+
+
+@test(300)
+def pool_is_recreated_in_a_new_loop_file():
+    needs_covey("LXD cannot create a pool again")
+    cluster = Cluster(1)
+    cluster.import_image()
+    member = cluster[1]
+    create_pool(cluster, "data", "btrfs")
+    member.covey("init", "busybox", "lost", "--storage", "data")
+    file = source(member)
+    member.expected_down = True
+    member.admin("shutdown", seconds=SECONDS)  # unlike a restart of the daemon, it unmounts the pool
+    wait_until(lambda: not member.alive(), SECONDS, "the end of the daemon")
+    os.unlink(file)
+    member.start()
+    fails(member, "not available", "start", "lost")
+    member.covey("storage", "create", "data", "btrfs", "size=300MiB", "--recreate", "--target", member.name)
+    assert os.path.getsize(file) == 300 << 20
+    member.covey("delete", "lost")
+    member.covey("launch", "busybox", "fresh", "--storage", "data")
+    assert shell(member, "fresh", "echo runs") == "runs"
+
+
+main()
