@@ -10,7 +10,8 @@ install(CODE "
   endforeach()
 ")
 install(FILES systemd/covey.sysusers RENAME covey.conf DESTINATION lib/sysusers.d)
-install(PROGRAMS quickstart make-busybox-image make-debian-image make-vm-image DESTINATION "${CMAKE_INSTALL_DATADIR}/covey")
+install(PROGRAMS quickstart make-busybox-image make-debian-image make-selftest-image make-vm-image
+  DESTINATION "${CMAKE_INSTALL_DATADIR}/covey")
 install(DIRECTORY examples/ DESTINATION share/doc/covey/examples FILES_MATCHING PATTERN "*.yaml")
 install(FILES monitoring/alerts.yml monitoring/dashboard.json DESTINATION "${CMAKE_INSTALL_DATADIR}/covey/monitoring")
 foreach(part guide reference design)

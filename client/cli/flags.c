@@ -208,6 +208,8 @@ const struct flag flag_table[] = {
     {"migrate-skip", "skip", 0, "object", "Leave out an object, named as in the plan (repeatable)"},
     {"keep-existing", "keep-existing", 0, NULL,
      "Use existing projects, profiles and networks even if their settings differ"},
+    {"selftest-images", "images", 0, "directory", "Use images that make-selftest-image has built there"},
+    {"selftest-timeout", "timeout", 0, "seconds", "Time limit of each boot and move (default: 300)"},
     {"migrate-timeout", "timeout", 0, "seconds", "Time that an instance gets to shut down (default: 120)"},
     {"logfile", "logfile", 0, "path", "Write the log to this file"},
     {"daemon-group", "group", 0, "group", "Group that may use the socket"},

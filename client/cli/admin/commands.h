@@ -19,6 +19,7 @@ int run_admin_cluster_backup(struct cli *cli, struct error *err);
 int run_admin_cluster_restore(struct cli *cli, struct error *err);
 int run_admin_activateifneeded(struct cli *cli, struct error *err);
 int run_admin_doctor(struct cli *cli, struct error *err);
+int run_admin_selftest(struct cli *cli, struct error *err);
 int run_admin_recover(struct cli *cli, struct error *err);
 int run_cluster_form(struct cli *cli, struct error *err);
 int run_daemon(struct cli *cli, struct error *err);

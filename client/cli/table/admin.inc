@@ -22,6 +22,15 @@
  "Check all members, and name each problem with its fix", run_admin_doctor,
  .description = "Checks the members and their hosts, instances, replicas, storage pools, networks and "
                 "certificates. The exit status is 1 if there is a problem."},
+{"admin selftest", "", "", 0, 0, "storage,network,selftest-images,selftest-timeout",
+ "Boot, check and move a temporary container and virtual machine on each member", run_admin_selftest,
+ .description = "Builds two small images without an image server, and uses the pool and the network of the default "
+                "profile. Each check has passed, has failed, or was not checked. The report has no secrets, and is "
+                "meant for bug reports. The exit status is 1 if a check has failed, or if nothing could be checked.\n"
+                "Everything is removed at the end, also after Ctrl+C. If the command is killed, the next run removes "
+                "what is left.",
+ .examples = "covey admin selftest > report.txt\n"
+             "covey admin selftest --storage fast --network br1"},
 {"admin recover", "", "", 0, 0, "",
  "Import instances and volumes that are in storage pools but not in the database", run_admin_recover,
  .description = "Use this after the database has been lost or restored from an older backup."},
