@@ -44,11 +44,12 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                          "and volumes that have no other copy.",
                                   .severity = WARNING_HIGH,
                                   .periodic = true},
-    [WARNING_ADDRESS_UNAVAILABLE] = {.check = "address",
-                                     .name = "Address unavailable",
-                                     .fix = "Give the host that address and free the port, or choose another with "
-                                            "\"covey config set --target {member}\".",
-                                     .severity = WARNING_HIGH},
+    [WARNING_ADDRESS_UNAVAILABLE] =
+        {.check = "address",
+         .name = "Address unavailable",
+         .fix = "Give the host that address, and free the port. If it is the address for clients, you can also choose "
+                "another one with \"covey config set core.https_address=ADDRESS{target}\".",
+         .severity = WARNING_HIGH},
     [WARNING_REPLICAS_MISSING] = {.check = "replica-missing",
                                   .name = "Instance lacks replicas",
                                   .fix = "Correct the reported error, and run \"covey replica update {object}\".",
@@ -161,7 +162,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                      .periodic = true},
     [WARNING_STORED_VALUE] = {.check = "stored-value",
                               .name = "Stored value is no longer valid",
-                              .fix = "Correct or unset the named key. For an instance, use \"covey config edit\".",
+                              .fix = "Correct or unset the named key.",
                               .severity = WARNING_LOW},
     [WARNING_PENDING_OPTION] = {.check = "pending-option",
                                 .name = "Option takes effect at the next start",
@@ -171,17 +172,18 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                 .periodic = true},
     [WARNING_INACTIVE_KEYS] = {.check = "inactive-keys",
                                .name = "Stored configuration is inactive",
-                               .fix = "Set the keys again, or unset them, with \"covey config\" or \"covey network\".",
+                               .fix = "Set the keys again, or unset them.",
                                .severity = WARNING_MODERATE},
     [WARNING_MAAS_UNREACHABLE] =
         {.check = "maas",
          .name = "Unable to connect to MAAS",
-         .fix =
-             "Check the MAAS server, and correct maas.api.url, maas.api.key or maas.machine with \"covey config set\".",
+         .fix = "Check the MAAS server. If a setting is wrong, correct it with \"covey config set maas.api.url=URL "
+                "maas.api.key=KEY\", or with \"covey config set maas.machine=NAME{target}\".",
          .severity = WARNING_MODERATE},
     [WARNING_MAAS_DEVICE] = {.check = "maas-device",
                              .name = "MAAS refused a change of a device",
-                             .fix = "Remove the conflict in MAAS, or change the NIC with \"covey config device set\".",
+                             .fix = "Remove the conflict in MAAS, or choose another subnet or address with \"covey "
+                                    "config device set {object} NIC KEY=VALUE\".",
                              .severity = WARNING_MODERATE},
     [WARNING_OVN_UNREACHABLE] = {.check = "ovn",
                                  .name = "Unable to connect to OVN",
@@ -433,11 +435,12 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .name = "Instances share a DNS name",
          .fix = "Rename one of the two instances, or run \"covey move {object} --stateless --target MEMBER\".",
          .severity = WARNING_MODERATE},
-    [WARNING_ZONE_INCOMPLETE] = {.check = "zone",
-                                 .name = "DNS zone leaves out records",
-                                 .fix = "Edit or delete the conflicting record with \"covey network zone record\".",
-                                 .severity = WARNING_MODERATE,
-                                 .names_object = true},
+    [WARNING_ZONE_INCOMPLETE] =
+        {.check = "zone",
+         .name = "DNS zone leaves out records",
+         .fix = "Correct the conflicting record, or remove it with \"covey network zone record delete ZONE RECORD\".",
+         .severity = WARNING_MODERATE,
+         .names_object = true},
     [WARNING_QUORUM] = {.check = "quorum",
                         .name = "Quorum is at risk",
                         .fix =

@@ -4,6 +4,7 @@
 #include "listener.h"
 
 #include "server/agent/system/conditions.h"
+#include "server/core/base/advice.h"
 #include <stdlib.h>
 
 enum { RETRY_MS = 2000 };
@@ -19,9 +20,10 @@ static int open_metrics(const struct daemon *daemon, struct error *err)
 static void *retry_listeners(void *ud)
 {
     struct error missing = ERROR_INIT;
-    const struct condition condition = {.kind = WARNING_ADDRESS_UNAVAILABLE, .cause = missing.text};
+    struct condition condition = {.kind = WARNING_ADDRESS_UNAVAILABLE, .cause = missing.text};
     for (bool first = true; first || background_pause(RETRY_MS); first = false) {
-        if (listener_try(&missing) == STATUS_OK && open_metrics(ud, &missing) == STATUS_OK) {
+        const bool serves_api = listener_try(&missing) == STATUS_OK;
+        if (serves_api && open_metrics(ud, &missing) == STATUS_OK) {
             if (!first) {
                 log_info("listener.found", "text=\"all listen addresses are available\"");
             }
@@ -31,7 +33,12 @@ static void *retry_listeners(void *ud)
         if (first) {
             log_warn("listener.missing", "error=\"%s\" text=\"trying again\"", missing.text);
         }
+        struct arena arena;
+        arena_init(&arena);
+        condition.fix = serves_api ? advice_for_address("core.metrics_address", &arena) : NULL;
         condition_set(&condition);
+        condition.fix = NULL;
+        arena_clear(&arena);
     }
     return NULL;
 }

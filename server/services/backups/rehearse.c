@@ -10,6 +10,7 @@
 #include "server/core/scheduler/self_request.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/oci_rules.h"
+#include "server/model/project_name.h"
 #include "server/model/syntax.h"
 #include "server/services/volumes/admission.h"
 
@@ -61,7 +62,9 @@ static int record_result(struct sql *sql, const struct rehearsal_run *run, const
             .project = project,
             .entity_url = url,
             .message = arena_printf(&arena, "The last rehearsal of its backup in the target %s has failed: %s",
-                                    run->request->backup_target, failure)};
+                                    run->request->backup_target, failure),
+            .fix = arena_printf(&arena, "Correct the reported error, and run \"covey backup rehearse %s %s%s\".",
+                                run->request->backup_target, name, project_option(project, &arena))};
         status = warning_raise(sql, &warning, time_unix_ns(), err);
     } else {
         status = warnings_settle(sql, WARNING_BACKUP_REHEARSAL, url, time_unix_ns(), err);

@@ -5,6 +5,7 @@
 #include "server.h"
 
 #include "server/agent/system/conditions.h"
+#include "server/core/base/advice.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/server_keys.h"
@@ -66,10 +67,10 @@ int server__mark_global(struct sql *sql, const char *key, bool active, struct er
                     "s", marker);
 }
 
-/* The text of the warning about this member's keys or the global ones; "" if all are active. */
-static const char *describe_inactive(bool local, struct arena *arena)
+/* The cause and the fix for this member's keys or the global ones. The cause is "" if all are active. */
+static struct condition describe_inactive(bool local, struct arena *arena)
 {
-    const char *names = NULL;
+    const char *names = NULL, *removals = "";
     for (size_t i = 0; i < server_keys.count; i++) {
         const struct config_key *key = &server_keys.keys[i];
         if (key->local != local || !server_key_was_ignored(key->name)) {
@@ -79,22 +80,30 @@ static const char *describe_inactive(bool local, struct arena *arena)
         const char *value = server__stored_value(key, &active, arena);
         if (!active && !str_empty(value) && !str_eq(value, key->fallback)) {
             names = names == NULL ? key->name : arena_printf(arena, "%s, %s", names, key->name);
+            removals = arena_printf(arena, "%s %s=", removals, key->name);
         }
     }
     if (names == NULL) {
-        return "";
+        return (struct condition){.kind = WARNING_INACTIVE_KEYS, .cause = ""};
     }
-    return arena_printf(arena,
-                        "An earlier version stored these keys without effect, and they stay inactive until they are "
-                        "set again: %s. Use \"covey config set\"; with lxc or incus, unset the key first",
-                        names);
+    const char *target = local ? advice_own_target(arena) : "";
+    return (struct condition){
+        .kind = WARNING_INACTIVE_KEYS,
+        .cause = arena_printf(arena,
+                              "An earlier version stored these keys without effect, and they stay inactive until they "
+                              "are set again: %s. Use \"covey config set\"; with lxc or incus, unset the key first",
+                              names),
+        .fix = arena_printf(arena,
+                            "To use a key, set it again with \"covey config set KEY=VALUE%s\". If you need none of "
+                            "the keys, remove them with \"covey config set%s%s\".",
+                            target, removals, target)};
 }
 
 void server__review_local_inactive(void)
 {
     struct arena arena;
     arena_init(&arena);
-    const struct condition inactive = {.kind = WARNING_INACTIVE_KEYS, .cause = describe_inactive(true, &arena)};
+    const struct condition inactive = describe_inactive(true, &arena);
     conditions_replace(inactive.kind, false, &inactive, str_empty(inactive.cause) ? 0 : 1);
     arena_clear(&arena);
 }
@@ -118,7 +127,8 @@ static void review_global(void)
 {
     struct arena arena;
     arena_init(&arena);
-    const struct warning warning = {.kind = WARNING_INACTIVE_KEYS, .message = describe_inactive(false, &arena)};
+    const struct condition inactive = describe_inactive(false, &arena);
+    const struct warning warning = {.kind = inactive.kind, .message = inactive.cause, .fix = inactive.fix};
     bool raised = false;
     if (!str_empty(warning.message)) {
         warnings_raise(the_daemon, &warning);

@@ -3,6 +3,7 @@
 #include "server.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/noun.h"
+#include "server/core/base/advice.h"
 #include "server/services/config/watch.h"
 #include "sync.h"
 
@@ -61,8 +62,12 @@ static void *supervise(void *ud)
 {
     for (bool running = true;; running = background_pause(RETRY_MS)) {
         struct error err = ERROR_INIT;
-        const struct condition condition = {
-            .kind = WARNING_ADDRESS_UNAVAILABLE, .object = CONDITION_ZONES, .cause = err.text};
+        struct arena arena;
+        arena_init(&arena);
+        const struct condition condition = {.kind = WARNING_ADDRESS_UNAVAILABLE,
+                                            .object = CONDITION_ZONES,
+                                            .cause = err.text,
+                                            .fix = advice_for_address(ADDRESS_KEY, &arena)};
         pthread_mutex_lock(&listening.lock);
         if ((listening.server == NULL || !running) && listen_on(listening.wanted, &err) != STATUS_OK) {
             condition_set(&condition);
@@ -71,6 +76,7 @@ static void *supervise(void *ud)
         }
         const bool needed = listening.supervised = running && listening.wanted != NULL;
         pthread_mutex_unlock(&listening.lock);
+        arena_clear(&arena);
         if (!needed) {
             return NULL;
         }

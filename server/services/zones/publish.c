@@ -3,6 +3,7 @@
 
 #include "content.h"
 #include "server/agent/system/conditions.h"
+#include "server/model/project_name.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -15,7 +16,7 @@ struct edition {
     int64_t zone, serial;
     char digest[65];
     uint64_t term, revision; /* of the database from which it was built */
-    char *name;
+    char *name, *project;
     struct buf content;
     struct zone_omissions omissions;
     bool used;
@@ -91,6 +92,7 @@ static void drop_edition(struct edition *edition)
     HASH_DEL(published.editions, edition);
     buf_free(&edition->content);
     free(edition->name);
+    free(edition->project);
     free(edition);
 }
 
@@ -110,6 +112,7 @@ static struct edition *keep_edition(struct draft *draft)
     edition = xmalloc(sizeof *edition);
     *edition = draft->edition;
     edition->name = xstrdup(draft->row.name);
+    edition->project = xstrdup(draft->row.project);
     draft->edition.content = (struct buf){0};
     HASH_ADD(hh, published.editions, zone, sizeof edition->zone, edition);
     return edition;
@@ -171,6 +174,7 @@ static void report_omissions(void)
         if (omissions->count == 0) {
             continue;
         }
+        const char *project = project_option(edition->project, &arena);
         list = arena_grow(&arena, list, count, sizeof *list);
         list[count++] = (struct condition){
             .kind = WARNING_ZONE_INCOMPLETE,
@@ -181,8 +185,11 @@ static void report_omissions(void)
                 arena_printf(&arena, "Zone %s leaves out %zu record%s, beginning with %s, because %s", edition->name,
                              omissions->count, omissions->count == 1 ? "" : "s", omissions->name, omissions->rule),
             .fix = arena_printf(
-                &arena, "Edit or delete the conflicting record; \"covey network zone record list %s\" shows them.",
-                edition->name)};
+                &arena,
+                "Find the conflicting record with \"covey network zone record list %s%s\". Correct it with \"covey "
+                "network zone record edit %s RECORD%s\", or remove it with \"covey network zone record delete %s "
+                "RECORD%s\".",
+                edition->name, project, edition->name, project, edition->name, project)};
     }
     conditions_replace(WARNING_ZONE_INCOMPLETE, true, list, count);
     arena_clear(&arena);

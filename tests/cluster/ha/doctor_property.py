@@ -56,10 +56,8 @@ def every_condition_has_a_fault_and_a_row_in_the_manual():
     assert not without, f"kinds without a fault, or faults without a kind: {sorted(without)}"
 
 
-# These commands only show something, or need a value that the administrator must choose.
+# These commands only show something.
 SHOWS = re.compile(r"\b(list|show|info|console)\b")
-OPEN_ENDED = {"config", "network", "config edit", "config set", "config set --target {member}", "config device set",
-              "network zone record"}
 
 
 @test(60)
@@ -69,7 +67,7 @@ def every_condition_with_a_command_has_a_test_that_follows_it():
     kinds = re.findall(r'\.check = "([^"]+)"(.*?)\.severity', read("server/model/conditions.c"), re.S)
     for check, fields in kinds:
         fix = re.sub(r'(?<!\\)"\s+"', "", fields.partition("CONDITION_LAST_RESORT")[0])
-        if any(not SHOWS.search(one) and one not in OPEN_ENDED for one in re.findall(r'\\"covey (.+?)\\"', fix)):
+        if any(not SHOWS.search(one) for one in re.findall(r'\\"covey (.+?)\\"', fix)):
             remedied.add(check)
     followed = {check for path in pathlib.Path(ROOT, "tests").glob("c*/**/*.py")
                 for checks in re.findall(r'\bends=("[a-z-]+"|\([^)]+\))', path.read_text(encoding="utf-8"))

@@ -9,6 +9,7 @@
 #include "server/core/base/quota.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/project_name.h"
 #include "server/services/instances/policy/restricted.h"
 #include "server/services/volumes/admission.h"
 #include <stdatomic.h>
@@ -27,6 +28,7 @@ struct audit {
     struct arena arena;
     struct settings found;    /* URL → message */
     struct settings projects; /* URL → project */
+    struct settings fixes;    /* URL → fix, of instances and profiles */
     struct settings stored;   /* URL → message, of warnings that are not resolved */
     struct warning *writes;   /* a message raises, NULL resolves */
     size_t write_count, written;
@@ -103,6 +105,39 @@ static void add_finding(struct audit *audit, const char *url, const char *projec
     settings_set(&audit->projects, url, project, &audit->arena);
 }
 
+/* Returns a key that is invalid whatever the other keys are, or NULL. A key that a shell would need quoted, or that
+ * covey maintains, is not returned. */
+static const char *find_invalid_key(const struct settings *config, bool profile)
+{
+    static const struct settings none;
+    for (size_t i = 0; i < config->count; i++) {
+        const struct settings one = {.items = &config->items[i], .count = 1};
+        const char *key = config->items[i].key;
+        const bool is_plain = key[strspn(key, "abcdefghijklmnopqrstuvwxyz0123456789._")] == '\0';
+        struct error refusal = ERROR_INIT;
+        if (is_plain && !str_prefix(key, "volatile.") &&
+            (config_check(&one, profile, &refusal) != STATUS_OK ||
+             config_check_new(&none, &one, &refusal) != STATUS_OK)) {
+            return key;
+        }
+    }
+    return NULL;
+}
+
+static const char *advise(const struct restricted_subject *subject, const struct settings *own, struct arena *arena)
+{
+    const char *command = subject->profile ? "profile" : "config", *key = find_invalid_key(own, subject->profile);
+    const char *name = project_word(subject->name, arena), *project = project_option(subject->project, arena);
+    if (key == NULL) {
+        return arena_printf(arena, "Correct the named setting with \"covey %s edit %s%s\"%s.", command, name, project,
+                            subject->profile ? "" : ", or in the profile that has it");
+    }
+    return arena_printf(arena,
+                        "Correct the value with \"covey %s set %s %s=VALUE%s\", or remove it with \"covey %s unset %s "
+                        "%s%s\".",
+                        command, name, key, project, command, name, key, project);
+}
+
 static int audit_instances(struct sql *sql, struct audit *audit, struct error *err)
 {
     struct instance *list = NULL;
@@ -116,8 +151,10 @@ static int audit_instances(struct sql *sql, struct audit *audit, struct error *e
             (check_instance(sql, &list[i], &audit->arena, &refusal) != STATUS_OK ||
              instance_check_new_addresses(sql, &list[i], NULL, &list[i].expanded.devices, &audit->arena, &refusal) !=
                  STATUS_OK)) {
-            add_finding(audit, instance_url(&audit->arena, "instances", list[i].project, list[i].name), list[i].project,
-                        &refusal);
+            const struct restricted_subject subject = {.name = list[i].name, .project = list[i].project};
+            const char *url = instance_url(&audit->arena, "instances", subject.project, subject.name);
+            add_finding(audit, url, subject.project, &refusal);
+            settings_set(&audit->fixes, url, advise(&subject, &list[i].own.config, &audit->arena), &audit->arena);
         }
     }
     return STATUS_OK;
@@ -138,8 +175,9 @@ static int audit_profiles(struct sql *sql, struct audit *audit, struct error *er
         if (spec_load(sql, "profile", sql_int(s, 0), &spec, &audit->arena, &refusal) != STATUS_OK ||
             restrictions_load(sql, sql_int(s, 2), &rules, &audit->arena, &refusal) != STATUS_OK ||
             check_values(&subject, &spec, &spec, &refusal) != STATUS_OK) {
-            add_finding(audit, instance_url(&audit->arena, "profiles", subject.project, subject.name), subject.project,
-                        &refusal);
+            const char *url = instance_url(&audit->arena, "profiles", subject.project, subject.name);
+            add_finding(audit, url, subject.project, &refusal);
+            settings_set(&audit->fixes, url, advise(&subject, &spec.config, &audit->arena), &audit->arena);
         }
     }
     return sql_done(s, err);
@@ -200,7 +238,8 @@ static void add_write(struct audit *audit, const char *url, const char *message)
     audit->writes[audit->write_count++] = (struct warning){.kind = WARNING_STORED_VALUE,
                                                            .project = settings_get(&audit->projects, url),
                                                            .entity_url = url,
-                                                           .message = message};
+                                                           .message = message,
+                                                           .fix = settings_get(&audit->fixes, url)};
 }
 
 static int write_warnings(struct sql *sql, void *ud, struct buf *result, struct error *err)

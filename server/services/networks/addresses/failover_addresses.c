@@ -109,7 +109,7 @@ static int check_new_address(struct sql *sql, const struct stored_network *netwo
     }
     const char *own = settings_get(&network->config, address.family == AF_INET ? "ipv4.address" : "ipv6.address");
     if (own != NULL && subnet_parse(own, &subnet) == 0 && subnet_contains(&subnet, &address)) {
-        return refuse(next->address, "is in the overlay's subnet, and not on the hosts' link", err);
+        return refuse(next->address, "is in the overlay's subnet, and not in the hosts' LAN", err);
     }
     if (subnet_parse("fe80::/10", &subnet) == 0 && subnet_contains(&subnet, &address)) {
         return refuse(next->address, "is a link-local address", err);

@@ -100,13 +100,13 @@ def stored_state_is_unusable(cluster):
     leader.admin("shutdown")
     wait_until(lambda: not leader.alive(), SECONDS, "the end of the leader")
     leader.start()
-    *_, autostart = yield (Finding("stored-value", "snapshots.pattern", url="/1.0/profiles/old"),
-                           Finding("inactive-keys", "network.ovn.integration_bridge"),
-                           Finding("autostart", shared, url="/1.0/instances/boots"))
+    value, keys, autostart = yield (Finding("stored-value", "snapshots.pattern", url="/1.0/profiles/old"),
+                                    Finding("inactive-keys", "network.ovn.integration_bridge"),
+                                    Finding("autostart", shared, url="/1.0/instances/boots"))
     os.mkdir(shared)
     run_fix(first, autostart, ends="autostart")
-    first.covey("profile", "unset", "old", "snapshots.pattern")
-    first.covey("config", "unset", "network.ovn.integration_bridge")
+    run_fix(first, value, ends="stored-value")
+    run_fix(first, keys, ends="inactive-keys")
     yield
     first.covey("delete", "--force", "boots")
     first.covey("profile", "delete", "old")

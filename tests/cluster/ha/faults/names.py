@@ -69,12 +69,12 @@ def names_on_a_bridge(cluster):
     member.covey("config", "set", f"core.dns_address={member.host}:8853")
     member.admin("sql", "global", "INSERT INTO maas_inactive_keys SELECT id, 'maas.subnet.ipv4' FROM networks"
                  " WHERE name = 'names0'")  # as the upgrade from an earlier version does
-    conflict, *_ = yield (Finding("name-conflict", "DNS name", member=member, url="/1.0/instances/twin?project=names"),
-                          Finding("zone", "names0.gw.faults.test", "DNAME"),
-                          Finding("inactive-keys", "maas.subnet.ipv4"))
+    conflict, omission, keys = yield (
+        Finding("name-conflict", "DNS name", member=member, url="/1.0/instances/twin?project=names"),
+        Finding("zone", "names0.gw.faults.test", "DNAME"), Finding("inactive-keys", "maas.subnet.ipv4"))
     run_fix(member, conflict, ends="name-conflict", MEMBER=cluster[2].name)
-    member.rest.delete(f"{zone}/records/gw")
-    member.covey("network", "unset", "names0", "maas.subnet.ipv4")
+    run_fix(member, omission, ends="zone", RECORD="gw")
+    run_fix(member, keys, ends="inactive-keys")
     yield
     member.covey("config", "unset", "core.dns_address")
     member.rest.delete("/1.0/projects/names?force=1")
