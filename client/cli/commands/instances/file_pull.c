@@ -6,6 +6,7 @@
 #include "client/cli/core/file_transfer.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/signals.h"
+#include "proto/core/hint.h"
 
 #include "covey/v1/image.pb-c.h"
 #include <errno.h>
@@ -288,6 +289,34 @@ static int find_target(struct cli *cli, const char *target, bool several, bool *
     return status;
 }
 
+/* For a path that was not found: "web/snap0/etc/hosts" looks like the way to a file of the snapshot web/snap0. */
+static void hint_at_snapshot(struct cli *cli, const struct file_place *place, struct error *err)
+{
+    const char *snapshot = place->path + 1;
+    const size_t length = strcspn(snapshot, "/");
+    json_t *request = NULL;
+    if (length == 0) {
+        return;
+    }
+    if (cli->pool != NULL) {
+        request = json_pack("{s:s, s:s, s:s, s:s%}", "pool", cli->pool, "type", "custom", "volume", place->name, "name",
+                            snapshot, length);
+    } else {
+        request = json_pack("{s:s, s:s%}", "instance", place->name, "name", snapshot, length);
+    }
+    const char *method =
+        cli->pool != NULL ? "StorageVolumes/GetStorageVolumeSnapshot" : "Instances/GetInstanceSnapshot";
+    if (request == NULL || cli_call(cli, place->client, method, request, NULL, ERROR_IGNORED) != STATUS_OK) {
+        return;
+    }
+    char *source = xasprintf("%s/%.*s", place->name, (int)length, snapshot);
+    char *copy = cli->pool != NULL ? xasprintf("storage volume copy %s/%s %s/NEW-NAME", cli->pool, source, cli->pool)
+                                   : xasprintf("copy %s NEW-NAME", source);
+    error_hint(err, "%s is a snapshot: run \"covey %s\", and pull the file from that copy", source, copy);
+    free(copy);
+    free(source);
+}
+
 int run_file_pull(struct cli *cli, struct error *err)
 {
     const int sources = cli->argc - 1;
@@ -303,6 +332,9 @@ int run_file_pull(struct cli *cli, struct error *err)
         status = file_place_parse(cli, cli->argv[i], &place, err);
         if (status == STATUS_OK) {
             status = recursive ? pull_whole(cli, &place, target, err) : pull_one(cli, &place, target, folder, err);
+            if (status == STATUS_NOT_FOUND) {
+                hint_at_snapshot(cli, &place, err);
+            }
         }
         file_place_clear(&place);
     }
