@@ -36,14 +36,15 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .fix =
              "Repair the network's interfaces and programs on {member}; \"journalctl -u covey\" there has the details.",
          .severity = WARNING_HIGH},
-    [WARNING_POOL_UNAVAILABLE] = {.check = "pool-unavailable",
-                                  .name = "Storage pool unavailable",
-                                  .fix = "Attach and mount the source that \"covey storage show {name} --target "
-                                         "{member}\" names. " CONDITION_LAST_RESORT
-                                         "If the disk is lost for good, replace the member. That deletes its instances "
-                                         "and volumes that have no other copy.",
-                                  .severity = WARNING_HIGH,
-                                  .periodic = true},
+    [WARNING_POOL_UNAVAILABLE] =
+        {.check = "pool-unavailable",
+         .name = "Storage pool unavailable",
+         .fix = "Attach and mount the source that \"covey storage show {name} --target "
+                "{member}\" names. " CONDITION_LAST_RESORT
+                "If the disk is lost for good, run \"covey storage create {name} DRIVER source=NEW-DISK{target} "
+                "--recreate\". The instances and volumes that were on it must then be restored from their copies.",
+         .severity = WARNING_HIGH,
+         .periodic = true},
     [WARNING_ADDRESS_UNAVAILABLE] =
         {.check = "address",
          .name = "Address unavailable",

@@ -125,6 +125,9 @@ int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest
     if (source != NULL) {
         settings_set(&in.local, "volatile.initial_source", source, arena);
     }
+    if (request->recreate) {
+        return pool_recreate(call, &in, err);
+    }
     if (pool_driver_remote(request->driver) && in.target == 0 && add_ceph_id(&in, arena, err) != STATUS_OK) {
         return err->code;
     }
