@@ -29,8 +29,8 @@ OTHERS = """acknowledge activateifneeded add add-cephfs add-certificate assign a
     edit enable evacuate exec export expose form generate-certificate import init launch manpage
     migrate-from monitor mount move override pause promote protect proxy prune publish push rebalance
     rebuild recover recover-from-quorum-loss refresh rehearse remove remove-host remove-raft-node rename
-    renew replace rescue restart restore restore-cluster resume revoke revoke-token rpc set set-address
-    set-default set-property set-url shell shutdown snapshot start stop switch test try-scriptlet ui unblock
+    renew replace rescue restart restore restore-cluster resume revoke revoke-token rpc selftest set
+    set-address set-default set-property set-url shell shutdown snapshot start stop switch test try-scriptlet ui unblock
     unexpose unprotect unset unset-property update update-certificate verify wait webui""".split()
 
 # The arguments of reading commands; the default is none. {instance}, {volume} and {member} are replaced once with an
