@@ -19,6 +19,7 @@ import time
 
 import harness
 import leftovers
+from background import wait_for_background
 from forming import Form, write_preseed
 from guide_blocks import blocks
 from harness import ROOT, Skip, program, wait_until
@@ -358,6 +359,15 @@ def problems(member):
 def doctor(member):
     """What the doctor says about Ceph."""
     return " ".join(f"{one['description']} {one['fix']}" for one in problems(member) if one["check"] == "ceph")
+
+
+def current_doctor(lab):
+    """Like doctor(), but from a check that began after this call. The doctor itself shows its previous report if the
+    check takes more than 10 s."""
+    leader = lab.leader()
+    problems(leader)
+    wait_for_background(leader, "ceph-health")
+    return doctor(lab[1])
 
 
 def obstacles(member):

@@ -293,6 +293,25 @@ static void plan_disk(struct draft *draft, const Covey__V1__CephNewDisk *wish)
 
 /* ---- removals ---- */
 
+/* Advice from before a member's removal has the name that it had then. Returns 0 unless exactly one host fits. */
+static uint64_t find_former_member(const struct ceph_planning *in, const char *name)
+{
+    const struct ceph_state *state = in->state;
+    uint64_t found = 0;
+    for (size_t i = 0; i < state->osd_count + state->monitor_count; i++) {
+        const char *host = i < state->osd_count ? state->osds[i].host : state->monitors[i - state->osd_count].name;
+        const uint64_t member = ceph_host_member(host);
+        if (ceph_hosts_find(&in->hosts, member) != NULL || !str_eq(host, ceph_host_name(name, member, in->arena))) {
+            continue;
+        }
+        if (found != 0 && found != member) {
+            return 0;
+        }
+        found = member;
+    }
+    return found;
+}
+
 static uint64_t find_leaving_member(const struct ceph_planning *in)
 {
     const char *name = in->change->remove_host;
@@ -306,7 +325,7 @@ static uint64_t find_leaving_member(const struct ceph_planning *in)
         }
     }
     const struct ceph_monitor *monitor = ceph_state_find_monitor(in->state, ceph_host_member(name));
-    return monitor != NULL && str_eq(monitor->name, name) ? monitor->member : 0;
+    return monitor != NULL && str_eq(monitor->name, name) ? monitor->member : find_former_member(in, name);
 }
 
 static void mark_removals(struct draft *draft)
@@ -314,7 +333,8 @@ static void mark_removals(struct draft *draft)
     const struct ceph_planning *in = draft->in;
     const struct ceph_state *state = in->state;
     if (!str_empty(in->change->remove_host) && (in->task->leaving_member = find_leaving_member(in)) == 0) {
-        add_problem(draft, "Neither the cluster nor Ceph has a host \"%.64s\"", in->change->remove_host);
+        add_problem(draft, "Neither the cluster nor Ceph has a host \"%.64s\"; \"covey ceph status\" lists them",
+                    in->change->remove_host);
     } else if (in->task->leaving_member != 0 && !ceph_has_daemons(state, in->task->leaving_member)) {
         add_step(draft, "Ceph has no daemons on %s; delete any that are left there.", in->change->remove_host);
     }

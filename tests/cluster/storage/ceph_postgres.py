@@ -9,7 +9,7 @@ import threading
 import time
 
 import harness
-from ceph_hosts import (SECONDS, CephHosts, change, doctor, obstacles, osds, problems, status, stored_markers,
+from ceph_hosts import (SECONDS, CephHosts, change, current_doctor, obstacles, osds, problems, status, stored_markers,
                         wait_for_state)
 from harness import RestError, main, test, wait_until
 from host_cluster import run_inside
@@ -240,7 +240,7 @@ def host_loses_power_and_is_replaced(lab):
     assert location(lab[1]) != "node2"
     change(lab[1], "remove-host", "node2", "--yes")
     lab[1].covey("cluster", "remove", "node2", "--force", "--yes", seconds=SECONDS)
-    assert "cannot survive the loss of a host" in doctor(lab[1])
+    assert "cannot survive the loss of a host" in current_doctor(lab)
     lab.client.check()
     lab[2].reinstall()
     lab.form_with_ceph([lab[2]], wipe=True)

@@ -5,8 +5,8 @@ import re
 
 import crashes
 from browser import run_script
-from ceph_hosts import (SECONDS, CephHosts, change, debian13_packages, doctor, follow_manual, obstacles, osds,
-                        run_as_root, status, wait_for_state)
+from ceph_hosts import (SECONDS, CephHosts, change, current_doctor, debian13_packages, doctor, follow_manual,
+                        obstacles, osds, run_as_root, status, wait_for_state)
 from forming import state, unattended
 from harness import Cluster, main, needs_covey, refused, test, wait_until
 from host_cluster import run_inside
@@ -288,9 +288,9 @@ def dead_host_is_replaced(lab):
     lab[1].covey("start", "c2", check=False, seconds=SECONDS)  # it may run already
     assert run_inside(lab[1], "c2", "cat /last") == "synced\n"
     lab[1].covey("delete", "c2", "--force")
-    name = re.search(r"covey ceph remove-host ([\w-]+)", doctor(lab[1])).group(1)
+    name = re.search(r"covey ceph remove-host ([\w-]+)", current_doctor(lab)).group(1)
     change(lab[1], "remove-host", name, "--yes")
-    assert "cannot survive the loss of a host" in doctor(lab[1])
+    assert "cannot survive the loss of a host" in current_doctor(lab)
     write_and_check(lab)
     is_refused(lab[1], "contains data (ceph_bluestore)", "ceph", "add", "renamed=/dev/sdb")
     change(lab[1], "add", "renamed=/dev/sdb", "--wipe", stdin="yes\n")

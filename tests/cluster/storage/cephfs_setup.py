@@ -1,5 +1,6 @@
 """CephFS on the Ceph that covey sets up."""
-from ceph_hosts import SECONDS, CephHosts, change, debian13_packages, doctor, obstacles, status, wait_for_state
+from ceph_hosts import (SECONDS, CephHosts, change, current_doctor, debian13_packages, doctor, obstacles, status,
+                        wait_for_state)
 from guide_blocks import blocks, follows_guide, take
 from harness import main, program, test, wait_until
 from host_cluster import run_inside
@@ -31,8 +32,9 @@ def manual_is_followed(lab):
     append_and_read(lab, "web1", "web2")
     wait_for_state(lab[1], "Healthy")
     wait_until(lambda: sorted(servers(lab[1]).values()) == ["Active", "Standby", "Standby"], 90,
-               "the metadata servers", every=3)  # a busy Ceph may not answer one query in time
-    assert doctor(lab[1]) == "" and "Standby" in change(lab[1], "status")
+               "the metadata servers", every=3)
+    assert current_doctor(lab) == ""
+    assert "Standby" in change(lab[1], "status")
     wait_until(lambda: obstacles(lab[1]) == [], 90, "the cluster to be ready for maintenance", every=2)
     pools = {one["pool_name"]: (one["size"], one["min_size"]) for one in lab[1].ceph("osd", "dump")["pools"]}
     assert pools["cephfs-data"] == pools["cephfs-metadata"] == (3, 2), pools

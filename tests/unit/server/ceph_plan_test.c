@@ -270,6 +270,13 @@ static void hosts_hand_over_their_monitor(void **state)
     f.change.remove_host = "node1-m1";
     expect(NULL);
     assert_int_equal(f.planning.task->leaving_member, 1);
+
+    f.change.remove_host = "node1";
+    f.hosts[0].name = "renamed";
+    expect("Neither the cluster nor Ceph");
+    f.hosts[0].id = 9; /* the member has been removed, and another has joined */
+    expect(NULL);
+    assert_int_equal(f.planning.task->leaving_member, 1);
 }
 
 static void losses_are_counted(void **state)
