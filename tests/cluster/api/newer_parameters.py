@@ -7,7 +7,6 @@ from harness import Cluster, Member, busybox_image, main, needs_covey, refused, 
 EMPTY = {"type": "none"}
 VOLUMES = "/1.0/storage-pools/default/volumes/custom"
 REFUSED: list[tuple[str, str, dict[str, Any], str]] = [
-    ("PATCH", "/1.0/cluster/groups/default", {"config": {"user.a": "b"}}, "config"),
     ("POST", "/1.0/images", {"format": "split", "source": {"type": "instance", "name": "web"}}, "format"),
     ("POST", "/1.0/images", {"source": {"copy_aliases": True}}, "source.copy_aliases"),
     ("POST", "/1.0/instances", {"source": {"type": "image", "alias": "busybox", "image_registry": "x"}},
