@@ -1,4 +1,6 @@
 /* The types, names and keys of networks. See network_rules.h. */
+#include "bridge_ports.h"
+#include "dhcp_routes.h"
 #include "key_hints.h"
 #include "network_rules.h"
 #include "ovn_rules.h"
@@ -236,6 +238,11 @@ static const struct value_type bridge_driver = {VALUE_STRING, "native", .choices
 static const struct value_type bridge_mode = {VALUE_STRING, "standard or overlay", .choices = "standard overlay",
                                               .unimplemented = "fan"};
 static const struct value_type interface_list = {VALUE_STRING, "comma-separated interface names", are_interfaces};
+static const struct value_type port_list = {
+    VALUE_STRING, "comma-separated interface names, or NAME/PARENT/VLAN with a VLAN from 1 to 4094",
+    bridge_ports_valid};
+static const struct value_type route_list = {
+    VALUE_STRING, "at most 27 subnets, each followed by its gateway, like 192.0.2.0/24,10.20.0.5", dhcp_routes_valid};
 static const struct value_type interface_name = {VALUE_STRING, "the name of an interface", plain_interface_name_valid};
 static const struct value_type mac_address = {VALUE_STRING, "an address like 00:16:3e:12:34:56", mac_unicast_valid};
 static const struct value_type mtu = {VALUE_INTEGER, "a number from 68 to 65535", .min = NETWORK_MTU_MIN,
@@ -295,8 +302,9 @@ static const struct config_key rows[] = {
     {"bridge.mode", &bridge_mode, "standard", KEY_AT_CREATION,
      "`standard`, or `overlay` for one layer 2 network across all members, over VXLAN.", .only = "bridge",
      .fixed = true},
-    {"bridge.external_interfaces", &interface_list, NULL, KEY_LIVE,
-     "Comma-separated host interfaces to add to the bridge.", .only = "bridge", .local = true},
+    {"bridge.external_interfaces", &port_list, NULL, KEY_LIVE,
+     "Comma-separated host interfaces to add to the bridge. `NAME/PARENT/VLAN` also creates the VLAN interface NAME.",
+     .only = "bridge", .local = true},
     {"bridge.hwaddr", &mac_address, NULL, KEY_LIVE, "MAC address of the bridge, or of an OVN network's router.",
      .only = "bridge ovn"},
     {"bridge.mtu", &mtu, "1500", KEY_LIVE,
@@ -315,6 +323,9 @@ static const struct config_key rows[] = {
      .only = "bridge ovn"},
     {"ipv4.dhcp.expiry", &lease_time, "1h", KEY_LIVE, "Lifetime of DHCP leases.", .only = "bridge"},
     {"ipv4.dhcp.gateway", &ipv4_address, NULL, KEY_LIVE, "Default gateway announced by DHCP.", .only = "bridge"},
+    {"ipv4.dhcp.routes", &route_list, NULL, KEY_LIVE,
+     "Routes announced by DHCP, as subnets that are each followed by a gateway: `192.0.2.0/24,10.20.0.5`.",
+     .only = "bridge ovn"},
     {"ipv4.firewall", &boolean, "true", KEY_LIVE, "Create firewall rules for the bridge.", .only = "bridge"},
     {"ipv4.routing", &boolean, "true", KEY_LIVE, "Route traffic into and out of the bridge.", .only = "bridge"},
     {"ipv4.routes", &ipv4_subnets, NULL, KEY_LIVE,
@@ -406,8 +417,9 @@ static const struct config_key rows[] = {
      "Let several OVN networks use the same external IPv6 subnet. Requires `ovn.ingress_mode=routed`.",
      .only = "physical"},
     {"dns.nameservers", &ip_addresses, NULL, KEY_LIVE,
-     "Comma-separated DNS servers for the instances in OVN networks. Default: those of the uplink, or its gateway.",
-     .only = "ovn physical"},
+     "Comma-separated DNS servers announced to instances. Default: a bridge's own server; for an OVN network, those of "
+     "its physical uplink, or the uplink's gateway.",
+     .only = "bridge ovn physical"},
     {"ovn.ingress_mode", &ingress_mode, "l2proxy", KEY_LIVE,
      "How traffic reaches the external addresses of OVN networks: their routers answer ARP and NDP (`l2proxy`), or the "
      "gateway has routes to them (`routed`).",

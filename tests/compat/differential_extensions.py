@@ -19,9 +19,8 @@ NOT_ANNOUNCED = {
     "SR-IOV networks": """
         network_type_sriov""",
     "other network options": """
-        network_nat_order instances_nic_host_name instances_nic_limits_priority network_bridge_external_create
-        instance_nic_macvlan_mode network_bridge_acl_devices instance_nic_routed_host_address network_ipv4_dhcp_routes
-        network_dns_nameservers""",
+        network_nat_order instances_nic_host_name instances_nic_limits_priority
+        instance_nic_macvlan_mode instance_nic_routed_host_address""",
     "Ceph paths as disks, and buckets": """
         container_disk_ceph storage_buckets
         storage_buckets_create_credentials storage_buckets_local storage_bucket_backup storage_buckets_all_projects""",

@@ -1,9 +1,11 @@
 /* Translates a device of type nic or infiniband into its parts: its parent, its names, and its addresses. */
 #include "devices.h"
+#include "nat_targets.h"
 #include "nic_addresses.h"
 #include "nic_claims.h"
 #include "nic_script.h"
 #include "server/agent/network/networks.h"
+#include "server/agent/network/nic_acls.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/sysfs.h"
 #include "server/agent/system/tools.h"
@@ -247,6 +249,28 @@ static int check_forwarding(const struct device *device, const char *parent, str
     return STATUS_OK;
 }
 
+/* Copies the options security.acls* into the part of a NIC whose ACLs this host enforces. */
+static int add_acls(const struct device *device, json_t *part, struct error *err)
+{
+    const char *type = part_text(part, "type");
+    if (device_get(device, "security.acls") == NULL || str_eq(type, "ovn")) {
+        return STATUS_OK;
+    }
+    if (!str_eq(type, "bridged")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Failed to start device \"%s\": Option \"security.acls\" cannot be used with nictype \"%s\"",
+                         device->name, type);
+    }
+    json_t *options = json_object();
+    for (size_t i = 0; i < device->option_count; i++) {
+        if (str_prefix(device->options[i].key, "security.acls")) {
+            json_object_set_new(options, device->options[i].key, json_string(device->options[i].value));
+        }
+    }
+    json_object_set_new(part, "acls", options);
+    return STATUS_OK;
+}
+
 static int add_script(const struct device_view *view, const struct device *device, json_t *part, struct error *err)
 {
     const char *priority = view->spec != NULL ? config__get(view->spec, "limits.network.priority") : NULL;
@@ -257,6 +281,9 @@ static int add_script(const struct device_view *view, const struct device *devic
                               .hwaddr = part_text(part, "hwaddr"),
                               .priority = str_eq(priority, "0") ? NULL : priority};
     struct buf up = {0}, down = {0};
+    if (json_object_get(part, "acls") != NULL) { /* `down` leaves the table alone, so a change opens no gap. */
+        nic_acls__add_commands(view->host, setup.interface, &up);
+    }
     nic_script(&setup, &up, &down);
     int status = STATUS_OK;
     if (up.len > 0 && (!nic_name_plain(setup.interface) || !nic_name_plain(setup.parent))) {
@@ -273,8 +300,8 @@ static int add_script(const struct device_view *view, const struct device *devic
     return status;
 }
 
-/* Filters need the NIC's addresses. Returns a copy of the device with the missing ones added by its network, or NULL
- * with an error. */
+/* Filters and NAT proxies need the NIC's addresses. Returns a copy of the device with the missing ones added by its
+ * network, or NULL with an error. */
 static const struct device *with_addresses(const struct device_view *view, const struct device *device,
                                            const char *network, const char *hwaddr, struct error *err)
 {
@@ -292,7 +319,8 @@ static const struct device *with_addresses(const struct device_view *view, const
     *whole = (struct device){device->name, options, 0};
     for (size_t i = 0; i < 2; i++) {
         char *address = NULL;
-        if (!devices__flag(device, families[i][0], false) || device_get(device, families[i][1]) != NULL) {
+        if (device_get(device, families[i][1]) != NULL ||
+            (!devices__flag(device, families[i][0], false) && !nat_targets__needs_address(view, device, i == 1))) {
             continue;
         }
         if (networks__find_address(view->host, &wish, i == 1, view->arena, &address, err) != STATUS_OK) {
@@ -306,10 +334,28 @@ static const struct device *with_addresses(const struct device_view *view, const
     return whole;
 }
 
+static void mark_nat_targets(const struct device_view *view, const struct device *device, json_t *part)
+{
+    for (size_t i = 0; i < 2; i++) {
+        if (nat_targets__needs_address(view, device, i == 1)) {
+            json_object_set_new(part, nat_targets__flags[i], json_true());
+        }
+    }
+}
+
 /* Adds what only some types of NIC have, to the NIC's part or as further parts. */
 static int complete_for_type(struct device_view *view, const struct device *device, const struct network_nic *at,
                              json_t *part, struct error *err)
 {
+    if (!devices__flag(device, "connected", true)) {
+        if (!nic_is_pair(at->kind) && !taps__is_tap(part)) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "Failed to start device \"%s\": A container's NIC of type %s cannot have connected=false; "
+                             "use attached=false",
+                             device->name, at->kind);
+        }
+        json_object_set_new(part, "disconnected", json_true());
+    }
     if (str_eq(at->kind, "ipvlan") && taps__is_tap(part)) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "Failed to start device \"%s\": Virtual machines do not support NICs of type ipvlan",
@@ -375,6 +421,7 @@ int nics__describe(struct device_view *view, const struct device *device, struct
     }
     devices__decide(view, device->name, "host_name", on_host ? host_name : at.parent);
     const bool bridged = str_eq(at.kind, "bridged"); /* A managed bridge may also be named as `parent`. */
+    const struct device *configured = device;
     if (bridged && (device = with_addresses(view, device, at.parent, hwaddr, err)) == NULL) {
         return (int)err->code;
     }
@@ -394,7 +441,8 @@ int nics__describe(struct device_view *view, const struct device *device, struct
     if (mtu_inherited) {
         json_object_set_new(part, "mtu_inherited", json_true());
     }
-    if (complete_for_type(view, device, &at, part, err) != STATUS_OK) {
+    mark_nat_targets(view, configured, part);
+    if (add_acls(device, part, err) != STATUS_OK || complete_for_type(view, device, &at, part, err) != STATUS_OK) {
         return (int)err->code;
     }
     return nic_addresses__describe(view, device, part, err);

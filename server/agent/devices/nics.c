@@ -5,6 +5,7 @@
 #include "nic_script.h"
 #include "proto/core/program.h"
 #include "server/agent/network/networks.h"
+#include "server/agent/network/nic_acls.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/link.h"
 #include "server/agent/system/sysfs.h"
@@ -36,6 +37,11 @@ bool nic_is_pair(const char *type)
 static bool is_physical(const json_t *nic)
 {
     return str_eq(part_text(nic, "type"), "physical");
+}
+
+static bool is_disconnected(const json_t *nic)
+{
+    return json_object_get(nic, "disconnected") != NULL;
 }
 
 const char *nics__random_address(struct arena *arena, const char *head)
@@ -94,6 +100,13 @@ const char *nics__first_name(const json_t *nic)
 bool nics__has_script(const json_t *nic)
 {
     return !taps__is_tap(nic) && (*part_text(nic, "up") != '\0' || json_object_get(nic, "first_name") != NULL);
+}
+
+/* liblxc also looks for the script of a bridged NIC that starts without one, because the NIC may get filters later. */
+static bool may_have_script(const json_t *nic)
+{
+    return nics__has_script(nic) || (!taps__is_tap(nic) && str_eq(part_text(nic, "type"), "bridged") &&
+                                     nic_name_plain(part_text(nic, "host_name")));
 }
 
 char *nics__script_path(const struct host *host, const char *key, const json_t *nic)
@@ -165,6 +178,30 @@ void nics__explain(const struct host *host, const char *key, const json_t *parts
     }
 }
 
+/* ---- ACLs ---- */
+
+/* Prepares what the script loads. Without ACLs, it removes those that the NIC or another of this name had. */
+static int set_acls(const struct part_owner *owner, const json_t *nic, struct error *err)
+{
+    const json_t *options = json_object_get(nic, "acls");
+    const char *interface = part_text(nic, "host_name");
+    if (options != NULL) {
+        return nic_acls__set(owner->host, interface, part_text(nic, "parent"), options, err);
+    }
+    return *interface != '\0' ? nic_acls__remove(owner->host, interface, err) : STATUS_OK;
+}
+
+/* Call after the interface is gone. The part of a start may be older than the NIC's ACLs, so it is not consulted. */
+static void remove_acls(const struct part_owner *owner, const json_t *nic)
+{
+    const char *interface = part_text(nic, "host_name");
+    struct error err = ERROR_INIT;
+    if (*interface != '\0' && !tool__interface(interface) &&
+        nic_acls__remove(owner->host, interface, &err) != STATUS_OK) {
+        log_warn("host.nics", "interface=%s text=\"%s\"", interface, err.text);
+    }
+}
+
 /* ---- interfaces that come and go while the container runs ---- */
 
 /* Opens the container's network namespace. The path stays valid if its init exits. The caller closes *fd. */
@@ -188,11 +225,17 @@ static int create_pair(const json_t *nic, const char *network, struct error *err
     const char *join = str_eq(part_text(nic, "type"), "bridged")
                            ? arena_printf(&arena, "link set dev %s master %s\n", host_name, part_text(nic, "parent"))
                            : "";
+    const char *raise = is_disconnected(nic) ? "" : arena_printf(&arena, "link set dev %s up\n", host_name);
+    /* The container can raise its end at once, so ours stays down until the script has loaded the ACLs. */
+    const bool has_acls = json_object_get(nic, "acls") != NULL;
     int status = link__run_batch(NULL, make, err); /* Runs alone, so that only a new pair is deleted below. */
     if (status == STATUS_OK) {
-        status = link__run_batch(NULL, arena_printf(&arena, "%slink set dev %s up\n", join, host_name), err);
+        status = link__run_batch(NULL, arena_printf(&arena, "%s%s", join, has_acls ? "" : raise), err);
         if (status == STATUS_OK) {
             status = run_script(part_text(nic, "up"), err);
+        }
+        if (status == STATUS_OK && has_acls) {
+            status = link__run_batch(NULL, raise, err);
         }
         if (status != STATUS_OK) {
             run_down(nic);
@@ -460,6 +503,7 @@ static void remove_tap(const struct part_owner *owner, const json_t *nic)
 {
     run_down(nic);
     link__delete(part_text(nic, "host_name"), ERROR_IGNORED); /* it may have been deleted by hand */
+    remove_acls(owner, nic);
     restore_link(owner, nic);
 }
 
@@ -469,7 +513,8 @@ static int create_tap(const struct part_owner *owner, const json_t *nic, struct 
         restore_link(owner, nic);
         return (int)err->code;
     }
-    if (run_script(part_text(nic, "up"), err) != STATUS_OK || register_with_dhcp(owner, nic, err) != STATUS_OK) {
+    if (set_acls(owner, nic, err) != STATUS_OK || run_script(part_text(nic, "up"), err) != STATUS_OK ||
+        register_with_dhcp(owner, nic, err) != STATUS_OK) {
         remove_tap(owner, nic);
         return (int)err->code;
     }
@@ -481,7 +526,8 @@ static int prepare_nic(const struct part_owner *owner, const json_t *nic, struct
     if (taps__is_tap(nic)) {
         return create_tap(owner, nic, err);
     }
-    if (remember_link(owner, nic, err) != STATUS_OK || register_with_dhcp(owner, nic, err) != STATUS_OK) {
+    if (remember_link(owner, nic, err) != STATUS_OK || set_acls(owner, nic, err) != STATUS_OK ||
+        register_with_dhcp(owner, nic, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (is_proxied(nic)) { /* liblxc's l2proxy would remove the addresses at the end, even from a new owner. */
@@ -501,7 +547,10 @@ static int attach_nic(const struct part_owner *owner, const json_t *nic, struct 
         open_network(owner, &fd, network, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = register_with_dhcp(owner, nic, err);
+    int status = set_acls(owner, nic, err);
+    if (status == STATUS_OK) {
+        status = register_with_dhcp(owner, nic, err);
+    }
     if (status == STATUS_OK) {
         status = remember_link(owner, nic, err);
     }
@@ -518,6 +567,7 @@ static int attach_nic(const struct part_owner *owner, const json_t *nic, struct 
         }
     }
     if (status != STATUS_OK) {
+        remove_acls(owner, nic);
         restore_link(owner, nic);
         drop_network(owner, nic);
         networks__forget_nic(owner->host, owner->key, part_text(nic, "device"));
@@ -540,6 +590,7 @@ static int detach_nic(const struct part_owner *owner, const json_t *nic, struct 
     }
     int status = remove_link(nic, network, err);
     if (status == STATUS_OK) {
+        remove_acls(owner, nic);
         restore_link(owner, nic);
         drop_network(owner, nic);
         networks__forget_nic(owner->host, owner->key, part_text(nic, "device"));
@@ -550,8 +601,9 @@ static int detach_nic(const struct part_owner *owner, const json_t *nic, struct 
 
 json_t *nics__identity(const json_t *nic)
 {
-    static const char *const free_keys[] = {"up",     "down",          "ipv4",       "ipv6",
-                                            "probed", "mtu_inherited", "first_name", "released"};
+    static const char *const free_keys[] = {"up",           "down",          "ipv4",       "ipv6",
+                                            "probed",       "mtu_inherited", "first_name", "released",
+                                            "disconnected", "acls",          "nat_ipv4",   "nat_ipv6"};
     json_t *copy = json_copy((json_t *)nic);
     for (size_t i = 0; i < sizeof free_keys / sizeof *free_keys; i++) {
         json_object_del(copy, free_keys[i]);
@@ -570,13 +622,27 @@ static int change_nic(const struct part_owner *owner, const json_t *from, const 
     if (!*done) {
         return STATUS_OK;
     }
+    /* ACLs that the NIC loses are removed last, so that a change that fails opens no gap. */
+    const bool has_acls = json_object_get(to, "acls") != NULL;
+    if (has_acls && set_acls(owner, to, err) != STATUS_OK) {
+        set_acls(owner, from, ERROR_IGNORED);
+        return (int)err->code;
+    }
     run_down(from);
-    int status = run_script(part_text(to, "up"), err);
+    const bool connects = is_disconnected(from) && !is_disconnected(to);
+    int status = connects ? TOOL(err, "ip", "link", "set", "dev", part_text(to, "host_name"), "up") : STATUS_OK;
+    if (status == STATUS_OK) {
+        status = run_script(part_text(to, "up"), err);
+    }
     if (status == STATUS_OK) {
         status = register_with_dhcp(owner, to, err);
     }
+    if (status == STATUS_OK && !has_acls) {
+        status = set_acls(owner, to, err);
+    }
     if (status != STATUS_OK) {
         run_down(to);
+        set_acls(owner, from, ERROR_IGNORED);
         run_script(part_text(from, "up"), ERROR_IGNORED);
         register_with_dhcp(owner, from, ERROR_IGNORED);
     }
@@ -597,13 +663,14 @@ static void clean_up_nic(const struct part_owner *owner, const json_t *nic)
         TOOL(ERROR_IGNORED, "ip", "link", "del", "dev", part_text(nic, "host_name"));
     }
     run_down(nic);
+    remove_acls(owner, nic);
     if (is_physical(nic) && json_object_get(nic, "released") == NULL) {
         return_physical(owner, nic);
     }
     if (is_proxied(nic)) {
         proxy_addresses(nic, false, ERROR_IGNORED);
     }
-    if (owner->pid == 0 && nics__has_script(nic)) { /* After a reboot, the script is still needed. */
+    if (owner->pid == 0 && may_have_script(nic)) { /* After a reboot, the script is still needed. */
         unlink(path);
         unlink(log);
         char *monitor = xasprintf("%s.monitor", path); /* see nic_ovn__add_hook() */
@@ -619,7 +686,7 @@ static void clean_up_nic(const struct part_owner *owner, const json_t *nic)
 static void release_nic(const struct part_owner *owner, json_t *started, const json_t *successor)
 {
     struct error err = ERROR_INIT;
-    if (!nics__has_script(started)) {
+    if (!may_have_script(started)) {
         return;
     }
     json_object_set_new(started, "first_name", json_string(nics__first_name(started)));

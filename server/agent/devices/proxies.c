@@ -6,6 +6,7 @@
 #include "device_parts.h"
 #include "device_process.h"
 #include "devices.h"
+#include "nat_targets.h"
 #include "server/agent/network/nat_rules.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/registry/registry.h"
@@ -13,6 +14,7 @@
 #include "server/model/device_rules.h"
 #include "server/model/proxy_rules.h"
 #include "server/model/syntax.h"
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -20,7 +22,22 @@
 
 /* ---- NAT ---- */
 
-/* Returns the NIC whose static address `connect` refers to, or NULL, and writes that address to `out`. */
+/* The same as find_target() for an address that the NIC's network has reserved. NICs are described first. */
+static const struct device *find_reserved_target(const struct device_view *view, bool ipv6, char out[SUBNET_TEXT_MAX])
+{
+    const struct device *nic = nat_targets__find(view, ipv6);
+    for (size_t i = 0; nic != NULL && i < json_array_size(view->parts); i++) {
+        const json_t *part = json_array_get(view->parts, i);
+        const char *address = part_text(part, ipv6 ? "ipv6" : "ipv4");
+        if (parts__kind(part) == &nic_part && str_eq(part_text(part, "device"), nic->name) && *address != '\0') {
+            snprintf(out, SUBNET_TEXT_MAX, "%s", address);
+            return nic;
+        }
+    }
+    return NULL;
+}
+
+/* Returns the NIC whose address `connect` refers to, or NULL, and writes that address to `out`. */
 static const struct device *find_target(const struct device_view *view, const struct proxy_address *connect,
                                         char out[SUBNET_TEXT_MAX])
 {
@@ -36,7 +53,7 @@ static const struct device *find_target(const struct device_view *view, const st
             }
         }
     }
-    return NULL;
+    return proxy_address_any(connect) ? find_reserved_target(view, connect->v6, out) : NULL;
 }
 
 /* Returns the interface to which the NIC is attached, or "". */
@@ -66,10 +83,16 @@ static int describe_nat(struct device_view *view, const struct device *device, s
     }
     const struct device *nic = find_target(view, &connect, target);
     const char *protocol = connect.protocol == PROXY_TCP ? "tcp" : "udp";
+    const struct device *dynamic = proxy_address_any(&connect) ? nat_targets__find(view, connect.v6) : NULL;
+    if (nic == NULL && dynamic != NULL && !devices__flag(dynamic, "attached", true)) {
+        return STATUS_OK; /* The proxy returns with its NIC. */
+    }
     if (nic == NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Failed to start device \"%s\": Connect IP \"%s\" must be one of the instance's static IPs",
-                         device->name, connect.host);
+        return error_set(
+            err, STATUS_INVALID_ARGUMENT,
+            "Failed to start device \"%s\": Connect IP \"%s\" must be one of the instance's static IPs, or "
+            "a wildcard with a NIC that gets its address from a managed bridge or overlay",
+            device->name, connect.host);
     }
     if (proxy_address_loopback(&listen) && devices__is_machine(view)) {
         return error_set(

@@ -97,6 +97,14 @@ static int nic_lines(struct config_builder *b, unsigned n, const json_t *nic, st
         if (status != STATUS_OK) {
             return status;
         }
+    } else if (str_eq(type, "bridged")) { /* A reboot from inside must apply the filters that the NIC gets later. */
+        char *script = nics__script_path(b->host, b->view->key, nic);
+        int status = strchr(script, '\'') != NULL ? STATUS_OK
+                                                  : config__line(b, device, err, "lxc.net.%u.script.up = /bin/sh -c '[ ! -e \"$0\" ] || . \"$0\"' '%s'", n, script);
+        free(script);
+        if (status != STATUS_OK) {
+            return status;
+        }
     }
     return address_lines(b, n, nic, err);
 }

@@ -591,7 +591,8 @@ static int find_allocated_address(const struct network *network, const struct ni
     }
     return error_set(
         err, STATUS_FAILED_PRECONDITION,
-        "The NIC has no address in network \"%s\" yet: add it first, and then enable security.%s_filtering",
+        "The NIC has no address in network \"%s\" yet: add it first, and then enable security.%s_filtering or add "
+        "its NAT proxy",
         network->name, ipv6 ? "ipv6" : "ipv4");
 }
 

@@ -57,16 +57,24 @@ static void add_protocol(struct buf *out, const Rule *rule)
     }
 }
 
-static void add_verdict(struct buf *out, const char *network, const char *action, bool logged)
+const char *acl_verdict(const struct acl_verdicts *verdicts, const char *action)
+{
+    if (str_eq(action, "allow")) {
+        return verdicts->allow;
+    }
+    return str_eq(action, "reject") ? verdicts->reject : "drop";
+}
+
+static void add_verdict(struct buf *out, const struct acl_verdicts *verdicts, const char *action, bool logged)
 {
     if (logged) {
-        buf_printf(out, " log prefix \"covey %s %s \"", network, action);
+        buf_printf(out, " log prefix \"covey %s %s \"", verdicts->label, action);
     }
-    buf_printf(out, " %s\n", str_eq(action, "allow") ? "accept" : action);
+    buf_printf(out, " %s\n", acl_verdict(verdicts, action));
 }
 
 /* `match` selects the packets of the rule's direction. */
-static void add_rule(struct buf *out, const char *network, const char *match, const Rule *rule)
+static void add_rule(struct buf *out, const struct acl_verdicts *verdicts, const char *match, const Rule *rule)
 {
     static const int families[] = {AF_INET, AF_INET6};
     const bool any = !*rule->source && !*rule->destination;
@@ -80,49 +88,62 @@ static void add_rule(struct buf *out, const char *network, const char *match, co
         if (fits && !str_eq(rule->state, "disabled")) {
             buf_printf(out, "    %s%s", match, line.len > 0 ? line.data : "");
             add_protocol(out, rule);
-            add_verdict(out, network, rule->action, str_eq(rule->state, "logged"));
+            add_verdict(out, verdicts, rule->action, str_eq(rule->state, "logged"));
         }
         buf_free(&line);
     }
 }
 
-static void add_default(struct buf *out, const struct acl_target *target, const char *match, const char *direction)
+static void add_default(struct buf *out, const struct acl_target *target, const struct acl_verdicts *verdicts,
+                        const char *match, const char *direction)
 {
     char action[64];
     char logged[64];
     snprintf(action, sizeof action, "security.acls.default.%s.action", direction);
     snprintf(logged, sizeof logged, "security.acls.default.%s.logged", direction);
     buf_printf(out, "    %s", match);
-    add_verdict(out, target->network, network_get(target->config, target->count, action),
+    add_verdict(out, verdicts, network_get(target->config, target->count, action),
                 network_get_bool(target->config, target->count, logged));
 }
 
-static void add_action(struct buf *out, const char *network, const char *match, Rule *const *rules, size_t count,
-                       const char *action)
+static void add_action(struct buf *out, const struct acl_verdicts *verdicts, const char *match, Rule *const *rules,
+                       size_t count, const char *action)
 {
     for (size_t i = 0; match != NULL && i < count; i++) {
         if (str_eq(rules[i]->action, action)) {
-            add_rule(out, network, match, rules[i]);
+            add_rule(out, verdicts, match, rules[i]);
         }
     }
 }
 
-/* `ingress` and `egress` select the packets of these directions. Without `egress`, its rules are left out. */
+/* `ingress` and `egress` select the packets of these directions. The rules of one that is NULL are left out. */
+static void add_acls(struct buf *out, const Covey__V1__NetworkAcl *const *acls, size_t count,
+                     const struct acl_verdicts *verdicts, const char *ingress, const char *egress)
+{
+    static const char *const actions[] = {"drop", "reject", "allow"}; /* in order of precedence */
+    for (size_t i = 0; i < sizeof actions / sizeof *actions; i++) {
+        for (size_t k = 0; k < count; k++) {
+            add_action(out, verdicts, ingress, acls[k]->ingress, acls[k]->n_ingress, actions[i]);
+            add_action(out, verdicts, egress, acls[k]->egress, acls[k]->n_egress, actions[i]);
+        }
+    }
+}
+
+void acl_rules_add(const Covey__V1__NetworkAcl *const *acls, size_t count, bool ingress,
+                   const struct acl_verdicts *verdicts, struct buf *out)
+{
+    add_acls(out, acls, count, verdicts, ingress ? "" : NULL, ingress ? NULL : "");
+}
+
 static void add_acl_chain(struct buf *out, const char *chain, const struct acl_target *target, const char *ingress,
                           const char *egress)
 {
-    static const char *const actions[] = {"drop", "reject", "allow"}; /* in order of precedence */
+    const struct acl_verdicts verdicts = {.label = target->network, .allow = "accept", .reject = "reject"};
     buf_printf(out, "  chain %s {\n    ct state established,related accept\n", chain);
-    for (size_t i = 0; i < sizeof actions / sizeof *actions; i++) {
-        for (size_t k = 0; k < target->acl_count; k++) {
-            const Covey__V1__NetworkAcl *acl = target->acls[k];
-            add_action(out, target->network, ingress, acl->ingress, acl->n_ingress, actions[i]);
-            add_action(out, target->network, egress, acl->egress, acl->n_egress, actions[i]);
-        }
-    }
-    add_default(out, target, ingress, "ingress");
+    add_acls(out, target->acls, target->acl_count, &verdicts, ingress, egress);
+    add_default(out, target, &verdicts, ingress, "ingress");
     if (egress != NULL) {
-        add_default(out, target, egress, "egress");
+        add_default(out, target, &verdicts, egress, "egress");
     }
     buf_puts(out, "  }\n");
 }

@@ -22,6 +22,15 @@ struct acl_target {
 /* Appends chains to the body of the network's table, or nothing if the network has no ACLs. */
 void acl_chains(const struct acl_target *target, struct buf *out);
 
+/* What the actions allow and reject are in a chain, and the name under which its rules log. */
+struct acl_verdicts {
+    const char *label, *allow, *reject;
+};
+const char *acl_verdict(const struct acl_verdicts *verdicts, const char *action);
+/* Appends the rules of one direction to a chain, in the order of their precedence. */
+void acl_rules_add(const Covey__V1__NetworkAcl *const *acls, size_t count, bool ingress,
+                   const struct acl_verdicts *verdicts, struct buf *out);
+
 /* Each forward has two chains of its own, for the destination and for the source. Maps select them by the listen
  * address, so neither a packet nor a change of one forward passes the rules of the others. */
 enum { FORWARD_PART_COUNT = 2 };

@@ -3,6 +3,7 @@
 
 #include "ovn_private.h"
 #include "server/agent/system/sysfs.h"
+#include "server/model/bridge_ports.h"
 #include "server/model/interface_names.h"
 
 #include <stdatomic.h>
@@ -87,7 +88,7 @@ static void add_tunnel_key(struct interface_claims *claims, const char *network,
 
 static void add_network(struct interface_claims *claims, const struct network *network)
 {
-    char port[NETWORK_NAME_MAX + 1];
+    struct bridge_port port;
     if (!network->driver->owns_interface) {
         struct network_nic at = {0};
         network->driver->describe_nic(network, &at);
@@ -103,8 +104,9 @@ static void add_network(struct interface_claims *claims, const struct network *n
             add_tunnel_key(claims, network->name, option);
         }
         const char *at = str_eq(option->key, "bridge.external_interfaces") ? option->value : NULL;
-        while (config__next_item(&at, port, sizeof port)) {
-            interface_claims_add(claims, port, INTERFACE_BRIDGE_PORT, network->name);
+        while (bridge_ports_next(&at, &port)) {
+            interface_claims_add(claims, port.name, INTERFACE_BRIDGE_PORT, network->name);
+            interface_claims_add(claims, port.parent, INTERFACE_CARRIER, network->name);
         }
     }
 }

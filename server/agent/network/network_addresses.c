@@ -112,6 +112,7 @@ static int find_ipv4(const struct network *network, const struct nic_wish *wish,
     char *file = network__nic_file(network, wish->key, wish->device);
     dhcp_pool_init(&in.pool, &own, network__get(network, "ipv4.dhcp.ranges"));
     record_files(&in, file);
+    const uint32_t reserved = in.had_count > 0 ? in.had[0] : 0;
     for (size_t i = 0; i < wish->named_count; i++) {
         record_address(&in, wish->named[i], false);
     }
@@ -127,7 +128,7 @@ static int find_ipv4(const struct network *network, const struct nic_wish *wish,
     }
     *out = arena_alloc(arena, SUBNET_TEXT_MAX);
     ipv4_text(found, *out);
-    if (status == STATUS_OK && wish->keep) { /* Reserve it. */
+    if (status == STATUS_OK && wish->keep && found != reserved) { /* A file that has the address also has the name. */
         char *line = xasprintf("%s,%s\n", wish->hwaddr, *out);
         status = file_write_atomic(file, line, strlen(line), 0644, err);
         free(line);

@@ -2,6 +2,7 @@
  * it may be repeated at any time (a daemon's start, a new configuration). Blocks on ip and nft. Under networks->lock. */
 #include "firewall.h"
 #include "server/agent/system/link.h"
+#include "vlan_ports.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -236,11 +237,11 @@ static int attach(const struct network *now, const char *name, struct error *err
     return rc ? rc : TOOL(err, "ip", "link", "set", "dev", name, "up");
 }
 
-static bool listed(const struct network *network, const char *name)
+static bool listed(const struct network *network, const struct bridge_port *port)
 {
-    char item[64];
-    for (const char *at = network__get(network, "bridge.external_interfaces"); config__next_item(&at, item, sizeof(item));)
-        if (str_eq(item, name))
+    struct bridge_port one;
+    for (const char *at = network__get(network, "bridge.external_interfaces"); bridge_ports_next(&at, &one);)
+        if (str_eq(one.name, port->name) && str_eq(one.parent, port->parent) && one.vlan == port->vlan)
             return true;
     return false;
 }
@@ -248,24 +249,30 @@ static bool listed(const struct network *network, const char *name)
 /* Gives up those of `before` that `now` (NULL = none) does not have. */
 static int detach(const struct network *now, const struct network *before, struct error *err)
 {
-    char item[64], master[64];
+    struct bridge_port port;
+    char master[64];
     int rc = STATUS_OK;
-    for (const char *at = network__get(before, "bridge.external_interfaces"); !rc && config__next_item(&at, item, sizeof(item));) {
-        if ((now && listed(now, item)) || !tool__interface(item))
+    for (const char *at = network__get(before, "bridge.external_interfaces"); !rc && bridge_ports_next(&at, &port);) {
+        if ((now && listed(now, &port)) || !tool__interface(port.name))
             continue;
-        master_of(item, master);
+        master_of(port.name, master);
         if (str_eq(master, before->name))
-            rc = TOOL(err, "ip", "link", "set", "dev", item, "nomaster");
+            rc = TOOL(err, "ip", "link", "set", "dev", port.name, "nomaster");
+        if (!rc)
+            rc = vlan_ports__remove(before->name, &port, err);
     }
     return rc;
 }
 
 static int ports(const struct network *now, const struct network *before, struct error *err)
 {
-    char item[64];
+    struct bridge_port port;
     int rc = before ? detach(now, before, err) : STATUS_OK;
-    for (const char *at = network__get(now, "bridge.external_interfaces"); !rc && config__next_item(&at, item, sizeof(item));)
-        rc = attach(now, item, err);
+    for (const char *at = network__get(now, "bridge.external_interfaces"); !rc && bridge_ports_next(&at, &port);) {
+        rc = vlan_ports__create(now->name, &port, err);
+        if (!rc)
+            rc = attach(now, port.name, err);
+    }
     return rc;
 }
 

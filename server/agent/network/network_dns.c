@@ -5,16 +5,18 @@
 #include "proto/core/program.h"
 #include "server/agent/system/detached.h"
 #include "network_subnets.h"
+#include "server/model/dhcp_routes.h"
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/pidfd.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 enum {
-    ARGUMENTS_MAX = 160,
+    ARGUMENTS_MAX = 176,
     IDLE_POLL_MS = 2,
     IDLE_POLLS_MAX = 250, /* the networks' lock is held meanwhile */
 };
@@ -44,6 +46,35 @@ static void arguments_free(struct arguments *list)
 
 /* ---- what it is told ---- */
 
+/* Announces the servers of one family in dns.nameservers, or none if it has only others. Returns false without the key. */
+static bool add_nameservers(const struct network *network, int family, struct arguments *list)
+{
+    const char *at = network__get(network, "dns.nameservers");
+    char item[SUBNET_TEXT_MAX];
+    struct buf servers = {0};
+    struct subnet server;
+    if (!at)
+        return false;
+    while (config__next_item(&at, item, sizeof(item)))
+        if (packet_address_parse(item, &server) == 0 && server.family == family) {
+            subnet_text(&server, false, item);
+            buf_printf(&servers, family == AF_INET ? ",%s" : ",[%s]", item);
+        }
+    add(list, "--dhcp-option=%s%s", family == AF_INET ? "6" : "option6:dns-server", servers.len ? servers.data : "");
+    buf_free(&servers);
+    return true;
+}
+
+static void add_routes(const struct network *network, const char *gateway, struct arguments *list)
+{
+    struct buf routes = {0};
+    if (!network__get(network, "ipv4.dhcp.routes"))
+        return;
+    dhcp_routes_format(network__get(network, "ipv4.dhcp.routes"), gateway, &routes);
+    add(list, "--dhcp-option-force=121,%s", routes.data);
+    buf_free(&routes);
+}
+
 static void add_ipv4(const struct network *network, struct arguments *list)
 {
     struct subnet subnet, first, last;
@@ -60,11 +91,14 @@ static void add_ipv4(const struct network *network, struct arguments *list)
     add(list, "--dhcp-ignore-clid"); /* copies of a guest, and its NICs, may send the same client ID */
     if (gateway)
         add(list, "--dhcp-option-force=3,%s", gateway);
+    add_routes(network, gateway ? gateway : from, list);
+    const bool has_nameservers = add_nameservers(network, AF_INET, list);
     if (network->own_ipv4[0]) { /* dnsmasq would name the bridge's first address, which is the member's own */
         add(list, "--listen-address=%s", network->own_ipv4);
         if (!gateway)
             add(list, "--dhcp-option=3,%s", from);
-        add(list, "--dhcp-option=6,%s", from);
+        if (!has_nameservers)
+            add(list, "--dhcp-option=6,%s", from);
     }
     if (!str_eq(bridge__mtu(network), "1500"))
         add(list, "--dhcp-option-force=26,%s", bridge__mtu(network));
@@ -100,6 +134,7 @@ static void add_ipv6(const struct network *network, struct arguments *list)
     subnet_text(&subnet, false, text);
     add(list, "--listen-address=%s", text);
     add(list, "--enable-ra");
+    add_nameservers(network, AF_INET6, list);
     if (!network__bool(network, "ipv6.dhcp")) {
         add(list, "--dhcp-range=::,constructor:%s,ra-only", network->name);
         return;

@@ -1,8 +1,10 @@
-/* Receives changes of the cluster's ACLs and forwards, and applies each to the networks that use it. Any thread. */
+/* Receives changes of the cluster's ACLs and forwards, and applies each to the networks and NICs that use it. Any
+ * thread. */
 #include "backend_probes.h"
 #include "conntrack.h"
 #include "dhcp_reservations.h"
 #include "firewall.h"
+#include "nic_acls.h"
 #include "proto/rpc/codec.h"
 
 #include <stdlib.h>
@@ -19,9 +21,10 @@ static bool uses_any_acl(const struct network *network, const json_t *names)
 }
 
 /* A failure does not keep the other networks from their change. A network that is down gets it when it comes up. */
-static int apply_changes(const struct networks *all, const struct rule_changes *changes, struct error *err)
+static int apply_changes(const struct host *host, const struct rule_changes *changes, struct error *err)
 {
-    int status = STATUS_OK;
+    const struct networks *all = host->networks;
+    int status = json_object_size(changes->acls) > 0 ? nic_acls__refresh(host, false, err) : STATUS_OK;
     json_t *none = json_object();
     for (const struct network *network = all->all; network != NULL; network = network->hh.next) {
         json_t *forwards = json_object_get(changes->forwards, network->name);
@@ -72,7 +75,7 @@ int networks__change_rules(struct host *host, const Covey__Internal__V1__Network
         /* The rules take effect even if the disk is full. */
         const int saved = rule_store_save(all->rules, err);
         const int followed = backends__follow_rules(all, changes.forwards, &removed, err);
-        const int applied = apply_changes(all, &changes, err);
+        const int applied = apply_changes(host, &changes, err);
         status = applied != STATUS_OK ? applied : followed != STATUS_OK ? followed : saved;
         list_udp_forwards(all, &changes, &arena, &forwards);
     }

@@ -69,6 +69,8 @@ struct network_repair {
     bool nics_due;            /* `restored` is to be called now, although no network was repaired */
     bool nics_pending;        /* the function `restored` has work left; only the watcher uses this */
     bool unsaved;             /* the file of the rules is outdated */
+    bool nic_acls_failed;     /* the table of a NIC may be outdated or incomplete */
+    atomic_bool nic_acls_due; /* a network's addresses may have changed; set without the lock */
 };
 
 struct networks {

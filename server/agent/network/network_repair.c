@@ -4,6 +4,7 @@
  * The check starts no program. It reads the links only after the kernel has announced a change, and the rules only
  * after another program has changed any. */
 #include "firewall.h"
+#include "nic_acls.h"
 #include "ovn_private.h"
 
 #include "server/agent/system/netlink.h"
@@ -134,6 +135,7 @@ int64_t repair__run(struct host *host, bool *restored)
 {
     struct networks *all = host->networks;
     struct network_repair *repair = &all->repair;
+    struct error err = ERROR_INIT; /* It becomes a condition. */
     *restored = repair->nics_due = false;
     if (all->down) {
         return -1;
@@ -143,6 +145,9 @@ int64_t repair__run(struct host *host, bool *restored)
         repair->nics_due = repair->nics_pending || changes != repair->nic_changes;
         repair->nic_changes = changes;
         repair->unsaved = !save_rules(all);
+        if (repair->nics_due || repair->nic_acls_failed) {
+            nic_acls__refresh(host, true, &err);
+        }
         struct host_links *links = all->all != NULL ? read_changed_links(repair) : NULL;
         if (all->all != NULL) {
             verify_firewalls(all);
@@ -153,6 +158,9 @@ int64_t repair__run(struct host *host, bool *restored)
         }
         host_links_free(links);
         repair->due_ms = time_mono_ms() + CHECK_MS;
+    }
+    if (atomic_exchange(&repair->nic_acls_due, false)) {
+        nic_acls__refresh(host, false, &err);
     }
     failover__update(all);
     const int64_t left_ms = repair->due_ms - time_mono_ms();

@@ -26,6 +26,9 @@ static void describe(const struct network *network, struct arena *arena, struct 
         out->gateways[i] = arena_strdup(arena, i == 0 && gateway != NULL ? gateway : text);
         out->nameserver = *out->nameserver != '\0' ? out->nameserver : arena_strdup(arena, text);
     }
+    if (network__get(network, "dns.nameservers") != NULL) {
+        out->nameserver = arena_strdup(arena, network__get(network, "dns.nameservers"));
+    }
     if (search != NULL || !str_eq(network__get(network, "dns.mode"), "none")) {
         out->domains = arena_strdup(arena, search != NULL ? search : network__get(network, "dns.domain"));
     }

@@ -11,7 +11,7 @@ struct network;
 struct network_subnets {
     struct subnet subnets[2]; /* the family is 0 for one that the network lacks */
     const char *gateways[2];
-    const char *nameserver, *domains; /* the latter are separated by commas */
+    const char *nameserver, *domains; /* both are separated by commas */
 };
 
 /* Returns false if the host has no such network, or the network manages no addresses. */

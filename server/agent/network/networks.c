@@ -156,6 +156,7 @@ void networks__wake_watcher(struct networks *all)
 
 void networks__changed(struct host *host)
 {
+    host->networks->repair.nic_acls_due = true;
     networks__wake_watcher(host->networks);
     if (host->config.addresses_changed)
         host->config.addresses_changed();

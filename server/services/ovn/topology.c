@@ -1,6 +1,8 @@
 /* The rows that every network has: its router, the inner switch of the NICs, and the outer switch on the uplink. */
 #include "network.h"
 
+#include "server/model/dhcp_routes.h"
+
 #include "server/lib/ovsdb/ovsdb_values.h"
 #include "server/model/syntax.h"
 
@@ -150,6 +152,19 @@ static bool is_stateful(const struct logical_network *network)
     return ovn_is_true(settings_get(&network->config, "ipv6.dhcp.stateful"));
 }
 
+static const char *dhcp_routes(const struct logical_network *network, const char *router)
+{
+    const char *list = settings_get(&network->config, "ipv4.dhcp.routes");
+    struct buf routes = {0};
+    if (list == NULL) {
+        return NULL;
+    }
+    dhcp_routes_format(list, router, &routes);
+    const char *copy = arena_strdup(network->arena, routes.data);
+    buf_free(&routes);
+    return copy;
+}
+
 static void want_dhcp(const struct logical_network *network, struct ovn_rows *rows, size_t family)
 {
     const struct settings *config = &network->config;
@@ -161,6 +176,7 @@ static void want_dhcp(const struct logical_network *network, struct ovn_rows *ro
         ovsdb_map_add(options, "server_mac", network->hwaddr);
         ovsdb_map_add(options, "router", router);
         ovsdb_map_add(options, "lease_time", "3600");
+        add_option(network, options, "classless_static_route", "{}", dhcp_routes(network, router));
         add_option(network, options, "mtu", "", settings_get(config, "bridge.mtu"));
         add_option(network, options, "domain_name", "\"\"", domain_list(network, ovn_setting(config, "dns.domain")));
         add_option(network, options, "domain_search_list", "\"\"",

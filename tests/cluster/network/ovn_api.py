@@ -156,7 +156,8 @@ def check_nics(member):
                       ({"acceleration": "sriov"}, "not implemented")):
         refused(400, text, add_instance, rest, "c2", "net", nic)
     refused(404, 'ACL "none" does not exist', add_instance, rest, "c2", "net", {"security.acls": "none"})
-    refused(400, 'cannot be used with nictype "bridged"', add_instance, rest, "c2", "br0", {"security.acls": "none"})
+    refused(404, 'ACL "none" does not exist', add_instance, rest, "c2", "br0", {"security.acls": "none"})
+    refused(400, 'cannot be used with nictype "bridged"', add_instance, rest, "c2", "br0", {"acceleration": "none"})
 
     member.lxc("copy", "c1", "c2")
     member.lxc("config", "device", "unset", "c2", "eth0", "ipv4.address")

@@ -72,7 +72,7 @@ static const struct rule_case cases[] = {
     {"\"pci\": Invalid value", {"type", "gpu", "pci", "000x:01:00.0"}},
     {"", {"type", "unix-hotplug", "productid", "00ff"}},
     {"Unix hotplug devices require a \"vendorid\" or a \"productid\"", {"type", "unix-hotplug", "required", "false"}},
-    {"Option \"security.acls\" cannot be used with nictype \"bridged\"", {"type", "nic", "nictype", "bridged", "parent", "b", "security.acls", "a"}},
+    {"Option \"security.acls\" cannot be used with nictype \"macvlan\"", {"type", "nic", "nictype", "macvlan", "parent", "b", "security.acls", "a"}},
     {"Option \"security.acls.default.egress.action\" cannot be used with nictype \"routed\"",
      {"type", "nic", "nictype", "routed", "security.acls.default.egress.action", "drop"}},
     {"The \"vlan\" option needs \"parent\"", {"type", "nic", "nictype", "routed", "vlan", "5"}},

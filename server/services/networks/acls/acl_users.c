@@ -50,19 +50,20 @@ static int read_network(struct search *search, struct sql_stmt *row, struct erro
     return STATUS_OK;
 }
 
-static int read_profile(struct search *search, struct sql_stmt *row, struct error *err)
+/* The last column is the device's option `network`. A bridged NIC uses the ACLs of the default project. */
+static int read_device(struct search *search, struct sql_stmt *row, struct error *err)
 {
-    if (network_owner(search->sql, search->user.project, &search->user.acl_project, err) != STATUS_OK) {
+    int64_t owner = 0;
+    int64_t is_ovn = 0;
+    if (network_owner(search->sql, search->user.project, &owner, err) != STATUS_OK ||
+        sql_get_int(search->sql, &is_ovn, err,
+                    "SELECT count(*) FROM networks WHERE project_id = ?1 AND name = ?2 AND type = ?3", "isi", owner,
+                    sql_text(row, 4), (int64_t)NETWORK_OVN) != STATUS_OK) {
         return (int)err->code;
     }
+    search->user.is_bridge = is_ovn == 0;
+    search->user.acl_project = is_ovn != 0 ? owner : HOST_NETWORKS_PROJECT_ID;
     add_list(search, sql_text(row, 3));
-    return STATUS_OK;
-}
-
-static int read_nic(struct search *search, struct sql_stmt *row, struct error *err)
-{
-    const struct settings options = ovn_nic_options_read(sql_text(row, 3), search->arena);
-    add_list(search, settings_get(&options, "security.acls"));
     return STATUS_OK;
 }
 
@@ -85,6 +86,12 @@ static int read_acl(struct search *search, struct sql_stmt *row, struct error *e
     return acl_each_named_subject(acl, add_subject, search, err);
 }
 
+#define NETWORK_OF(owner)                                                                                              \
+    "coalesce((SELECT value FROM " owner "s_devices_config WHERE " owner "_device_id = d.id AND key = 'network'), '')"
+#define FROM_PROFILE_DEVICES                                                                                           \
+    " FROM profiles_devices_config AS c JOIN profiles_devices AS d ON d.id = c.profile_device_id"
+#define NAMES_ACL " WHERE c.key = 'security.acls' AND instr(c.value, ?1)"
+
 /* ?1 is the ACL's name or the empty text. The queries only narrow the search: the readers compare whole names. */
 static const struct user_kind {
     const char *collection, *query;
@@ -96,15 +103,26 @@ static const struct user_kind {
      " JOIN projects AS p ON p.id = n.project_id WHERE c.key = 'security.acls' AND instr(c.value, ?1)",
      read_network},
     {"profiles",
-     "SELECT p.id, f.name, p.name, c.value FROM profiles_devices_config AS c"
-     " JOIN profiles_devices AS d ON d.id = c.profile_device_id JOIN profiles AS f ON f.id = d.profile_id"
-     " JOIN projects AS p ON p.id = f.project_id WHERE c.key = 'security.acls' AND instr(c.value, ?1)",
-     read_profile, true},
+     "SELECT p.id, f.name, p.name, c.value, " NETWORK_OF("profile") FROM_PROFILE_DEVICES
+     " JOIN profiles AS f ON f.id = d.profile_id JOIN projects AS p ON p.id = f.project_id" NAMES_ACL,
+     read_device, true},
     {"instances",
-     "SELECT n.project_id, i.name, p.name, a.options FROM networks_addresses AS a"
-     " JOIN networks AS n ON n.id = a.network_id JOIN instances AS i ON i.id = a.instance_id"
-     " JOIN projects AS p ON p.id = i.project_id WHERE a.options <> '{}' AND instr(a.options, ?1)",
-     read_nic, true},
+     "SELECT p.id, i.name, p.name, c.value, " NETWORK_OF(
+         "instance") " FROM instances_devices_config AS c"
+                     " CROSS JOIN instances_devices AS d ON d.id = c.instance_device_id JOIN instances AS i ON i.id = "
+                     "d.instance_id"
+                     " JOIN projects AS p ON p.id = i.project_id" NAMES_ACL,
+     read_device, true},
+    /* The instances that inherit the device: neither they nor a later profile have one of its name. */
+    {"instances",
+     "SELECT p.id, i.name, p.name, c.value, " NETWORK_OF("profile") FROM_PROFILE_DEVICES
+     " CROSS JOIN instances_profiles AS u ON u.profile_id = d.profile_id JOIN instances AS i ON i.id = u.instance_id"
+     " JOIN projects AS p ON p.id = i.project_id" NAMES_ACL
+     " AND NOT EXISTS (SELECT 1 FROM instances_devices WHERE instance_id = i.id AND name = d.name)"
+     " AND NOT EXISTS (SELECT 1 FROM instances_profiles AS later JOIN profiles_devices AS other"
+     "  ON other.profile_id = later.profile_id AND other.name = d.name"
+     "  WHERE later.instance_id = i.id AND later.apply_order > u.apply_order)",
+     read_device, true},
     {"network-acls",
      "SELECT p.id, a.name, p.name, a.content FROM networks_acls AS a JOIN projects AS p ON p.id = a.project_id"
      " WHERE instr(a.content, ?1)",
@@ -127,6 +145,20 @@ static int add_users(struct search *search, const struct user_kind *kind, struct
     return sql_done(rows, err);
 }
 
+static int add_all_users(struct search *search, struct error *err)
+{
+    bool has_ovn = false;
+    if (ovn_known(search->sql, &has_ovn, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < sizeof user_kinds / sizeof *user_kinds; i++) {
+        if ((has_ovn || !user_kinds[i].needs_ovn) && add_users(search, &user_kinds[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int compare_acls(const void *left, const void *right)
 {
     const struct acl_user *a = left;
@@ -146,15 +178,9 @@ static int compare_users(const void *left, const void *right)
 int acl_users_load(struct sql *sql, const char *name, struct arena *arena, struct acl_users *out, struct error *err)
 {
     struct search search = {.sql = sql, .name = name, .arena = arena, .out = out};
-    bool has_ovn = false;
     *out = (struct acl_users){0};
-    if (ovn_known(sql, &has_ovn, err) != STATUS_OK) {
+    if (add_all_users(&search, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    for (size_t i = 0; i < sizeof user_kinds / sizeof *user_kinds; i++) {
-        if ((has_ovn || !user_kinds[i].needs_ovn) && add_users(&search, &user_kinds[i], err) != STATUS_OK) {
-            return (int)err->code;
-        }
     }
     if (out->count == 0) {
         return STATUS_OK;
@@ -195,7 +221,8 @@ struct acl_users acl_users_of(const struct acl_users *all, int64_t project, cons
 /* A bridge filters by address only, so it would silently skip a rule with a name. */
 static int refuse_on_bridge(const struct acl_subject *subject, void *ud, struct error *err)
 {
-    return error_set(err, STATUS_INVALID_ARGUMENT, "An ACL that a bridge uses can have only addresses as subjects");
+    return error_set(err, STATUS_INVALID_ARGUMENT,
+                     "An ACL that a bridge or a bridged NIC uses can have only addresses as subjects");
 }
 
 static int check_for_bridge(const char *name, const char *content, struct arena *arena, struct error *err)
@@ -267,7 +294,10 @@ int acl_check_subjects(struct sql *sql, int64_t project, const char *name, const
     struct subject_check check = {.sql = sql, .project = project, .name = name};
     struct acl_users users = {0};
     struct search search = {.sql = sql, .name = name, .arena = arena, .out = &users};
-    if (ovn_known(sql, &check.has_ovn, err) != STATUS_OK || add_users(&search, &user_kinds[0], err) != STATUS_OK) {
+    if (acl_each_named_subject(acl, refuse_on_bridge, NULL, ERROR_IGNORED) == STATUS_OK) {
+        return STATUS_OK; /* It has none. */
+    }
+    if (ovn_known(sql, &check.has_ovn, err) != STATUS_OK || add_all_users(&search, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < users.count; i++) {

@@ -6,6 +6,7 @@
 #include "server/model/device_options.h"
 #include "server/model/interface_names.h"
 #include "server/services/networks/delivery/rules.h"
+#include "server/services/volumes/admission.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -158,6 +159,54 @@ static int check_ovn_nic(struct sql *sql, const struct device_settings *device, 
     return external_check_routes(sql, network->row.id, EXTERNAL_ANY_NIC, &device->options, arena, err);
 }
 
+/* Earlier versions accepted the value false for the options of other NIC types. */
+static const char *find_acl_option(const struct device_settings *device)
+{
+    for (size_t i = 0; i < device->options.count; i++) {
+        const struct setting *option = &device->options.items[i];
+        bool on = true;
+        if (str_prefix(option->key, "security.acls") && !str_empty(option->value) &&
+            (str_eq(option->key, "security.acls") || parse_bool(option->value, &on) != 0 || on)) {
+            return option->key;
+        }
+    }
+    return NULL;
+}
+
+/* Hosts enforce the ACLs of bridged NICs, and know only those of the default project. `driver` is NULL for an unmanaged
+ * parent. */
+static int check_host_acls(struct sql *sql, int64_t project, const struct device_settings *device,
+                           const struct network_driver *driver, struct arena *arena, struct error *err)
+{
+    const struct stored_network bridge = {.driver = &bridge_driver, .project_id = HOST_NETWORKS_PROJECT_ID};
+    const char *key = find_acl_option(device);
+    const char *nic_type = settings_get(&device->options, "nictype");
+    bool own_networks = false;
+    int64_t own_acls = 0;
+    if (key == NULL) {
+        return STATUS_OK;
+    }
+    nic_type = nic_type == NULL && driver != NULL ? driver->nic_type : nic_type;
+    if (!str_eq(nic_type, "bridged")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Option \"%s\" cannot be used with nictype \"%s\"", key,
+                         nic_type != NULL ? nic_type : "");
+    }
+    if (volume_require_level(sql, COVEY_API_0_4, err) != STATUS_OK) {
+        return error_prefix(err, "Cannot set %s on a bridged NIC yet", key);
+    }
+    if (network_project_by_id(sql, project, &own_networks, err) != STATUS_OK ||
+        sql_get_int(sql, &own_acls, err, "SELECT count(*) FROM networks_acls WHERE project_id = ?1 AND ?1 <> ?2", "ii",
+                    project, (int64_t)HOST_NETWORKS_PROJECT_ID) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (own_networks || own_acls > 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Option \"%s\" cannot be used on a bridged NIC in a project that has its own networks or ACLs",
+                         key);
+    }
+    return acls_check(sql, &bridge, settings_get(&device->options, "security.acls"), arena, err);
+}
+
 /* The option's value, unless the stored device `was` has the same in the same network. */
 static const char *new_option(const struct device_settings *was, const struct device_settings *device, const char *key)
 {
@@ -217,6 +266,9 @@ static int check_nic(struct sql *sql, int64_t project, const struct device_setti
     }
     if (network.driver != NULL && network.driver->logical) {
         return check_ovn_nic(sql, device, &network, arena, err);
+    }
+    if (check_host_acls(sql, project, device, network.driver, arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return check_filters(device, network.driver, err);
 }
@@ -281,13 +333,24 @@ int networks_check_foreign(struct sql *sql, int64_t project, const struct device
     "(n.key = 'parent' OR NOT EXISTS (SELECT 1 FROM networks WHERE project_id = p.project_id AND name = ?1"            \
     " AND type = ?2))"
 
+static bool has_nat_proxy(const struct device_set *devices)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        if (is_on(&devices->items[i], "nat")) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int networks_named_addresses(struct sql *sql, const struct device_set *devices, struct arena *arena, char ***out,
                              size_t *count, struct error *err)
 {
+    const bool is_nat_target = has_nat_proxy(devices);
     for (size_t i = 0; i < devices->count; i++) {
         const struct device_settings *device = &devices->items[i];
         const char *network = networks_of_device(device);
-        if (network == NULL || !is_on(device, "security.ipv4_filtering") ||
+        if (network == NULL || (!is_nat_target && !is_on(device, "security.ipv4_filtering")) ||
             settings_get(&device->options, "ipv4.address") != NULL) {
             continue;
         }

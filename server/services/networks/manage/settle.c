@@ -4,6 +4,7 @@
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/networks/networks.h"
 #include "server/services/networks/read/ovn_networks.h"
+#include "server/services/volumes/admission.h"
 
 enum { CHECKS_MAX = 8 };
 
@@ -68,6 +69,22 @@ static int check_members_know_keys(struct sql *sql, const struct network_change 
     return status;
 }
 
+/* The same for the keys and values of version 0.4. An older leader would also leave them out of OVN. */
+static int check_members_know_0_4(struct sql *sql, const struct network_change *change, struct error *err)
+{
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT key FROM networks_config WHERE network_id = ?1"
+                                     " AND (key = 'ipv4.dhcp.routes' OR (?2 AND key = 'dns.nameservers')"
+                                     " OR (key = 'bridge.external_interfaces' AND instr(value, '/')))",
+                                     "ii", change->id, (int64_t)(change->type == NETWORK_BRIDGE));
+    if (sql_next(row) && volume_require_level(sql, COVEY_API_0_4, err) != STATUS_OK) {
+        const int status = error_prefix(err, "Cannot set %s yet", sql_text(row, 0));
+        sql_done(row, ERROR_IGNORED);
+        return status;
+    }
+    return sql_done(row, err);
+}
+
 static int settle_by_type(struct sql *sql, const struct network_change *change, struct arena *arena, struct error *err)
 {
     if (change->type == NETWORK_OVN) {
@@ -93,6 +110,7 @@ int network_settle(struct sql *sql, int64_t id, const struct settings *before, s
                                           .before = before,
                                           .after = &network.config};
     if (acls_check(sql, &network, settings_get(&network.config, "security.acls"), arena, err) != STATUS_OK ||
+        check_members_know_0_4(sql, &change, err) != STATUS_OK ||
         address_check_subnets(sql, &change, err) != STATUS_OK ||
         settle_by_type(sql, &change, arena, err) != STATUS_OK) {
         return (int)err->code;
