@@ -2,6 +2,7 @@
  * agent can start. Pure. */
 #include "device_rules.h"
 #include "device_options.h"
+#include "peer_keys.h"
 #include "proto/core/core.h"
 #include "proxy_rules.h"
 #include <stdio.h>
@@ -88,7 +89,8 @@ static int check_nic_options(const struct device *device, struct error *err)
         if (!nictype && key_has_variant(&nic_options.keys[i], "ovn"))
             continue;
         snprintf(text, sizeof(text), "Option \"%s\" cannot be used with nictype \"%s\"", nic_options.keys[i].name, nictype ? nictype : "bridged");
-        return device__invalid(device, err, "%s", text);
+        device__invalid(device, err, "%s", text);
+        return peer_key_hint(&nic_options, nictype ? nictype : "bridged", nic_options.keys[i].name, err);
     }
     const char *vlan = device_get(device, "vlan");
     if (vlan && !device_get(device, "parent") && !device_get(device, "network"))
@@ -170,6 +172,10 @@ static int check_device(const struct device *device, struct error *err)
         error_set(err, STATUS_INVALID_ARGUMENT, "Invalid device type %.64s", type_name);
         return device_type_hint(err);
     }
+    /* The modes of macvlan are not misspelt ones of ipvlan, which has no managed networks. */
+    const bool may_be_macvlan = str_eq(type_name, "nic") && (device_get(device, "network") || str_eq(device_get(device, "nictype"), "macvlan"));
+    if (may_be_macvlan && peer_key_check(type->options, "macvlan", "mode", device_get(device, "mode"), err))
+        return error_prefix(err, "Device validation failed for \"%.64s\"", device->name);
     for (size_t i = 0; i < device->option_count; i++)
         if (device_option_check(type->options, device->options[i].key, device->options[i].value, err))
             return error_prefix(err, "Device validation failed for \"%.64s\"", device->name);
@@ -250,7 +256,8 @@ int device_supported(const struct device *device, struct error *err)
             continue;
         if (rule->type->kind == VALUE_BOOL && parse_bool(device->options[i].value, &on) == 0 && !on)
             continue; /* switched off is what we do anyway */
-        return device__invalid(device, err, "not implemented: option \"%s\"", rule->name);
+        device__invalid(device, err, "not implemented: option \"%s\"", rule->name);
+        return peer_key_hint(type->options, NULL, rule->name, err);
     }
     return STATUS_OK;
 }

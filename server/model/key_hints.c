@@ -1,6 +1,7 @@
 /* See key_hints.h. */
 #include "key_hints.h"
 
+#include "peer_keys.h"
 #include "proto/core/hint.h"
 #include <ctype.h>
 #include <inttypes.h>
@@ -74,16 +75,13 @@ static const char *find_with_prefix(const struct key_table *table, const char *v
     return found;
 }
 
-/* Keys that users of other programs expect. For those of virtual machines, docs/guide/machines.md has the reasons. */
+/* Keys that users of other programs expect. peer_keys.c has those of LXD and Incus. */
 static const char *find_advice(const struct key_table *table, const char *name)
 {
     static const struct {
         const char *neighbor; /* identifies the table, which not every program has */
         const char *name, *advice;
     } absent[] = {
-        {"security.csm", "boot.mode", "security.secureboot and security.csm select the firmware"},
-        {"security.csm", "security.guestapi", "use security.devlxd"},
-        {"security.csm", "security.guestapi.images", "use security.devlxd.images"},
         {"security.csm", "security.protection.start",
          "covey has no such lock; boot.autostart=false prevents automatic starts"},
         {"security.csm", "cpus", "use limits.cpu"},
@@ -99,11 +97,6 @@ static const char *find_advice(const struct key_table *table, const char *name)
         {"security.csm", "disk", ROOT_SIZE_ADVICE},
         {"security.csm", "size", ROOT_SIZE_ADVICE},
         {"security.csm", "rootfs", ROOT_SIZE_ADVICE},
-        {"core.https_address", "instances.migration.stateful",
-         "migration.stateful is true by default, and a profile can turn it off"},
-        {"security.shifted", "security.shared",
-         "only one running machine can use a block volume; share a filesystem volume instead"},
-        {"io.bus", "io.threads", "a shared directory always has virtiofsd's default threads"},
     };
     for (size_t i = 0; i < sizeof absent / sizeof *absent; i++) {
         if (str_eq(absent[i].name, name) && key_find(table, NULL, absent[i].neighbor) != NULL) {
@@ -115,6 +108,9 @@ static const char *find_advice(const struct key_table *table, const char *name)
 
 int key_hint_name(const struct key_table *table, const char *variant, const char *name, struct error *err)
 {
+    if (peer_key_refuse(table, variant, name, err)) {
+        return (int)err->code;
+    }
     const struct config_key *other = key_find(table, NULL, name);
     const char *advice = find_advice(table, name);
     err->cause = CAUSE_UNKNOWN_KEY;

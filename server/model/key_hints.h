@@ -7,7 +7,7 @@
 #define EXPIRY_HINT "use numbers with the units s, min, h, d, w, mo and y, such as \"1d 12h\""
 
 /* For a key that the table lacks for this variant: names the variants that have it, or a key with a similar spelling.
- * Sets CAUSE_UNKNOWN_KEY, and returns the error's code. */
+ * Replaces the text for a key of LXD or Incus. Sets CAUSE_UNKNOWN_KEY, and returns the error's code. */
 int key_hint_name(const struct key_table *table, const char *variant, const char *name, struct error *err);
 
 /* For a refused value: gives the choices, a corrected unit, or the form that the key expects. The hint never repeats a

@@ -4,6 +4,7 @@
 #include "key_hints.h"
 #include "network_rules.h"
 #include "ovn_rules.h"
+#include "peer_keys.h"
 #include "proto/core/hint.h"
 #include "syntax.h"
 
@@ -505,8 +506,10 @@ static int check_setting(int64_t type, const char *network, const char *key, con
     }
     if (verdict == KEY_CHECK_FAILED)
         return error_prefix(err, "Invalid value for network \"%s\" option \"%s\"", network, key);
-    if (row->effect == KEY_REFUSED)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "not implemented: %.100s of network \"%s\"", key, network);
+    if (row->effect == KEY_REFUSED) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "not implemented: %.100s of network \"%s\"", key, network);
+        return peer_key_hint(&network_keys, NULL, key, err);
+    }
     if (verdict == KEY_NOT_IMPLEMENTED)
         return error_set(err, STATUS_INVALID_ARGUMENT, "not implemented: %s=%s of network \"%s\"", key, value, network);
     if (str_eq(row->name, "bgp.peers.*.password")) /* A secret must not appear in the error. */

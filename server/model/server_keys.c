@@ -10,6 +10,7 @@
 #include "key_hints.h"
 #include "machine_cpu.h"
 #include "oidc_rules.h"
+#include "peer_keys.h"
 #include "proto/core/hint.h"
 #include "proto/core/size.h"
 #include "schedule.h"
@@ -630,6 +631,9 @@ int server_key_hint(const char *name, const char *value, struct error *err)
     const enum key_verdict verdict = key_validate(&server_keys, NULL, name, value, &key, ERROR_IGNORED);
     if (verdict == KEY_UNKNOWN) {
         return key_hint_name(&server_keys, NULL, name, err);
+    }
+    if (key->effect == KEY_REFUSED) {
+        return peer_key_hint(&server_keys, NULL, name, err);
     }
     return verdict == KEY_BREAKS_RULE && !states_rule(key->type, value) ? key_hint_value(&server_keys, key, value, err)
                                                                         : (int)err->code;

@@ -4,6 +4,7 @@
 #include "bucket_rules.h"
 #include "expiry.h"
 #include "key_hints.h"
+#include "peer_keys.h"
 #include "proto/core/size.h"
 #include "schedule.h"
 #include "snapshot_pattern.h"
@@ -331,7 +332,8 @@ static int check_volume_setting(const char *name, const char *value, struct erro
         return key_hint_name(&volume_keys, NULL, name, err);
     }
     if (key->effect == KEY_REFUSED) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Volume option \"%s\" is not implemented", name);
+        error_set(err, STATUS_INVALID_ARGUMENT, "Volume option \"%s\" is not implemented", name);
+        return peer_key_hint(&volume_keys, NULL, name, err);
     }
     if (verdict == KEY_TOO_LONG) {
         error_set(&why, STATUS_INVALID_ARGUMENT, "longer than %d bytes", VOLUME_VALUE_BYTES_MAX);

@@ -24,6 +24,10 @@ int pool_driver_check(const char *driver, struct error *err)
     if (words_contain(pool_keys.variants, driver)) {
         return STATUS_OK;
     }
+    if (words_contain("alletra cephobject linstor lvmcluster powerflex powerstore pure truenas", driver)) {
+        return error_invalid(err, "driver", "The driver \"%s\" of LXD or Incus is not supported; %s", driver,
+                             str_eq(driver, "cephobject") ? "covey has no storage buckets" : "for storage that all members share, use the driver ceph");
+    }
     struct buf known = {0};
     char name[WORD_BYTES_MAX];
     for (const char *rest = pool_keys.variants; words_next(&rest, name);) {

@@ -17,6 +17,8 @@ static void drivers(void **state)
     assert_int_equal(pool_driver_check("ceph", &err), STATUS_OK);
     assert_int_equal(pool_driver_check("floppy", &err), STATUS_INVALID_ARGUMENT);
     assert_string_equal(err.text, "Unknown driver \"floppy\"; there are btrfs, ceph, cephfs, dir, lvm and zfs");
+    assert_int_equal(pool_driver_check("linstor", &err), STATUS_INVALID_ARGUMENT);
+    assert_error_text(err.text, "The driver \"linstor\" of LXD or Incus is not supported");
     assert_int_equal(pool_driver_check("", &err), STATUS_INVALID_ARGUMENT);
     assert_int_equal(pool_driver_check("cephfs", &err), STATUS_OK);
     assert_int_equal(pool_key_check("cephfs", "cephfs.path", "fs/a.b/c", &err), STATUS_OK);
