@@ -374,6 +374,7 @@ static void check_acl(struct migration *run, struct item *item)
 
 int checks_apply(struct migration *run, struct item *item, struct error *err)
 {
+    unsupported_refuse(run, item);
     if (item->member != NULL) {
         check_member(run, item);
     }

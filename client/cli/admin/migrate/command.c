@@ -161,6 +161,7 @@ static int make_plan(struct migration *run, struct error *err)
         }
     } while (networks_abandon_overlays(run));
     const size_t refused = plan_print(run);
+    unsupported_print(run);
     if (refused > 0) {
         return error_set(
             err, STATUS_FAILED_PRECONDITION,

@@ -321,17 +321,23 @@ static json_t *list_parents(struct migration *run, const struct server *server, 
     return parents;
 }
 
-static bool has_kind(const struct server *server, enum item_kind kind)
+static bool has_extension(const struct server *server, const char *name)
 {
     json_t *extension = NULL;
     size_t i = 0;
     json_array_foreach(server->extensions, i, extension)
     {
-        if (str_eq(json_string_value(extension), kinds[kind].extension)) {
-            return kind != ITEM_GROUP || server->clustered;
+        if (str_eq(json_string_value(extension), name)) {
+            return true;
         }
     }
-    return kinds[kind].extension == NULL;
+    return false;
+}
+
+static bool has_kind(const struct server *server, enum item_kind kind)
+{
+    return kinds[kind].extension == NULL ||
+           (has_extension(server, kinds[kind].extension) && (kind != ITEM_GROUP || server->clustered));
 }
 
 static int read_kind(struct migration *run, struct server *server, enum item_kind kind, const json_t *projects,
@@ -379,6 +385,7 @@ int inventory_connect(struct migration *run, struct server *server, struct error
     }
     server->environment = json_object_get(info, "environment");
     server->extensions = json_object_get(info, "api_extensions");
+    server->config = json_object_get(info, "config");
     server->clustered = json_is_true(json_object_get(server->environment, "server_clustered"));
     server->members = migrate_own(run, json_object());
     server->pools = migrate_own(run, json_object());
@@ -396,6 +403,12 @@ int inventory_read(struct migration *run, struct server *server, struct error *e
         (server->clustered && read_by_name(run, server, "/1.0/cluster/members?recursion=1", "server_name",
                                            server->members, err) != STATUS_OK)) {
         return (int)err->code;
+    }
+    if (server->clustered && has_extension(server, "instance_placement_groups")) {
+        server->placement_groups = migrate_get(run, server, "/1.0/placement-groups?recursion=1&all-projects=true", err);
+        if (server->placement_groups == NULL) {
+            return (int)err->code;
+        }
     }
     for (enum item_kind kind = 0; kind < ITEM_KINDS; kind++) {
         if (has_kind(server, kind) && read_kind(run, server, kind, projects, err) != STATUS_OK) {

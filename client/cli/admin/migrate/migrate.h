@@ -103,7 +103,8 @@ struct item {
 struct server {
     const char *role; /* "source" or "destination", for messages */
     struct rest *rest;
-    json_t *environment, *extensions;
+    json_t *environment, *extensions, *config;
+    json_t *placement_groups; /* LXD's, as an array; NULL for other servers */
     bool clustered;
     json_t *members, *pools, *interfaces; /* objects by name; `interfaces` has the unmanaged networks */
     json_t *leases;                       /* the responses that addresses.c has read, by path */
@@ -261,7 +262,7 @@ void addresses_plan(struct migration *run, struct item *instance);
 /* Returns the addresses that the original had and that the copy's state lacks, with the names of their NICs. */
 json_t *addresses_missing(struct migration *run, const struct item *instance, const json_t *state);
 
-/* ---- plan.c, plan_print.c, checks.c, rehearse.c ---- */
+/* ---- plan.c, plan_print.c, checks.c, unsupported.c, rehearse.c ---- */
 
 /* Replaces any earlier plan. What cannot be migrated is recorded in the objects' `problems`, and is no error. */
 int plan_make(struct migration *run, struct error *err);
@@ -273,6 +274,10 @@ struct item *plan_attached_volume(struct migration *run, const struct item *user
 bool checks_needs_host(struct migration *run, const struct item *instance);
 /* Checks an object that will be written for what the rehearsal cannot know. */
 int checks_apply(struct migration *run, struct item *item, struct error *err);
+/* Adds a problem for each key and device option that covey does not support. */
+void unsupported_refuse(struct migration *run, struct item *item);
+/* Prints such keys of the source's server and pools, which are not copied. */
+void unsupported_print(struct migration *run);
 /* Adds to the problems what the destination would refuse. */
 int rehearse_plan(struct migration *run, struct error *err);
 

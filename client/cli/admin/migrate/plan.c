@@ -406,7 +406,13 @@ static void decide_object(struct migration *run, struct item *item)
         item->action = is_default_profile(item) ? ACTION_REPLACE : ACTION_CREATE;
     } else if (item->kind == ITEM_NETWORK && !str_eq(json_text(item->existing->record, "status"), "Created")) {
         item->action = ACTION_RESUME;
-    } else if (item->kind == ITEM_IMAGE || item->kind == ITEM_GROUP ||
+    } else if (item->kind == ITEM_GROUP) {
+        const json_t *config = json_object_get(item->wanted, "config");
+        item->action = ACTION_KEEP;
+        if (json_object_size(config) > 0 && !json_equal(config, json_object_get(item->existing->record, "config"))) {
+            item_note(item, "Its configuration is not copied. Set it with \"covey cluster group set\".");
+        }
+    } else if (item->kind == ITEM_IMAGE ||
                json_array_size(translate_differences(run, item, item->existing->record)) == 0) {
         item->action = ACTION_KEEP;
     } else if (!has_same_features(run, item)) {

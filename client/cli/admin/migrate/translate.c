@@ -11,7 +11,7 @@ enum { FIELDS_MAX = 10 };
 
 /* The fields that are copied. */
 static const char *const fields[ITEM_KINDS][FIELDS_MAX] = {
-    [ITEM_GROUP] = {"name", "description"},
+    [ITEM_GROUP] = {"name", "description", "config"},
     [ITEM_ZONE] = {"name", "description", "config"},
     [ITEM_RECORD] = {"name", "description", "config", "entries"},
     [ITEM_ACL] = {"name", "description", "config", "ingress", "egress"},
@@ -117,6 +117,29 @@ void translate_boot_mode(json_t *config)
     }
 }
 
+/* covey has no objects for placement groups, so their policy and rigor become keys of the instances and profiles. */
+static void translate_placement_group(const struct migration *run, const struct item *item, json_t *config)
+{
+    const json_t *group = NULL;
+    size_t i = 0;
+    json_array_foreach(run->source.placement_groups, i, group)
+    {
+        const char *name = json_text(group, "name");
+        if (!str_eq(name, json_text(config, "placement.group")) ||
+            !str_eq(json_text(group, "project"), item->project)) {
+            continue;
+        }
+        const json_t *rules = json_object_get(group, "config");
+        const bool compact = str_eq(json_text(rules, "policy"), "compact");
+        if (compact) {
+            json_object_set_new(config, "placement.together", json_string(name));
+            json_object_del(config, "placement.group");
+        }
+        json_object_set_new(config, compact ? "placement.together.strict" : "placement.spread.strict",
+                            json_string(str_eq(json_text(rules, "rigor"), "strict") ? "true" : "false"));
+    }
+}
+
 json_t *translate_config(struct migration *run, const struct item *item, const json_t *config)
 {
     json_t *out = migrate_own(run, json_object()), *value = NULL;
@@ -128,6 +151,7 @@ json_t *translate_config(struct migration *run, const struct item *item, const j
         }
     }
     translate_boot_mode(out);
+    translate_placement_group(run, item, out);
     if (item->kind == ITEM_PROJECT) {
         set_missing(out, default_features, "false");
     } else if (item->kind == ITEM_NETWORK && str_eq(json_text(item->record, "type"), "bridge")) {
