@@ -242,7 +242,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .severity = WARNING_HIGH},
     [WARNING_FAILOVER_ADDRESS] = {.check = "failover-address",
                                   .name = "Failover address at risk",
-                                  .fix = "Connect at least two members to the address's link, and give each an "
+                                  .fix = "Connect at least two members to the address's LAN, and give each an "
                                          "address in its subnet.",
                                   .severity = WARNING_HIGH},
     [WARNING_BACKEND] = {.check = "backend",

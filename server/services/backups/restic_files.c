@@ -157,16 +157,16 @@ static int follow_attachment(struct reading *in, const struct bucket *bucket, co
 
 /* ---- lists ---- */
 
-static int refuse_archive(enum stored_kind kind, struct error *err)
+static int refuse_archive(const char *target, enum stored_kind kind, struct error *err)
 {
     error_set(err, STATUS_FAILED_PRECONDITION, "Only restic backups of instances and volumes offer single files");
     if (kind != STORED_INSTANCE && kind != STORED_VOLUME) {
         return error_hint(err, "export this backup instead");
     }
     return error_hint(err,
-                      "restore a copy with \"covey backup restore TARGET NAME NEW-NAME\", and then use "
+                      "restore a copy with \"covey backup restore %s NAME NEW-NAME\", and then use "
                       "\"covey %sfile pull\"",
-                      kind == STORED_VOLUME ? "storage volume " : "");
+                      target, kind == STORED_VOLUME ? "storage volume " : "");
 }
 
 /* `request` has "backup_target", "key", "snapshot" and "path". Call restic_upload_close() after a failure too. */
@@ -189,7 +189,7 @@ static int open_path(struct reading *in, const ProtobufCMessage *request, struct
         return (int)err->code;
     }
     if (!backup.name.restic) {
-        return refuse_archive(backup.name.kind, err);
+        return refuse_archive(bucket.name, backup.name.kind, err);
     }
     if (restic_read_record(&bucket, &backup, &in->backup, err) != STATUS_OK ||
         find_volume(in->backup.record, snapshot, &volume, err) != STATUS_OK ||

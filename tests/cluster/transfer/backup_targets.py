@@ -247,7 +247,7 @@ def backup_directory_archives():
     (member, clock, data), nas = single_server(), new_directory("nas")
     add_target(member, "nas", str(nas), "format=archive")
     keep_by_period(member, clock, "nas")
-    fails(member, "covey backup restore TARGET NAME NEW-NAME", "pull", "nas", "c1", "/root/data", "-")
+    fails(member, "covey backup restore nas NAME NEW-NAME", "pull", "nas", "c1", "/root/data", "-")
     check_lists(member)
     check_bandwidth(member, data)
     check_long_list(member, nas)

@@ -63,7 +63,8 @@ static int check_empty(struct restore *run, struct error *err)
                ? STATUS_OK
                : error_set(err, STATUS_FAILED_PRECONDITION,
                            "This cluster has instances. Restore into a new cluster, or restore one instance "
-                           "with \"covey backup restore TARGET NAME\"");
+                           "with \"covey backup restore %s NAME\"",
+                           run->target);
 }
 
 static int check_pools(struct restore *run, struct error *err)

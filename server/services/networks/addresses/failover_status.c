@@ -152,7 +152,7 @@ static bool describe_fault(const struct survey *survey, const struct address_sta
     if (status->foreign_hwaddr != NULL) {
         fault = arena_printf(survey->arena, "is used by the host with MAC address %s, which is not a member",
                              status->foreign_hwaddr);
-        out->fix = "Give that host another address, and exclude this one from the link's DHCP range.";
+        out->fix = "Give that host another address, and exclude this one from the LAN's DHCP range.";
     } else if (status->failure != NULL) {
         fault = arena_printf(survey->arena, "has a fault on %s", status->failure);
         out->fix = "Remove the cause on that host; its daemon tries again automatically.";
@@ -160,7 +160,7 @@ static bool describe_fault(const struct survey *survey, const struct address_sta
         fault = "is not held by any member";
     } else if (address->n_holders > 1) {
         fault = arena_printf(survey->arena, "is held by both %s and %s", address->holders[0], address->holders[1]);
-        out->fix = "Make the link pass ARP and neighbor discovery between the members.";
+        out->fix = "Make the LAN pass ARP and neighbor discovery between the members.";
     } else if (address->n_standbys == 0 && members > 1 && (strict || status->reporting == members)) {
         fault = arena_printf(survey->arena, "is held by %s, and no other member can take it over", address->holders[0]);
     } else {
