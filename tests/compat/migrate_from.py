@@ -218,6 +218,21 @@ def migrate_from_incus():
     member.covey("start", "web")
 
 
+@test(300)
+def migrate_plan_names_unsupported_keys():
+    source, (member,), _ = start_servers("incus", 1)
+    source.client("config", "set", "instances.nic.host_name=mac")
+    nic = {"type": "nic", "nictype": "p2p", "limits.priority": "1"}
+    source.rest.post("/1.0/profiles", {"name": "odd", "config": {"limits.cpu.nodes": "0", "security.sev": "true"},
+                                       "devices": {"eth1": nic}})
+    add_remote(source, member)
+    found = refusals(member)
+    assert list(found) == ["profile/odd"] and found["profile/odd"].count("is not supported") == 3, found
+    assert 'Device "eth1"' in found["profile/odd"] and "list the CPUs in limits.cpu" in found["profile/odd"], found
+    plan = migrate(member, "--dry-run", "--skip", "profile/odd").stdout
+    assert '"instances.nic.host_name" of LXD or Incus is not supported; set host_name' in plan, plan
+
+
 def check_bad_flags(member):
     for flags, text in ((["--pool", "default"], "OLD=NEW"), (["--pool", "no=default"], 'source has no pool "no"'),
                         (["--network", "br0=no"], 'destination has no network "no"'), (["--timeout", "0"], "positive"),
