@@ -333,6 +333,7 @@ BRIDGE = {
                      "10.66.0.1/32", "fd66::1/64"),
     "ipv6.address": ("fd66::1/64", "fd66::1", "fd66::/64", "FD66:0::1/80", "fd66::1/48", "10.66.0.1/24"),
     "ipv4.dhcp.ranges": ("10.66.0.10-10.66.0.20",),
+    "ipv4.dhcp.routes": ("192.0.2.0/24",),  # LXD 5.0 lacks the key, so only a value that both refuse can be compared.
     "ipv6.dhcp.ranges": ("fd66::10-fd66::20",),
     "security.acls": ("rules", "nonesuch", "rules, rules"),
     "nonesuch": ("1",),

@@ -87,6 +87,17 @@ def check_acl(guest, place, network, address):
     covey("network", "unset", network, "security.acls")
 
 
+def check_nic_acl(guest, place):
+    """Uses the ACL of check_acl()."""
+    rule = ("web", "ingress", "action=allow", "protocol=tcp", f"destination_port={PORT}")
+    guest.member.covey("network", "acl", "rule", "remove", *rule)
+    guest.device("set", "eth0", "security.acls=web")
+    assert not guest.serves(place, ADDRESS)
+    guest.wait_for_ping(GATEWAY)
+    guest.member.covey("network", "acl", "rule", "add", *rule)
+    guest.expect(place, ADDRESS)
+
+
 def check_proxy(guest, outside):
     listen = guest.member.host
     result = guest.device("add", "web", "proxy", f"listen=tcp:{listen}:8080", f"connect=tcp:{ADDRESS}:80", check=False)
@@ -149,6 +160,7 @@ def machine_nics():
     guest.expect(place, ADDRESS)
     check_filters(guest, place)
     check_acl(guest, place, "br0", ADDRESS)
+    check_nic_acl(guest, place)
     check_proxy(guest, cluster.outside)
     member.kill()
     guest.expect(place, ADDRESS)

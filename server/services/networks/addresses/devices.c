@@ -5,6 +5,7 @@
 #include "external_subnets.h"
 #include "server/model/device_options.h"
 #include "server/model/interface_names.h"
+#include "server/model/peer_keys.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/volumes/admission.h"
 
@@ -116,8 +117,9 @@ static int check_type_options(const struct device_settings *device, const struct
         bool on = true;
         if (key_find(&nic_options, nic_type, option->key) == NULL &&
             key_find(&nic_options, NULL, option->key) != NULL && (parse_bool(option->value, &on) != 0 || on)) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Option \"%s\" cannot be used with nictype \"%s\"",
-                             option->key, driver->nic_type);
+            error_set(err, STATUS_INVALID_ARGUMENT, "Option \"%s\" cannot be used with nictype \"%s\"", option->key,
+                      driver->nic_type);
+            return peer_key_hint(&nic_options, nic_type, option->key, err);
         }
     }
     return STATUS_OK;

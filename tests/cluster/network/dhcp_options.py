@@ -1,0 +1,146 @@
+"""What DHCP and router advertisements announce, and NAT proxies to the addresses that they assign."""
+import socket
+
+from api_level import announcing
+from harness import main, refused, test, wait_until
+from host_cluster import HostCluster, pid_of
+from overlay_cluster import GATEWAY, NAME, PORT, SECONDS, SUBNETS, OverlayCluster, Place, host
+from ovn_lab import OvnCluster
+
+PATH = f"/1.0/networks/{NAME}"
+LEVEL_OF_0_3 = 7
+ROUTER_ADVERTISEMENT, ROUTER_SOLICITATION, RDNSS = 134, 133, 25
+
+
+def offered(place, directory):
+    """The DNS servers and routes of a lease. The interface is not changed."""
+    script = f"{directory}/show-lease"
+    place.run("sh", "-c", f"""printf '#!/bin/sh\\n[ $1 != bound ] || echo "=$dns=$staticroutes"\\n' >{script};"""
+              f"chmod +x {script}")
+    said = place.run("busybox", "udhcpc", "-i", "eth0", "-n", "-q", "-f", "-t", "40", "-T", "1", "-s", script)
+    return next(line for line in said.splitlines() if line.startswith("=")).split("=")[1:]
+
+
+def advertised_servers(place):
+    with place.raw_socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as link:
+        link.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
+        link.settimeout(1)
+
+        def ask():
+            link.sendto(bytes([ROUTER_SOLICITATION]) + bytes(7), ("ff02::2", 0, 0, place.link("eth0")["ifindex"]))
+            while (packet := link.recv(1500))[0] != ROUTER_ADVERTISEMENT:
+                pass
+            return packet
+        options = wait_until(ask, SECONDS, "a router advertisement")[16:]
+    servers = []
+    while options:
+        option, options = options[:options[1] * 8], options[options[1] * 8:]
+        if option[0] == RDNSS:
+            servers += [socket.inet_ntop(socket.AF_INET6, option[at:at + 16]) for at in range(8, len(option), 16)]
+    return servers
+
+
+def check_announcements(member, place):
+    def change(servers, routes):
+        member.rest.patch(PATH, {"config": {"dns.nameservers": servers, "ipv4.dhcp.routes": routes}})
+    change("192.0.2.53, 2001:db8::53,192.0.2.54,2001:db8::54", "198.51.100.0/24, 10.99.0.7")
+    assert offered(place, member.dir) == ["192.0.2.53 192.0.2.54", f"198.51.100.0/24 10.99.0.7 0.0.0.0/0 {GATEWAY}"]
+    assert advertised_servers(place) == ["2001:db8::53", "2001:db8::54"]
+    change("192.0.2.53", "0.0.0.0/0,10.99.0.7")
+    assert offered(place, member.dir) == ["192.0.2.53", "0.0.0.0/0 10.99.0.7"]
+    assert advertised_servers(place) == []
+    change("2001:db8::53", ",".join(f"192.0.2.{number}/32,10.99.0.7" for number in range(27)))
+    servers, routes = offered(place, member.dir)
+    assert servers == "" and len(routes.split()) == 2 * 28, (servers, routes)
+    refused(400, "each followed by its gateway", change, "", "198.51.100.0/24")
+    change("", "")
+    assert offered(place, member.dir) == [GATEWAY, ""]
+
+
+def start(member, name):
+    member.lxc("start", name)
+    place = Place(f"../../proc/{pid_of(member, name)}/ns/net", None)
+    wait_until(lambda: len(place.addresses()) == 2 and place.run("ip", "route", "show", "default"), SECONDS,
+               f"the addresses of {name}")
+    place.ipv4, place.ipv6 = sorted(place.addresses(), key=lambda text: ":" in text)
+    return place
+
+
+def check_proxies(cluster, place):
+    """The proxies' names sort before the NIC's. The instance keeps its lease and its name throughout."""
+    member, address = cluster[1], place.ipv4
+    member.shell("ip", "addr", "add", "fd98::1/128", "dev", "eth0", "nodad")
+    proxies = {"a": (member.host, "0.0.0.0"), "b": ("[fd98::1]", "[::]")}
+    member.rest.patch("/1.0/instances/c1", {"devices": {
+        name: {"type": "proxy", "nat": "true", "listen": f"tcp:{listen}:80", "connect": f"tcp:{connect}:{PORT}"}
+        for name, (listen, connect) in proxies.items()}})
+    for restarted in (False, True):
+        if restarted:
+            cluster.stop("c1")
+            place = start(member, "c1")
+        assert place.ipv4 == address
+        assert cluster.outside.reach(place, member.host, port=80) == cluster.outside.ipv4
+        assert host(member).reach(place, "fd98::1", port=80) != "rejected"
+    member.lxc("config", "device", "remove", "c1", *proxies)
+    assert cluster.outside.reach(place, member.host, port=80) == "rejected"
+    place.wait_for_name("c1.lxd", [address])
+
+
+def check_network(cluster):
+    cluster.create("c1", cluster[1])
+    place = start(cluster[1], "c1")
+    check_announcements(cluster[1], place)
+    check_proxies(cluster, place)
+
+
+@test(300)
+def dhcp_options_of_bridge():
+    cluster = OverlayCluster(1)
+    cluster[1].rest.post("/1.0/networks", {"name": NAME, "config": SUBNETS})
+    cluster[1].lxc("profile", "device", "add", "default", "eth0", "nic", f"network={NAME}", "name=eth0")
+    cluster.import_image()
+    check_network(cluster)
+
+
+@test(300)
+def dhcp_options_of_overlay():
+    cluster = OverlayCluster(1)
+    cluster.create_overlay()
+    check_network(cluster)
+
+
+@test(300)
+def dhcp_options_of_ovn():
+    cluster = OvnCluster(1)
+    cluster.create_uplink()
+    cluster.import_image()
+    cluster.create_network(NAME, SUBNETS | {"dns.nameservers": "192.0.2.53",
+                                            "ipv4.dhcp.routes": "198.18.0.0/15, 10.99.0.7"})
+    place = cluster.launch("c1", cluster[1], NAME)
+    assert offered(place, cluster[1].dir) == ["192.0.2.53", f"198.18.0.0/15 10.99.0.7 0.0.0.0/0 {GATEWAY}"]
+
+
+@test(180)
+def upgrade_refuses_new_network_keys():
+    """A member of version 0.3 would refuse the network or the instance, or ignore the key."""
+    cluster = HostCluster(0, formed=False)
+    for _ in range(2):
+        old = cluster.add(start=False)
+        old.extra_environment |= announcing(LEVEL_OF_0_3)
+        old.start()
+    cluster.form()
+    rest = cluster[1].rest
+    for member in cluster:
+        rest.post(f"/1.0/networks?target={member.name}", {"name": NAME})
+    rest.post("/1.0/networks", {"name": NAME, "config": SUBNETS})
+    rest.post("/1.0/network-acls", {"name": "db"})
+    for path, change in ((PATH, {"config": {"dns.nameservers": "192.0.2.53"}}),
+                         (PATH, {"config": {"ipv4.dhcp.routes": "192.0.2.0/24,10.99.0.7"}}),
+                         (f"{PATH}?target={old.name}", {"config": {"bridge.external_interfaces": "v5/eth0/5"}}),
+                         ("/1.0/profiles/default",
+                          {"devices": {"eth0": {"type": "nic", "network": NAME, "security.acls": "db"}}})):
+        refused(400, "Wait for other cluster nodes to upgrade", rest.patch, path, change)
+
+
+if __name__ == "__main__":
+    main()
