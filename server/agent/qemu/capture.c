@@ -176,15 +176,20 @@ static void release_guest(struct host *host, const char *key, struct runtime_hol
     if (hold->lease < 0) {
         return;
     }
-    const bool lasted = is_frozen(hold);
-    if (send(hold->lease, "", 1, MSG_NOSIGNAL) == 1 && lasted) {
-        control_wait_readable(hold->lease, (int64_t)THAW_MS_MAX * host_patience); /* the supervisor keeps trying */
+    bool lasted = is_frozen(hold);
+    /* After this wait, the supervisor keeps trying. It closes the lease after a thaw, and first sends a byte if the
+     * guest has then reported that it had thawed earlier. */
+    if (send(hold->lease, "", 1, MSG_NOSIGNAL) == 1 && lasted &&
+        control_wait_readable(hold->lease, (int64_t)THAW_MS_MAX * host_patience)) {
+        char byte = 0;
+        lasted = recv(hold->lease, &byte, 1, MSG_DONTWAIT) != 1;
     }
     close(hold->lease);
     hold->lease = -1;
     if (hold->frozen) {
         report(host, key, hold, lasted ? NULL : "The guest was thawed before the copy was complete");
     }
+    hold->frozen = lasted;
 }
 
 const struct runtime_capture machine_capture = {.configure = configure,

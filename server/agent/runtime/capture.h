@@ -9,7 +9,7 @@
 struct runtime_hold {
     bool freezes; /* set by the caller: the guest is to freeze its file systems, unless agent.freeze is false */
     bool reports; /* likewise: a failure to do so becomes a condition */
-    bool frozen;  /* it has done so */
+    bool frozen;  /* it has done so; after `release`, also that the freeze has lasted */
     int lease;
 };
 

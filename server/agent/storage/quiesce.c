@@ -170,6 +170,9 @@ static void release_guest(struct quiesce *quiesce)
     if (quiesce->holds) {
         quiesce->capture->release(quiesce->host, quiesce->one->key, &quiesce->hold);
         quiesce->holds = false;
+        if (!quiesce->hold.frozen && str_eq(quiesce->consistency, CONSISTENCY_FILE_SYSTEM)) {
+            quiesce->consistency = CONSISTENCY_CRASH;
+        }
     }
 }
 

@@ -82,10 +82,18 @@ static void answer_request(const char *reason)
     }
 }
 
+/* A byte on the lease tells the daemon that the freeze has not lasted. */
+static void report_lapse(void)
+{
+    if (hold.lease != NULL) {
+        (void)send(hold.lease->fd, "", 1, MSG_DONTWAIT | MSG_NOSIGNAL); /* a daemon that has died needs no report */
+    }
+}
+
 static void report_early_end(void)
 {
-    if (hold.phase == PHASE_FROZEN && hold.lease != NULL && !hold.released) {
-        (void)send(hold.lease->fd, "", 1, MSG_DONTWAIT | MSG_NOSIGNAL); /* a daemon that has died needs no report */
+    if (hold.phase == PHASE_FROZEN && !hold.released) {
+        report_lapse();
     }
 }
 
@@ -124,10 +132,15 @@ static void enter_frozen(void)
 
 static void thaw_by_qemu_agent(uv_timer_t *timer);
 
+/* Windows holds writes for only ten seconds, and reports that as an error of the thaw. An agent that thaws no file
+ * system has not kept them frozen either. */
 static void on_qemu_thaw(void *ud, const json_t *answer, const struct error *err)
 {
     hold.qemu_call = NULL;
     if (answer != NULL || err->code == STATUS_FAILED_PRECONDITION) {
+        if (json_integer_value(answer) <= 0 && hold.released) {
+            report_lapse();
+        }
         enter_idle();
     } else if (qemu_agent__is_present()) { /* otherwise when it is back */
         uv_timer_start(&hold.timer, thaw_by_qemu_agent, THAW_AGAIN_MS, 0);
