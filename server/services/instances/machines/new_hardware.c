@@ -65,10 +65,30 @@ bool machine_runs_windows(const struct settings *config)
     return system != NULL && strncasecmp(system, WINDOWS, strlen(WINDOWS)) == 0;
 }
 
+/* LXD and Incus give every machine Hyper-V's features without a key, and Incus gives Windows a local clock. A machine
+ * that was installed from a CD names no system, and may have Windows. `sender` is the scheme of its drives' IDs. */
+static void keep_implicit_hardware(struct spec *own, const struct spec *expanded, const char *sender,
+                                   struct arena *arena)
+{
+    const bool is_windows = machine_runs_windows(&expanded->config);
+    if (sender == NULL || (!str_prefix(sender, "incus") && !str_prefix(sender, "lxd"))) {
+        return;
+    }
+    if (is_windows || str_empty(settings_get(&expanded->config, "image.os"))) {
+        add_missing(own, expanded, "hardware.hyperv", "true", arena);
+    }
+    if (is_windows && str_prefix(sender, "incus")) {
+        add_missing(own, expanded, "hardware.clock", "localtime", arena);
+    }
+}
+
 void machine_complete_hardware(struct spec *own, const struct spec *expanded, const struct settings *original,
                                struct arena *arena)
 {
     add_missing(own, expanded, MACHINE_DRIVE_IDS_KEY, choose_drive_ids(original), arena);
+    if (original != NULL && settings_get(original, MACHINE_CPU_KEY) == NULL) { /* it has not run under covey */
+        keep_implicit_hardware(own, expanded, choose_drive_ids(original), arena);
+    }
     if (original != NULL) {
         settings_set(&own->config, MACHINE_GENERATION_KEY, NULL, arena);
     } else if (machine_runs_windows(&expanded->config)) {
