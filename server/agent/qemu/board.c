@@ -51,8 +51,9 @@ static void add_memory(json_t *sections, const struct board *board)
     add(sections, "memory", "size=%lldK;slots=%lld;maxmem=%lldK", kib, slots,
         slots > 0 ? number(board->bounds, "max_memory") / KIB : kib);
     if (json_is_true(json_object_get(board->limits, "hugepages"))) {
-        add(sections, "object \"mem0\"", "qom-type=memory-backend-memfd;size=%lldK;share=on;hugetlb=on;prealloc=on",
-            kib);
+        add(sections, "object \"mem0\"",
+            "qom-type=memory-backend-memfd;size=%lldK;share=on;hugetlb=on;prealloc=on;prealloc-threads=%d", kib,
+            MACHINE_PREALLOC_THREADS);
     } else {
         add(sections, "object \"mem0\"",
             "qom-type=memory-backend-file;size=%lldK;share=on;mem-path=" DESCRIPTION_MEMORY_PATH ";align=%d", kib,

@@ -2,6 +2,7 @@
 #include "proto/core/program.h"
 #include "qemu.h"
 #include "server/agent/system/step.h"
+#include "server/model/machine_time.h"
 #include <stdlib.h>
 
 int qemu__call(const struct host *host, const char *key, json_t *request, int fd, int64_t timeout_ms, json_t **out,
@@ -20,17 +21,34 @@ int qemu__call(const struct host *host, const char *key, json_t *request, int fd
     return status;
 }
 
-int qemu__qmp(const struct host *host, const char *key, const char *execute, json_t *arguments, int fd, json_t **result,
-              struct error *err)
+static json_t *describe_command(const char *execute, json_t *arguments)
 {
-    json_t *request = json_pack("{s:s, s:s, s:o*}", "command", "qmp", "execute", execute, "arguments", arguments);
+    return json_pack("{s:s, s:s, s:o*}", "command", "qmp", "execute", execute, "arguments", arguments);
+}
+
+static int call_monitor(const struct host *host, const char *key, json_t *request, int fd, int64_t timeout_ms,
+                        json_t **result, struct error *err)
+{
     json_t *answer = NULL;
-    const int status = qemu__call(host, key, request, fd, QEMU_CALL_MS_MAX, &answer, err);
+    const int status = qemu__call(host, key, request, fd, timeout_ms, &answer, err);
     if (result != NULL) {
         *result = json_incref(json_object_get(answer, "result"));
     }
     json_decref(answer);
     return status;
+}
+
+int qemu__qmp(const struct host *host, const char *key, const char *execute, json_t *arguments, int fd, json_t **result,
+              struct error *err)
+{
+    return call_monitor(host, key, describe_command(execute, arguments), fd, QEMU_CALL_MS_MAX, result, err);
+}
+
+int qemu__qmp_with_memory(const struct host *host, const char *key, const char *execute, json_t *arguments,
+                          int64_t memory_bytes, json_t **result, struct error *err)
+{
+    return call_monitor(host, key, describe_command(execute, arguments), -1,
+                        QEMU_CALL_MS_MAX + machine_memory_ms(memory_bytes), result, err);
 }
 
 char *qemu__helper(struct error *err)

@@ -5,6 +5,7 @@
 #include "generated_cds.h"
 #include "hardware_parts.h"
 #include "layout.h"
+#include "machine.h"
 #include "server/agent/devices/device_process.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
@@ -324,6 +325,19 @@ static void mark_unplugging(const struct part_owner *owner, const json_t *part, 
     free(path);
 }
 
+/* A device of the host makes QEMU allocate and pin all of the memory. Only a start adds such a device. */
+static int add_pinning_device(const struct part_owner *owner, json_t *arguments, struct error *err)
+{
+    json_t *status = NULL;
+    if (machine__status(owner->host, owner->key, &status, err) != STATUS_OK) {
+        json_decref(arguments);
+        return (int)err->code;
+    }
+    const int64_t bytes = hardware__number(json_object_get(status, "machine"), "memory");
+    json_decref(status);
+    return qemu__qmp_with_memory(owner->host, owner->key, "device_add", arguments, bytes, NULL, err);
+}
+
 int hardware__add_device(const struct part_owner *owner, const json_t *part, json_t *arguments, struct error *err)
 {
     char id[HARDWARE_ID_BYTES];
@@ -337,6 +351,9 @@ int hardware__add_device(const struct part_owner *owner, const json_t *part, jso
         json_object_set(arguments, "bootindex", json_object_get(part, "bootindex"));
     }
     mark_unplugging(owner, part, false);
+    if (parts__kind(part) == &vfio_part) {
+        return add_pinning_device(owner, arguments, err);
+    }
     return hardware__run(owner, "device_add", arguments, err);
 }
 

@@ -41,6 +41,8 @@ int firmware__find(const char *root, bool secure_boot, struct arena *arena, stru
 int variables__prepare(const struct firmware *firmware, const char *volume, struct error *err);
 
 /* ---- size.c: limits.cpu and limits.memory ---- */
+/* They clear huge pages. QEMU uses at most as many as the host has CPUs, and by default only one. */
+enum { MACHINE_PREALLOC_THREADS = 16 };
 /* Returns "cpus", "pinned" (an array of the host's CPUs, or an empty one), "memory" in bytes, and "hugepages". */
 json_t *machine__describe_limits(const struct host *host, const InstanceSpec *spec, struct error *err);
 /* Returns 1 for a limit that machine__describe_limits() refuses. */
@@ -52,6 +54,8 @@ int machine__check_limits(struct host *host, const char *key, json_t *values, st
 int machine__set_limits(struct host *host, const char *key, json_t *values, struct error *err);
 /* For a machine that has not run yet, and has one CPU. */
 int machine__add_cpus(const struct host *host, const char *key, const json_t *limits, struct error *err);
+/* Returns the memory that a running machine's limits give it, or 0 before its start has recorded them. */
+int64_t machine__estimate_memory(const struct host *host, const char *key);
 /* Adds "cpus" and "modules" to a layout (layout.h), and adds those modules to a machine that has not run yet. */
 int machine__describe_size(const struct host *host, const char *key, json_t *layout, struct error *err);
 int machine__add_modules(const struct host *host, const char *key, const json_t *layout, struct error *err);

@@ -4,6 +4,7 @@
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/step.h"
+#include "server/model/machine_time.h"
 #include "state_file.h"
 #include <signal.h>
 #include <stdlib.h>
@@ -74,12 +75,14 @@ int machine__kill(struct host *host, const char *key, struct error *err)
     bool stopped = true;
     if (supervisor >= 0) {
         const int qemu = open_qemu(host, key);
+        const int64_t memory_ms = machine_memory_ms(machine__estimate_memory(host, key));
         pidfd_send_signal(supervisor, SIGTERM, NULL, 0);
         pidfd_send_signal(supervisor, SIGCONT, NULL, 0);
         /* A large machine needs time to free its memory, and the supervisor waits for that. */
         if (!exits_within(supervisor, SUPERVISOR_EXIT_MS_MAX)) {
             pidfd_send_signal(supervisor, SIGKILL, NULL, 0);
-            stopped = exits_within(qemu, HELPER_STOP_MS_MAX) && exits_within(supervisor, SUPERVISOR_EXIT_MS_MAX);
+            stopped =
+                exits_within(qemu, HELPER_STOP_MS_MAX + memory_ms) && exits_within(supervisor, SUPERVISOR_EXIT_MS_MAX);
         }
         if (qemu >= 0) {
             close(qemu);

@@ -48,6 +48,9 @@ int qemu__call(const struct host *host, const char *key, json_t *request, int fd
  * caller releases *result; `result` may be NULL. An error has QEMU's text, and NOT_FOUND for DeviceNotFound. */
 int qemu__qmp(const struct host *host, const char *key, const char *execute, json_t *arguments, int fd, json_t **result,
               struct error *err);
+/* The same for a command that may have to wait until QEMU has cleared or pinned so much memory. */
+int qemu__qmp_with_memory(const struct host *host, const char *key, const char *execute, json_t *arguments,
+                          int64_t memory_bytes, json_t **result, struct error *err);
 
 /* Returns the path of covey-machine, which the caller frees, or NULL. */
 char *qemu__helper(struct error *err);

@@ -1,9 +1,11 @@
 /* The CPUs and memory of a machine. While it runs, CPUs are plugged and unplugged, memory grows by plugged modules, and
  * the balloon takes back what exceeds the limit. QEMU is asked for the current size, so each change can be repeated. */
 #include "machine.h"
+#include "proto/core/cleanup.h"
 #include "proto/core/proc.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/step.h"
+#include "server/agent/system/sysfs.h"
 #include "server/helpers/machine/description.h"
 #include "server/model/device_rules.h"
 #include "server/model/instance_type.h"
@@ -47,18 +49,19 @@ static int64_t host_memory(void)
 
 /* ---- from the configuration ---- */
 
-/* `list` is valid, such as "0-3,5". */
+/* `list` is valid, such as "0-3,5". It may name CPUs that the daemon itself does not use, such as isolated ones. */
 static int add_pinned(const char *list, json_t *pinned, struct error *err)
 {
-    cpu_set_t available, seen;
+    AUTO(free_memory) char *online = sysfs_text("", "/sys/devices/system/cpu/online");
+    cpu_set_t seen;
     CPU_ZERO(&seen);
-    if (sched_getaffinity(0, sizeof available, &available) < 0) {
-        return error_errno(err, errno, "Failed to list the host's CPUs");
+    if (*online == '\0') {
+        return error_set(err, STATUS_INTERNAL, "Failed to list the host's CPUs");
     }
     for (char *end = NULL; *list != '\0'; list = *end != '\0' ? end + 1 : end) {
         const long first = strtol(list, &end, 10), last = *end == '-' ? strtol(end + 1, &end, 10) : first;
         for (long cpu = first; cpu <= last; cpu++) {
-            if (cpu >= CPU_SETSIZE || !CPU_ISSET((size_t)cpu, &available)) {
+            if (cpu >= CPU_SETSIZE || !sysfs_listed(online, cpu)) {
                 return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot apply limits.cpu: this host has no CPU %ld",
                                  cpu);
             }
@@ -326,7 +329,8 @@ static int query_number(const struct machine *machine, const char *command, cons
 static json_t *describe_back_end(const struct machine *machine)
 {
     if (has_fact(machine, "hugepages")) {
-        return json_pack("{s:s, s:b, s:b}", "qom-type", "memory-backend-memfd", "hugetlb", true, "prealloc", true);
+        return json_pack("{s:s, s:b, s:b, s:i}", "qom-type", "memory-backend-memfd", "hugetlb", true, "prealloc", true,
+                         "prealloc-threads", MACHINE_PREALLOC_THREADS);
     }
     return json_pack("{s:s, s:s, s:i}", "qom-type", "memory-backend-file", "mem-path", DESCRIPTION_MEMORY_PATH, "align",
                      DESCRIPTION_MEMORY_ALIGN_BYTES);
@@ -340,12 +344,12 @@ static int plug_module(const struct machine *machine, size_t index, int64_t byte
     run(machine, "object-del", json_pack("{s:s}", "id", id), NULL, ERROR_IGNORED); /* left by a failed attempt */
     json_t *memory = describe_back_end(machine);
     json_object_update_new(memory, json_pack("{s:s, s:I, s:b}", "id", id, "size", (json_int_t)bytes, "share", true));
-    if (run(machine, "object-add", memory, NULL, err) != STATUS_OK) {
+    if (qemu__qmp_with_memory(machine->host, machine->key, "object-add", memory, bytes, NULL, err) != STATUS_OK) {
         json_decref(module);
         return (int)err->code;
     }
     json_object_update_new(module, json_pack("{s:s, s:s+, s:s}", "driver", "pc-dimm", "id", "dev-", id, "memdev", id));
-    return run(machine, "device_add", module, NULL, err);
+    return qemu__qmp_with_memory(machine->host, machine->key, "device_add", module, bytes, NULL, err);
 }
 
 static int plug_memory(const struct machine *machine, int64_t wanted, struct error *err)
@@ -481,13 +485,15 @@ int machine__set_limits(struct host *host, const char *key, json_t *values, stru
 
 int machine__add_cpus(const struct host *host, const char *key, const json_t *limits, struct error *err)
 {
-    json_t *status = NULL;
-    int64_t count = 0;
+    json_t *status = NULL, *cpus = NULL;
     int result = machine__status(host, key, &status, err);
     const struct machine machine = {host, key, status, false};
-    if (result == STATUS_OK) {
-        result = count_cpus(&machine, &count, err);
+    if (result == STATUS_OK) { /* QEMU answers its first command when it has allocated its memory */
+        result = qemu__qmp_with_memory(host, key, "query-cpus-fast", NULL,
+                                       number(json_object_get(status, "machine"), "memory"), &cpus, err);
     }
+    const int64_t count = (int64_t)json_array_size(cpus);
+    json_decref(cpus);
     if (result == STATUS_OK && count < number(limits, "cpus")) { /* raw.qemu may have given it more */
         result = plug_cpus(&machine, number(limits, "cpus") - count, err);
     }
@@ -496,6 +502,16 @@ int machine__add_cpus(const struct host *host, const char *key, const json_t *li
     }
     json_decref(status);
     return result;
+}
+
+int64_t machine__estimate_memory(const struct host *host, const char *key)
+{
+    char *path = runtime_file(host, key, RUNTIME_LIMITS_FILE);
+    json_t *limits = json_load_file(path, 0, NULL);
+    const int64_t bytes = number(limits, "memory");
+    json_decref(limits);
+    free(path);
+    return bytes;
 }
 
 /* ---- the layout ---- */

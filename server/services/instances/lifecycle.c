@@ -7,6 +7,7 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/machines/saved_state.h"
+#include "server/services/instances/machines/time_limits.h"
 #include "server/services/instances/relocation/stop_order.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/instances/run/selection.h"
@@ -101,6 +102,7 @@ static int do_stop(struct op *op, const struct change *change, const struct inst
     request.force = change->force || change->timeout_s == 0;
     request.timeout_ms = is_patient(change) ? INSTANCE_PATIENT_MS : change->timeout_s * 1000;
     int64_t wait_ms = request.force ? INSTANCE_STOP_SLACK_MS : request.timeout_ms + INSTANCE_STOP_SLACK_MS, pid = 0;
+    wait_ms += machine_extra_ms(spec, instance->member);
     instance_status(the_daemon, instance->member, instance->project, instance->name, &pid);
     int status = change->stateful ? saved_state_stop(instance, request, power_route(instance->member, spec, arena, SAVED_STATE_MS), err)
                                   : power_call(instance->member, "StopInstance", &request.base, spec, &answer, arena, wait_ms, err);

@@ -5,6 +5,7 @@
 #include "host_spec.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/services/instances/machines/time_limits.h"
 #include "server/services/volumes/attach.h"
 
 /* The reconciler has claimed the instance, so it must not wait long for work that only the host knows of. */
@@ -12,7 +13,8 @@ enum { HOST_BUSY_MS = 1000 };
 
 static struct agent_route route(const struct delivery *delivery)
 {
-    return to_agent_as_leader(delivery->instance->member, delivery->arena, APPLY_CALL_MS);
+    const uint64_t member = delivery->instance->member;
+    return to_agent_as_leader(member, delivery->arena, APPLY_CALL_MS + machine_extra_ms(delivery->spec, member));
 }
 
 static uint32_t busy_wait_ms(const struct delivery *delivery)

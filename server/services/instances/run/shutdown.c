@@ -11,6 +11,7 @@
 #include "server/model/key_table.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/machines/shutdown_state.h"
+#include "server/services/instances/machines/time_limits.h"
 #include "server/services/networks/addresses/backends.h"
 #include "server/services/networks/addresses/ovn_drain.h"
 #include "server/services/networks/delivery/drain.h"
@@ -40,7 +41,7 @@ static int call_stop(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, i
     request.force = timeout_s == 0;
     request.timeout_ms = timeout_s * 1000;
     arena_init(&arena);
-    const int64_t wait_ms = request.timeout_ms + INSTANCE_STOP_SLACK_MS;
+    const int64_t wait_ms = request.timeout_ms + INSTANCE_STOP_SLACK_MS + machine_extra_ms(spec, member);
     const int status = agent_stop_instance(
         leads ? power_route(member, spec, &arena, wait_ms) : to_agent(member, &arena, wait_ms), &request, NULL, err);
     arena_clear(&arena);
