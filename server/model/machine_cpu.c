@@ -14,7 +14,7 @@
 /* The emulator of Debian 12 offers this flag, and that of Debian 13 does not. No CPU has it and no guest uses it. */
 #define WITHDRAWN_FLAGS "pcommit"
 
-enum { MISSING_FLAGS_SHOWN = 8 };
+enum { MISSING_FLAGS_SHOWN = 8, ADDRESS_BITS_MIN = 36, ADDRESS_BITS_MAX = 52 };
 
 struct word {
     const char *text;
@@ -92,11 +92,69 @@ const char *machine_list_without(const char *list, const char *unwanted, struct 
     return filter(list, unwanted, false, arena);
 }
 
+static bool is_for_nesting(struct word word)
+{
+    return str_prefix(word.text, "vmx") || has_word(SVM_FLAGS, word);
+}
+
 const char *machine_cpu_without_nesting(const char *cpu, struct arena *arena)
 {
     struct buf kept = {0};
     for (struct word word; next_word(&cpu, &word);) {
-        if (!str_prefix(word.text, "vmx") && !has_word(SVM_FLAGS, word)) {
+        if (!is_for_nesting(word)) {
+            add_word(&kept, word);
+        }
+    }
+    return finish(&kept, arena);
+}
+
+/* Linux, and therefore Incus, spells some flags differently. */
+static const char *spell_like_qemu(struct word word, struct arena *arena)
+{
+    static const char *const aliases[][2] = {
+        {"sse3", "pni"}, {"sse4-1", "sse4.1"}, {"sse4-2", "sse4.2"}, {"tsc-deadline-timer", "tsc-deadline"}};
+    char *flag = arena_printf(arena, "%.*s", (int)word.length, word.text);
+    for (char *underscore = strchr(flag, '_'); underscore != NULL; underscore = strchr(underscore, '_')) {
+        *underscore = '-';
+    }
+    for (size_t i = 0; i < sizeof aliases / sizeof *aliases; i++) {
+        if (str_eq(flag, aliases[i][0])) {
+            return aliases[i][1];
+        }
+    }
+    return flag;
+}
+
+static const char *list_changes(const char *changes, bool removed, struct arena *arena)
+{
+    struct buf list = {0};
+    for (struct word word; next_word(&changes, &word);) {
+        const size_t sign = word.text[0] == '-' || word.text[0] == '+' ? 1 : 0;
+        if ((word.text[0] == '-') == removed) {
+            buf_printf(&list, "%s,", spell_like_qemu((struct word){word.text + sign, word.length - sign}, arena));
+        }
+    }
+    return finish(&list, arena);
+}
+
+static struct word word_of(const char *text)
+{
+    return (struct word){text, strlen(text)};
+}
+
+/* The first word is the accelerator. KVM's own flags stay, and those for nesting follow "vmx" or "svm". */
+const char *machine_cpu_restrict(const char *cpu, const char *baseline, const char *changes, struct arena *arena)
+{
+    const char *allowed =
+        arena_printf(arena, "%s,%s", baseline != NULL ? baseline : cpu, list_changes(changes, false, arena));
+    const char *removed = list_changes(changes, true, arena);
+    allowed = machine_list_without(allowed, removed, arena);
+    const bool nests = (has_word(cpu, word_of("vmx")) && has_word(allowed, word_of("vmx"))) ||
+                       (has_word(cpu, word_of("svm")) && has_word(allowed, word_of("svm")));
+    struct buf kept = {0};
+    for (struct word word; next_word(&cpu, &word);) {
+        const bool is_wanted = is_for_nesting(word) ? nests : str_prefix(word.text, "kvm") || has_word(allowed, word);
+        if (kept.len == 0 || is_identity(word) || (is_wanted && !has_word(removed, word))) {
             add_word(&kept, word);
         }
     }
@@ -135,6 +193,18 @@ bool machine_list_valid(const char *text)
     const size_t length = text != NULL ? strlen(text) : 0;
     return length > 0 && length < MACHINE_CPU_BYTES_MAX && strstr(text, ",,") == NULL &&
            strspn(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.=,") == length;
+}
+
+bool machine_hidden_flags_valid(const char *text)
+{
+    if (!machine_list_valid(text)) {
+        return false;
+    }
+    const char *equals = strchr(text, '=');
+    const struct word bits = find_property(text, "phys-bits=");
+    return equals == NULL ||
+           (equals == strrchr(text, '=') && bits.length == strlen("phys-bits=NN") &&
+            machine_cpu_address_bits(text) >= ADDRESS_BITS_MIN && machine_cpu_address_bits(text) <= ADDRESS_BITS_MAX);
 }
 
 static bool same_accelerator(const char *a, const char *b)
@@ -182,7 +252,8 @@ struct machine_model machine_model_intersect(struct machine_model a, struct mach
     return (struct machine_model){intersect_cpus(a.cpu, b.cpu, arena), *versions != '\0' ? versions : a.versions};
 }
 
-static const char *describe_missing_flags(const char *host, const char *cpu, struct arena *arena)
+/* Returns "" if the host has all. */
+static const char *list_missing_flags(const char *host, const char *cpu, struct arena *arena)
 {
     struct buf missing = {0};
     size_t count = 0;
@@ -194,8 +265,22 @@ static const char *describe_missing_flags(const char *host, const char *cpu, str
     if (count > MISSING_FLAGS_SHOWN) {
         buf_printf(&missing, " and %zu more", count - MISSING_FLAGS_SHOWN);
     }
-    const char *flags = finish(&missing, arena);
-    return count > 0 ? arena_printf(arena, "its CPU lacks flags that the machine uses: %s", flags) : NULL;
+    return finish(&missing, arena);
+}
+
+const char *machine_model_shortfall(struct machine_model own, struct machine_model other, struct arena *arena)
+{
+    const struct word newest = {own.versions, strcspn(own.versions, ",")};
+    struct buf text = {0};
+    buf_puts(&text, list_missing_flags(other.cpu, machine_list_without(own.cpu, WITHDRAWN_FLAGS, arena), arena));
+    if (machine_cpu_address_bits(other.cpu) < machine_cpu_address_bits(own.cpu)) {
+        buf_printf(&text, "%s%ld address bits", text.len > 0 ? ", " : "", machine_cpu_address_bits(own.cpu));
+    }
+    if (!has_word(other.versions, newest)) {
+        buf_printf(&text, "%sthe machine version %.*s", text.len > 0 ? ", " : "", (int)newest.length, newest.text);
+    }
+    const char *lacking = finish(&text, arena);
+    return *lacking != '\0' ? lacking : NULL;
 }
 
 const char *machine_model_misfit(struct machine_model host, const char *cpu, const char *version, struct arena *arena)
@@ -214,5 +299,6 @@ const char *machine_model_misfit(struct machine_model host, const char *cpu, con
         return arena_printf(arena, "its CPU has %ld address bits, but the machine uses %ld",
                             machine_cpu_address_bits(host.cpu), machine_cpu_address_bits(cpu));
     }
-    return describe_missing_flags(host.cpu, machine_list_without(cpu, WITHDRAWN_FLAGS, arena), arena);
+    const char *flags = list_missing_flags(host.cpu, machine_list_without(cpu, WITHDRAWN_FLAGS, arena), arena);
+    return *flags != '\0' ? arena_printf(arena, "its CPU lacks flags that the machine uses: %s", flags) : NULL;
 }

@@ -11,9 +11,15 @@
 /* Volatile keys with the choices of a machine's last start. */
 #define MACHINE_CPU_KEY "volatile.vm.cpu"
 #define MACHINE_VERSION_KEY "volatile.vm.definition"
+/* Names the members and the group because of which the last boot has given a machine less than its host has. */
+#define MACHINE_CPU_LIMITS_KEY "volatile.vm.cpu_limits"
 /* Only in the specification of a start: what the other members can run. */
 #define MACHINE_COMMON_CPU_KEY "volatile.vm.common.cpu"
 #define MACHINE_COMMON_VERSIONS_KEY "volatile.vm.common.versions"
+/* Likewise: the CPU keys of the machine's cluster group, and the text for MACHINE_CPU_LIMITS_KEY. */
+#define MACHINE_GROUP_BASELINE_KEY "volatile.vm.common.baseline"
+#define MACHINE_GROUP_FLAGS_KEY "volatile.vm.common.flags"
+#define MACHINE_COMMON_LIMITS_KEY "volatile.vm.common.limits"
 
 /* Instead of a list: the host's own CPU, which a machine gets under KVM with migration.stateful=false. */
 #define MACHINE_CPU_HOST "host"
@@ -34,6 +40,14 @@ long machine_cpu_address_bits(const char *cpu);
 struct machine_model machine_model_intersect(struct machine_model a, struct machine_model b, struct arena *arena);
 /* Returns why a machine with this CPU and version cannot run on the host, or NULL. */
 const char *machine_model_misfit(struct machine_model host, const char *cpu, const char *version, struct arena *arena);
+/* Returns what `other` lacks of that which a boot on `own` would use, such as "avx2,avx512f", or NULL. The CPUs must be
+ * alike. */
+const char *machine_model_shortfall(struct machine_model own, struct machine_model other, struct arena *arena);
+/* Returns the CPU with only the flags of `baseline`, which is a CPU or NULL for no limit. `changes` is a list of flags
+ * that count as part of the baseline, or with a "-" are removed. */
+const char *machine_cpu_restrict(const char *cpu, const char *baseline, const char *changes, struct arena *arena);
+/* Whether this is a value of vm.cpu.hidden_flags: flags, and at most once phys-bits=N. */
+bool machine_hidden_flags_valid(const char *text);
 /* Returns the list without the words of `unwanted`. */
 const char *machine_list_without(const char *list, const char *unwanted, struct arena *arena);
 /* Returns the CPU without the flags with which a guest can run virtual machines itself. */

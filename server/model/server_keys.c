@@ -309,13 +309,9 @@ static const struct value_type alert_severity = {VALUE_STRING, "Value must be lo
 static const struct value_type alert_interval = {VALUE_INTEGER, "Value must be between 10 and 86400", .min = 10,
                                                  .max = 86400};
 
-static bool are_cpu_flags(const char *value)
-{
-    return machine_list_valid(value) && strchr(value, '=') == NULL;
-}
-
-static const struct value_type cpu_flags = {VALUE_STRING, "Value must be CPU flags such as avx2, separated by commas",
-                                            are_cpu_flags};
+static const struct value_type cpu_flags = {
+    VALUE_STRING, "Value must be CPU flags such as avx2, or phys-bits=N from 36 to 52, separated by commas",
+    machine_hidden_flags_valid};
 
 static const struct config_key server_rows[] = {
     {"acme.agree_tos", &server_boolean, "false", KEY_LIVE, "Agree to the ACME authority's terms of service.",
@@ -577,7 +573,7 @@ static const struct config_key server_rows[] = {
     USER_KEYS,
     {"vm.cpu.hidden_flags", &cpu_flags, NULL, KEY_NEXT_START,
      "Comma-separated CPU flags that this member treats as missing, so that machines can later move live to hosts "
-     "without them.",
+     "without them. `phys-bits=N` lowers its number of address bits.",
      .local = true},
     {"vm.emulation", &server_boolean, "false", KEY_NEXT_START,
      "Run this member's virtual machines under software emulation instead of KVM. It is many times slower, and QEMU "

@@ -326,6 +326,9 @@ static void print_instance(const json_t *instance, const json_t *state)
         printf("Exit status: %lld\n", (long long)json_integer_value(json_object_get(state, "exit_status")));
     if (*json_text(state, "live_migration_obstacle"))
         printf("Live migration: not possible, because %s\n", json_text(state, "live_migration_obstacle"));
+    const char *cpu_limits = json_text(json_object_get(instance, "config"), "volatile.vm.cpu_limits");
+    if (*cpu_limits && json_integer_value(json_object_get(state, "pid")) > 0)
+        printf("CPU model: limited at the last boot by %s\n", cpu_limits);
     if (*json_text(instance, "location") && strcmp(json_text(instance, "location"), "none") != 0)
         printf("Location: %s\n", json_text(instance, "location"));
     if (json_integer_value(json_object_get(state, "pid")) > 0)

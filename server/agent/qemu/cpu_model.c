@@ -48,8 +48,11 @@ uint64_t machine_cpu_stamp(void)
     if (qemu == NULL || stat(qemu, &st) < 0 || acceleration_choose(&emulated, ERROR_IGNORED) != STATUS_OK) {
         return 0;
     }
+    /* Reloading KVM's module, perhaps with another nested=, creates its device again. */
+    struct stat device;
+    const uint64_t kvm = !emulated && stat("/dev/kvm", &device) == 0 ? device.st_ino : 0;
     pthread_mutex_lock(&settings.lock);
-    const uint64_t sum = settings.salt + st.st_ino + (uint64_t)st.st_ctime;
+    const uint64_t sum = settings.salt + st.st_ino + (uint64_t)st.st_ctime + kvm;
     pthread_mutex_unlock(&settings.lock);
     return sum << 2 | (emulated ? 3U : 1U);
 }
@@ -115,7 +118,6 @@ static bool slows_emulation(const char *flag)
     return str_eq(flag, "la57") || str_eq(flag, "erms") || str_eq(flag, "fsrm");
 }
 
-/* The caller holds the lock of `known`. */
 static const char *list_flags(json_t *properties, bool emulated, struct arena *arena)
 {
     const char **flags = (const char **)arena_alloc(arena, (json_object_size(properties) + 1) * sizeof *flags);
@@ -128,13 +130,19 @@ static const char *list_flags(json_t *properties, bool emulated, struct arena *a
             flags[count++] = name;
         }
     }
+    return join_sorted(flags, count, compare_texts, arena);
+}
+
+/* Returns the address bits and the flags that vm.cpu.hidden_flags leaves. The caller holds the lock of `known`. */
+static const char *list_shown(json_t *properties, bool emulated, struct arena *arena)
+{
     pthread_mutex_lock(&settings.lock);
     const char *hidden = arena_strdup(arena, settings.hidden_flags != NULL ? settings.hidden_flags : "");
     pthread_mutex_unlock(&settings.lock);
-    const char *all = join_sorted(flags, count, compare_texts, arena),
-               *shown = machine_list_without(all, hidden, arena);
+    const char *all = list_flags(properties, emulated, arena), *shown = machine_list_without(all, hidden, arena);
     snprintf(known.hidden_flags, sizeof known.hidden_flags, "%s", machine_list_without(all, shown, arena));
-    return shown;
+    const long bits = emulated ? EMULATED_ADDRESS_BITS : host_address_bits(), wanted = machine_cpu_address_bits(hidden);
+    return arena_printf(arena, "phys-bits=%ld,%s", wanted > 0 && wanted < bits ? wanted : bits, shown);
 }
 
 static const char *describe_cpu(json_t *properties, bool emulated, struct arena *arena)
@@ -148,8 +156,7 @@ static const char *describe_cpu(json_t *properties, bool emulated, struct arena 
         text = arena_printf(arena, "%s,%s=%lld", text, numbers[i],
                             (long long)json_integer_value(json_object_get(properties, numbers[i])));
     }
-    return arena_printf(arena, "%s,phys-bits=%ld,%s", text, emulated ? EMULATED_ADDRESS_BITS : host_address_bits(),
-                        list_flags(properties, emulated, arena));
+    return arena_printf(arena, "%s,%s", text, list_shown(properties, emulated, arena));
 }
 
 static const char *list_versions(const json_t *machines, struct arena *arena)
@@ -165,37 +172,69 @@ static const char *list_versions(const json_t *machines, struct arena *arena)
     return join_sorted(names, count, compare_newest_first, arena);
 }
 
-static int probe(struct arena *arena, struct machine_model *out, struct error *err)
+struct description {
+    bool emulated;
+    json_t *machines, *properties; /* the latter of the CPU */
+};
+
+static void clear_description(struct description *description)
+{
+    json_decref(description->machines);
+    json_decref(description->properties);
+}
+
+/* `model` is a plain word, or NULL for all that this host has. Clear *out after a failure too. */
+static int ask_qemu(const char *model, struct arena *arena, struct description *out, struct error *err)
 {
     const char *qemu = machine__find_qemu(err);
-    bool emulated = false;
-    if (qemu == NULL || acceleration_choose(&emulated, err) != STATUS_OK) {
+    *out = (struct description){0};
+    if (qemu == NULL || acceleration_choose(&out->emulated, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *const argv[] = {
-        qemu,   "-machine", "none",  "-accel", emulated ? "tcg" : "kvm", "-nodefaults", "-no-user-config", "-display",
-        "none", "-qmp",     "stdio", NULL};
+    const char *accelerator = out->emulated ? "tcg" : "kvm", *own = out->emulated ? "max" : "host";
+    const char *const argv[] = {qemu,       "-machine", "none", "-accel", accelerator, "-nodefaults", "-no-user-config",
+                                "-display", "none",     "-qmp", "stdio",  NULL};
     const char *input = arena_printf(arena,
                                      "{'execute':'qmp_capabilities'}{'execute':'query-machines','id':'machines'}"
                                      "{'execute':'query-cpu-model-expansion','id':'cpu',"
                                      "'arguments':{'type':'static','model':{'name':'%s'}}}{'execute':'quit'}\n",
-                                     emulated ? "max" : "host");
+                                     model != NULL ? model : own);
     struct process_result result = {0};
     if (process_run(argv, NULL, input, PROBE_BYTES_MAX, (int64_t)PROBE_MS_MAX * host_patience, &result, err) !=
         STATUS_OK) {
         return (int)err->code;
     }
-    json_t *machines = find_result(result.out.data, "machines"), *cpu = find_result(result.out.data, "cpu");
-    out->cpu = describe_cpu(json_object_get(json_object_get(cpu, "model"), "props"), emulated, arena);
-    out->versions = list_versions(machines, arena);
-    char cause[PROGRAM_CAUSE_BYTES];
-    const int status = cpu != NULL && machine_list_valid(out->cpu) && machine_list_valid(out->versions)
-                           ? STATUS_OK
-                           : error_set(err, STATUS_FAILED_PRECONDITION, "QEMU did not describe its CPU: %s",
-                                       program_cause(result.err.data, cause));
+    json_t *cpu = find_result(result.out.data, "cpu");
+    out->machines = find_result(result.out.data, "machines");
+    out->properties = json_incref(json_object_get(json_object_get(cpu, "model"), "props"));
     json_decref(cpu);
-    json_decref(machines);
+    char cause[PROGRAM_CAUSE_BYTES];
+    int status = STATUS_OK;
+    if (out->properties == NULL && out->machines != NULL && model != NULL) {
+        status = error_set(err, STATUS_FAILED_PRECONDITION,
+                           "This member's QEMU has no CPU model \"%s\", which is the baseline of the machine's cluster "
+                           "group. `qemu-system-x86_64 -cpu help` lists the models",
+                           model);
+    } else if (out->properties == NULL) {
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "QEMU did not describe its CPU: %s",
+                           program_cause(result.err.data, cause));
+    }
     process_result_free(&result);
+    return status;
+}
+
+static int probe(struct arena *arena, struct machine_model *out, struct error *err)
+{
+    struct description found;
+    int status = ask_qemu(NULL, arena, &found, err);
+    if (status == STATUS_OK) {
+        out->cpu = describe_cpu(found.properties, found.emulated, arena);
+        out->versions = list_versions(found.machines, arena);
+        if (!machine_list_valid(out->cpu) || !machine_list_valid(out->versions)) {
+            status = error_set(err, STATUS_FAILED_PRECONDITION, "QEMU did not describe its CPU and machine versions");
+        }
+    }
+    clear_description(&found);
     return status;
 }
 
@@ -231,6 +270,25 @@ static bool allows_nesting(const InstanceSpec *spec)
     return str_empty(config__get(spec, "security.nesting")) || config__bool(spec, "security.nesting");
 }
 
+static int apply_group(const InstanceSpec *spec, struct arena *arena, const char **cpu, struct error *err)
+{
+    const char *model = config__get(spec, MACHINE_GROUP_BASELINE_KEY), *baseline = NULL;
+    const char *changes = config__get(spec, MACHINE_GROUP_FLAGS_KEY);
+    if (machine_list_valid(model)) {
+        struct description found;
+        const int status = ask_qemu(model, arena, &found, err);
+        baseline = list_flags(found.properties, found.emulated, arena);
+        clear_description(&found);
+        if (status != STATUS_OK) {
+            return status;
+        }
+    }
+    if (baseline != NULL || changes != NULL) {
+        *cpu = machine_cpu_restrict(*cpu, baseline, changes != NULL ? changes : "", arena);
+    }
+    return STATUS_OK;
+}
+
 static int choose_for_boot(const struct runtime_start *start, struct machine_model *out, struct error *err)
 {
     const InstanceSpec *spec = start->view->spec;
@@ -245,28 +303,42 @@ static int choose_for_boot(const struct runtime_start *start, struct machine_mod
         machine_cpus_alike(out->cpu, others.cpu)) {
         *out = machine_model_intersect(*out, others, arena);
     }
+    if (apply_group(spec, arena, &out->cpu, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    devices__decide(start->view, "vm", "cpu_limits", config__get(spec, MACHINE_COMMON_LIMITS_KEY));
     out->cpu =
         machine_cpu_with_family(allows_nesting(spec) ? out->cpu : machine_cpu_without_nesting(out->cpu, arena), arena);
     out->versions = arena_printf(arena, "%.*s", (int)strcspn(out->versions, ","), out->versions);
     return STATUS_OK;
 }
 
-static int take_from_layout(const struct runtime_start *start, struct machine_model *out, struct error *err)
+static struct machine_model model_of(const json_t *layout)
 {
+    return (struct machine_model){part_text(layout, "cpu"), part_text(layout, "version")};
+}
+
+int machine_cpu__check_layout(const json_t *layout, struct arena *arena, struct error *err)
+{
+    const struct machine_model machine = model_of(layout);
     struct machine_model host = {"", ""};
     uint64_t stamp = 0;
-    *out =
-        (struct machine_model){part_text(start->arrival->layout, "cpu"), part_text(start->arrival->layout, "version")};
-    if (!machine_list_valid(out->cpu) || !machine_list_valid(out->versions)) {
+    if (!machine_list_valid(machine.cpu) || !machine_list_valid(machine.versions)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The machine's CPU or version is not valid");
     }
-    if (machine_cpu__describe_host(start->view->arena, &host, &stamp, err) != STATUS_OK) {
+    if (machine_cpu__describe_host(arena, &host, &stamp, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *misfit = machine_model_misfit(host, out->cpu, out->versions, start->view->arena);
+    const char *misfit = machine_model_misfit(host, machine.cpu, machine.versions, arena);
     return misfit == NULL
                ? STATUS_OK
                : error_set(err, STATUS_FAILED_PRECONDITION, "The machine cannot continue on this member: %s", misfit);
+}
+
+static int take_from_layout(const struct runtime_start *start, struct machine_model *out, struct error *err)
+{
+    *out = model_of(start->arrival->layout);
+    return machine_cpu__check_layout(start->arrival->layout, start->view->arena, err);
 }
 
 int machine_cpu__choose(const struct runtime_start *start, struct machine_cpu *out, struct error *err)

@@ -3,6 +3,7 @@
 #define COVEY_SERVER_AGENT_QEMU_CPU_MODEL_H
 
 #include "server/model/machine_cpu.h"
+#include <jansson.h>
 
 struct runtime_start;
 
@@ -12,6 +13,8 @@ void machine_cpu_hide_flags(const char *flags);
 uint64_t machine_cpu_stamp(void);
 /* Runs QEMU unless the stamp is the same as last time. */
 int machine_cpu__describe_host(struct arena *arena, struct machine_model *out, uint64_t *stamp, struct error *err);
+/* FAILED_PRECONDITION unless this host has the CPU and the version of a layout (layout.h). May run QEMU. */
+int machine_cpu__check_layout(const json_t *layout, struct arena *arena, struct error *err);
 
 struct machine_cpu {
     const char *cpu, *version; /* for the machine's layout */

@@ -1,9 +1,13 @@
 /* See layout.h. */
 #include "layout.h"
 
+#include "cpu_model.h"
 #include "drive_ids.h"
 #include "drive_sectors.h"
 #include "hardware_parts.h"
+#include "nic_features.h"
+#include "server/agent/system/acceleration.h"
+#include "server/agent/system/tools.h"
 #include "server/model/key_table.h"
 #include "server/model/machine_hardware.h"
 #include <sys/stat.h>
@@ -96,6 +100,7 @@ int layout__describe(const struct host *host, const char *key, json_t **out, str
                   "paused", str_eq(part_text(status, "state"), "paused"));
     json_object_update(layout, json_object_get(status, "machine"));
     json_decref(status);
+    nic_features__describe(layout);
     if (machine__describe_size(host, key, layout, err) != STATUS_OK) {
         json_decref(layout);
         return (int)err->code;
@@ -170,7 +175,57 @@ int layout__check(const json_t *layout, bool emulated, struct error *err)
                              "The virtual machine needs QEMU's module %s, which this member lacks", modules[i].module);
         }
     }
+    return nic_features__check(layout, err);
+}
+
+static int64_t measure_firmware(const struct firmware *firmware)
+{
+    struct stat st;
+    return firmware->code != NULL && stat(firmware->code, &st) == 0 ? st.st_size : 0;
+}
+
+/* The firmware's contents are part of the state, so only its kind and size must agree. */
+static int compare_firmware(const json_t *layout, const struct firmware *firmware, struct error *err)
+{
+    if (hardware__flag(layout, "smm") != firmware->needs_smm ||
+        hardware__number(layout, "firmware_bytes") != measure_firmware(firmware)) {
+        return error_set(
+            err, STATUS_FAILED_PRECONDITION,
+            "This member's UEFI firmware has another size or kind than the one that the virtual machine booted");
+    }
     return STATUS_OK;
+}
+
+static bool booted_with(const json_t *layout, const char *key)
+{
+    return key_bool(&instance_keys, key, json_string_value(json_object_get(json_object_get(layout, "config"), key)));
+}
+
+static int check_tpm(const json_t *layout, struct error *err)
+{
+    const json_t *parts = json_object_get(layout, "parts");
+    for (size_t i = 0; i < json_array_size(parts); i++) {
+        if (str_eq(part_text(json_array_get(parts, i), "kind"), machine_tpm_part.name) && !host__has_tool("swtpm")) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "The virtual machine has a TPM, and this member lacks swtpm");
+        }
+    }
+    return STATUS_OK;
+}
+
+int layout__check_host(const json_t *layout, struct arena *arena, struct error *err)
+{
+    struct firmware firmware = {0};
+    bool emulated = false;
+    if (acceleration_choose(&emulated, err) != STATUS_OK || layout__check(layout, emulated, err) != STATUS_OK ||
+        machine_cpu__check_layout(layout, arena, err) != STATUS_OK || check_tpm(layout, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!booted_with(layout, "security.csm") &&
+        firmware__find("", booted_with(layout, "security.secureboot"), arena, &firmware, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return compare_firmware(layout, &firmware, err);
 }
 
 /* ---- a start ---- */
@@ -230,12 +285,9 @@ static json_t *choose_new_board(const struct runtime_start *start, bool emulated
     return facts;
 }
 
-/* The firmware's contents are part of the state, so only its kind and size must agree. */
-static json_t *repeat_board(const json_t *layout, bool smm, int64_t firmware_bytes, struct error *err)
+static json_t *repeat_board(const json_t *layout, const struct firmware *firmware, struct error *err)
 {
-    if (hardware__flag(layout, "smm") != smm || hardware__number(layout, "firmware_bytes") != firmware_bytes) {
-        error_set(err, STATUS_FAILED_PRECONDITION,
-                  "This member's UEFI firmware has another size or kind than the one that the virtual machine booted");
+    if (compare_firmware(layout, firmware, err) != STATUS_OK) {
         return NULL;
     }
     json_t *facts = json_object();
@@ -248,11 +300,8 @@ static json_t *repeat_board(const json_t *layout, bool smm, int64_t firmware_byt
 json_t *layout__choose_board(const struct runtime_start *start, const struct firmware *firmware, bool emulated,
                              long address_bits, struct error *err)
 {
-    struct stat st;
-    const int64_t firmware_bytes = firmware->code != NULL && stat(firmware->code, &st) == 0 ? st.st_size : 0;
-    json_t *facts = start->arrival != NULL
-                        ? repeat_board(start->arrival->layout, firmware->needs_smm, firmware_bytes, err)
-                        : choose_new_board(start, emulated, firmware->needs_smm, address_bits, err);
+    json_t *facts = start->arrival != NULL ? repeat_board(start->arrival->layout, firmware, err)
+                                           : choose_new_board(start, emulated, firmware->needs_smm, address_bits, err);
     if (facts == NULL) {
         return NULL;
     }
@@ -264,7 +313,7 @@ json_t *layout__choose_board(const struct runtime_start *start, const struct fir
         json_object_set_new(config, board_keys[i], json_string(layout__key(start, board_keys[i]))); /* skips NULL */
     }
     json_object_update_new(facts, json_pack("{s:b, s:I, s:o}", "smm", firmware->needs_smm, "firmware_bytes",
-                                            (json_int_t)firmware_bytes, "config", config));
+                                            (json_int_t)measure_firmware(firmware), "config", config));
     return facts;
 }
 

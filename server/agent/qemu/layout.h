@@ -4,6 +4,7 @@
  *   emulated, smm, hugepages, spice, virtio_vga, firmware_bytes, cpu, version
  *   memory, max_cpus, max_memory, memory_slots     the size at the boot, and its bounds
  *   revision, disk_queues, generation              absent in revision 0 of the board (machine_hardware.h)
+ *   nic_queue_reset, nic_uso, nic_udp_tunnels      see nic_features.h
  *   config                                         the values at the boot of the keys that shape the board
  *   cpus, modules                                  the number of CPUs; the "slot", "addr" and "size" of added memory
  *   parts                                          the addresses and options of the devices
@@ -11,7 +12,7 @@
  *   booted                                         the guest's agent has applied the templates
  *   paused                                         a user has paused the machine
  *
- * The first four lines are the supervisor's facts about the machine. A layout is stored with a saved state, so fields
+ * The first five lines are the supervisor's facts about the machine. A layout is stored with a saved state, so fields
  * may only be added. Any thread. */
 #ifndef COVEY_SERVER_AGENT_QEMU_LAYOUT_H
 #define COVEY_SERVER_AGENT_QEMU_LAYOUT_H
@@ -22,6 +23,8 @@
 int layout__describe(const struct host *host, const char *key, json_t **out, struct error *err);
 /* Refuses a layout that is malformed, or that this host cannot build. */
 int layout__check(const json_t *layout, bool emulated, struct error *err);
+/* The same without a start: also compares the CPU, the firmware and the TPM. Blocks. */
+int layout__check_host(const json_t *layout, struct arena *arena, struct error *err);
 
 /* ---- for every start; these take the layout into account if the start has one ---- */
 

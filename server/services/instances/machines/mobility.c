@@ -2,18 +2,24 @@
 #include "mobility.h"
 
 #include "server/agent/runtimes.h"
+#include "server/cluster/group_config.h"
 #include "server/cluster/members.h"
 #include "server/core/base/restrictions.h"
+#include "server/model/cluster_group_keys.h"
+#include "server/model/key_rules.h"
 #include "server/model/machine_hardware.h"
 #include "server/services/instances/apply/pass.h"
 #include "server/services/placement/machine_hosts.h"
 #include <stdlib.h>
+#include <string.h>
 
 struct question {
     const struct instance *instance;
     uint64_t target;
     struct arena *arena;
-    struct machine_model common;
+    struct machine_boot boot;
+    struct machine_common common;
+    struct settings group_config;
     bool is_upgraded, blocks_nesting; /* all members; the project */
 };
 
@@ -31,6 +37,45 @@ static bool may_move(const struct instance *instance)
     return config_flag(&instance->expanded.config, "migration.stateful", true);
 }
 
+static struct machine_boot describe_boot(const struct instance *instance, struct arena *arena)
+{
+    const char *memory = settings_get(&instance->expanded.config, "limits.memory");
+    struct machine_boot boot = {.member = instance->member,
+                                .project = instance->project_id,
+                                .group = settings_get(&instance->own.config, "volatile.cluster.group")};
+    if (memory != NULL && memory_limit_parse(memory, 0, &boot.memory_bytes) != 0) {
+        boot.memory_bytes = 0;
+    }
+    online_members(&boot.online, arena);
+    return boot;
+}
+
+/* As in Incus, a machine that was not placed in a group has the configuration of the group "default". */
+static const char *configuring_group(const struct question *in)
+{
+    return in->boot.group != NULL ? in->boot.group : "default";
+}
+
+static void add_cpu(const struct question *in, Covey__Internal__V1__InstanceSpec *spec)
+{
+    struct arena *arena = in->arena;
+    const char *baseline = settings_get(&in->group_config, arena_printf(arena, GROUP_CPU_BASELINE_KEY, "x86_64"));
+    const char *flags = settings_get(&in->group_config, arena_printf(arena, GROUP_CPU_FLAGS_KEY, "x86_64"));
+    const char *limits = in->common.limits;
+    if (str_eq(flags, "auto")) { /* the members' common CPU, whatever the baseline is */
+        baseline = flags = NULL;
+    }
+    if (baseline != NULL || (flags != NULL && (flags[0] == '-' || strstr(flags, ",-") != NULL))) {
+        limits = arena_printf(arena, "the configuration of cluster group %s%s%s", configuring_group(in),
+                              limits != NULL ? "; " : "", limits != NULL ? limits : "");
+    }
+    machine_spec_set(spec, MACHINE_COMMON_CPU_KEY, in->common.model.cpu, arena);
+    machine_spec_set(spec, MACHINE_COMMON_VERSIONS_KEY, in->common.model.versions, arena);
+    machine_spec_set(spec, MACHINE_GROUP_BASELINE_KEY, baseline, arena);
+    machine_spec_set(spec, MACHINE_GROUP_FLAGS_KEY, flags, arena);
+    machine_spec_set(spec, MACHINE_COMMON_LIMITS_KEY, limits, arena);
+}
+
 static int read_common(struct sql *sql, void *ud, struct error *err)
 {
     struct question *in = ud;
@@ -42,8 +87,14 @@ static int read_common(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     in->is_upgraded = older == 0;
-    return may_move(in->instance) ? machine_hosts_common(sql, in->instance->member, in->arena, &in->common, err)
-                                  : STATUS_OK;
+    if (!may_move(in->instance)) {
+        return STATUS_OK;
+    }
+    in->group_config = (struct settings){0};
+    if (group_config_load(sql, configuring_group(in), &in->group_config, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return machine_hosts_common(sql, &in->boot, in->arena, &in->common, err);
 }
 
 int machine_prepare_start(const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
@@ -53,12 +104,12 @@ int machine_prepare_start(const struct instance *instance, Covey__Internal__V1__
     if (instance->type != INSTANCE_TYPE_MACHINE) {
         return STATUS_OK;
     }
+    in.boot = describe_boot(instance, arena);
     if ((may_move(instance) && machine_hosts_refresh(arena, err) != STATUS_OK) ||
         daemon_read(the_daemon, DB_LINEARIZABLE, read_common, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    machine_spec_set(spec, MACHINE_COMMON_CPU_KEY, in.common.cpu, arena);
-    machine_spec_set(spec, MACHINE_COMMON_VERSIONS_KEY, in.common.versions, arena);
+    add_cpu(&in, spec);
     machine_spec_set(spec, MACHINE_COMMON_REVISION_KEY,
                      arena_printf(arena, "%d", in.is_upgraded ? MACHINE_REVISION : 0), arena);
     if (in.blocks_nesting) {
