@@ -6,9 +6,15 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <linux/magic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/pidfd.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/sysmacros.h>
+#include <sys/uio.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -16,11 +22,26 @@ enum {
     PIECE_BYTES = DESCRIPTION_MEMORY_ALIGN_BYTES, /* freeing less would split a transparent huge page */
     FIRST_READ_BYTES = 4096,                      /* suffices for most pieces that are in use */
     READ_BYTES = 128 << 10,
-    FILES_MAX = 512, /* more than the modules that QEMU can have */
+    FILES_MAX = 512,              /* more than the modules that QEMU can have */
+    TRACKED_PIECES_MAX = 1 << 24, /* 32 TiB */
+    TRIM_BYTES = 64 << 20,        /* so much is allocated before a round of trimming begins */
+    TRIM_TRIES = 2,               /* QEMU may be in the middle of a piece at the first */
+    BLOCK_BYTES = 512,            /* the unit of st_blocks */
+};
+
+struct tracked_file {
+    uintptr_t address; /* in QEMU */
+    size_t pieces;
+    uint8_t *tries; /* that are left for each piece; 0 for those that were in use at the beginning */
 };
 
 struct guest_memory {
+    int64_t pid;
+    int process; /* a pidfd while the memory can be trimmed, or -1 */
     int files[FILES_MAX];
+    struct tracked_file tracked[FILES_MAX];
+    int64_t trimmed_bytes; /* allocated after the last round of trimming */
+    bool is_trimming;
     size_t count, current;
     off_t position; /* in the current file */
     uint8_t data[READ_BYTES];
@@ -51,7 +72,9 @@ struct guest_memory *guest_memory__open(const struct part_owner *machine)
     struct guest_memory *memory = xcalloc(1, sizeof *memory);
     json_t *status = NULL;
     machine__status(machine->host, machine->key, &status, ERROR_IGNORED); /* no process has the ID 0 */
-    char *path = xasprintf("/proc/%lld/fd", (long long)hardware__number(status, "pid"));
+    memory->pid = hardware__number(status, "pid");
+    memory->process = -1;
+    char *path = xasprintf("/proc/%lld/fd", (long long)memory->pid);
     json_decref(status);
     DIR *directory = opendir(path);
     free(path);
@@ -114,10 +137,139 @@ bool guest_memory__free_zeros(struct guest_memory *memory, int64_t until_ms)
     return true;
 }
 
+/* ---- while the guest runs ----
+ * A hole could lose a write that follows the check for zeros. The kernel is asked to reclaim the pages instead: it
+ * drops those that have only been read, and keeps the data of any other. */
+
+/* Returns the address at which QEMU has mapped the file, or 0. */
+static uintptr_t find_mapping(int64_t pid, const struct stat *file)
+{
+    char *path = xasprintf("/proc/%lld/maps", (long long)pid), *line = NULL;
+    char *wanted = xasprintf(" rw-s 00000000 %02x:%02x %llu ", major(file->st_dev), minor(file->st_dev),
+                             (unsigned long long)file->st_ino);
+    FILE *maps = fopen(path, "re");
+    uintptr_t address = 0;
+    for (size_t size = 0; maps != NULL && address == 0 && getline(&line, &size, maps) > 0;) {
+        address = strstr(line, wanted) != NULL ? (uintptr_t)strtoull(line, NULL, 16) : 0;
+    }
+    if (maps != NULL) {
+        (void)fclose(maps);
+    }
+    free(line);
+    free(wanted);
+    free(path);
+    return address;
+}
+
+/* Returns the first piece from `from` on that has an allocated page, or `pieces`. */
+static size_t find_allocated_piece(int file, size_t from, size_t pieces)
+{
+    const off_t data = lseek(file, (off_t)from * PIECE_BYTES, SEEK_DATA);
+    return data >= 0 && (size_t)(data / PIECE_BYTES) < pieces ? (size_t)(data / PIECE_BYTES) : pieces;
+}
+
+static struct tracked_file track_file(int64_t pid, int file, size_t pieces_max)
+{
+    struct stat st;
+    struct tracked_file tracked = {.address = fstat(file, &st) == 0 ? find_mapping(pid, &st) : 0};
+    if (tracked.address == 0 || (size_t)(st.st_size / PIECE_BYTES) > pieces_max) {
+        return tracked;
+    }
+    tracked.pieces = (size_t)(st.st_size / PIECE_BYTES);
+    tracked.tries = xcalloc(tracked.pieces + 1, 1);
+    for (size_t piece = 0; piece < tracked.pieces;) {
+        const size_t used = find_allocated_piece(file, piece, tracked.pieces);
+        memset(tracked.tries + piece, TRIM_TRIES, used - piece);
+        piece = used + 1;
+    }
+    return tracked;
+}
+
+static int64_t measure_allocated(const struct guest_memory *memory)
+{
+    int64_t bytes = 0;
+    for (size_t i = 0; i < memory->count; i++) {
+        struct stat st;
+        bytes += fstat(memory->files[i], &st) == 0 ? (int64_t)st.st_blocks * BLOCK_BYTES : 0;
+    }
+    return bytes;
+}
+
+struct guest_memory *guest_memory__track(const struct part_owner *machine)
+{
+    struct guest_memory *memory = guest_memory__open(machine);
+    size_t pieces = 0;
+    for (size_t i = 0; i < memory->count; i++) {
+        memory->tracked[i] = track_file(memory->pid, memory->files[i], TRACKED_PIECES_MAX - pieces);
+        pieces += memory->tracked[i].pieces;
+    }
+    memory->process = pieces > 0 ? pidfd_open((pid_t)memory->pid, 0) : -1;
+    memory->trimmed_bytes = measure_allocated(memory);
+    return memory;
+}
+
+/* A piece that the guest has begun to use is left alone, because the kernel would move it to the swap. */
+static void reclaim_piece(struct guest_memory *memory, size_t piece)
+{
+    const struct tracked_file *tracked = &memory->tracked[memory->current];
+    if (!has_only_zeros(memory, memory->files[memory->current], (off_t)piece * PIECE_BYTES)) {
+        tracked->tries[piece] = 0;
+        return;
+    }
+    tracked->tries[piece]--;
+    // NOLINTNEXTLINE(performance-no-int-to-ptr): the address is one of another process
+    const struct iovec range = {(void *)(tracked->address + piece * PIECE_BYTES), PIECE_BYTES};
+    if (syscall(SYS_process_madvise, memory->process, &range, (size_t)1, MADV_PAGEOUT, 0U) < 0) {
+        close(memory->process); /* Linux before 5.10 lacks the call */
+        memory->process = -1;
+    }
+}
+
+/* Returns false at the end of the current file. */
+static bool trim_next_piece(struct guest_memory *memory)
+{
+    const struct tracked_file *tracked = &memory->tracked[memory->current];
+    size_t piece = (size_t)(memory->position / PIECE_BYTES);
+    while (piece < tracked->pieces && tracked->tries[piece] == 0) {
+        piece++;
+    }
+    piece = find_allocated_piece(memory->files[memory->current], piece, tracked->pieces);
+    if (piece == tracked->pieces) {
+        return false;
+    }
+    if (tracked->tries[piece] > 0) {
+        reclaim_piece(memory, piece);
+    }
+    memory->position = (off_t)(piece + 1) * PIECE_BYTES;
+    return true;
+}
+
+bool guest_memory__trim(struct guest_memory *memory)
+{
+    if (memory->process < 0 ||
+        (!memory->is_trimming && measure_allocated(memory) < memory->trimmed_bytes + TRIM_BYTES)) {
+        return false;
+    }
+    if (!trim_next_piece(memory)) {
+        memory->current++;
+        memory->position = 0;
+    }
+    memory->is_trimming = memory->current < memory->count;
+    if (!memory->is_trimming) {
+        memory->current = 0;
+        memory->trimmed_bytes = measure_allocated(memory);
+    }
+    return memory->is_trimming;
+}
+
 void guest_memory__close(struct guest_memory *memory)
 {
     for (size_t i = 0; i < memory->count; i++) {
         close(memory->files[i]);
+        free(memory->tracked[i].tries);
+    }
+    if (memory->process >= 0) {
+        close(memory->process);
     }
     free(memory);
 }

@@ -13,6 +13,11 @@ struct guest_memory *guest_memory__open(const struct part_owner *machine);
 /* Nothing may write to the memory meanwhile: the guest is paused, and has no shares and no devices of the host. Returns
  * true at the end of the memory. At the monotonic time `until_ms` it returns false, and the next call continues. */
 bool guest_memory__free_zeros(struct guest_memory *memory, int64_t until_ms);
+/* Like guest_memory__open(), and notes which parts the guest has never used. */
+struct guest_memory *guest_memory__track(const struct part_owner *machine);
+/* The guest may run. Frees one of those parts that QEMU has read since, once enough of them have accumulated. Returns
+ * whether there may be more. */
+bool guest_memory__trim(struct guest_memory *memory);
 void guest_memory__close(struct guest_memory *memory);
 
 #endif

@@ -1,6 +1,8 @@
 /* The NICs of a virtual machine. server/agent/devices creates the host's side, and a part of the kind "adapter"
  * connects a virtio or e1000e network card to it. */
 #include "hardware_parts.h"
+#include "machine.h"
+#include "nic_features.h"
 #include "server/agent/system/sysfs.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -83,18 +85,16 @@ static const char *interface_of(const json_t *part)
 }
 
 /* The kernel then forwards packets without QEMU, which it can do only for a KVM guest. */
-static bool has_vhost(const struct part_owner *owner)
+static int choose_vhost(const struct part_owner *owner, const json_t *part, bool *vhost, struct error *err)
 {
-    json_t *kvm = NULL;
-    const int fd = open("/dev/vhost-net", O_RDWR | O_CLOEXEC);
-    if (fd < 0) {
-        return false;
+    json_t *status = NULL;
+    if (machine__status(owner->host, owner->key, &status, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    close(fd);
-    qemu__qmp(owner->host, owner->key, "query-kvm", NULL, -1, &kvm, ERROR_IGNORED); /* the next command reports it */
-    const bool enabled = hardware__flag(kvm, "enabled");
-    json_decref(kvm);
-    return enabled;
+    const json_t *facts = json_object_get(status, "machine");
+    *vhost = !hardware__flag(part, "e1000e") && !hardware__flag(facts, "emulated") && nic_features__suit_vhost(facts);
+    json_decref(status);
+    return STATUS_OK;
 }
 
 static void name_queue(const char *id, bool vhost, int64_t queue, char out[NAME_BYTES])
@@ -136,7 +136,10 @@ static void drop_queues(const struct part_owner *owner, const json_t *part, cons
 static int add_back_end(const struct part_owner *owner, const json_t *part, const char *id, struct error *err)
 {
     struct buf taps = {0}, vhosts = {0};
-    const bool vhost = !hardware__flag(part, "e1000e") && has_vhost(owner);
+    bool vhost = false;
+    if (access("/dev/vhost-net", F_OK) == 0 && choose_vhost(owner, part, &vhost, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     int status = pass_queues(owner, part, false, &taps, err);
     if (status == STATUS_OK && vhost) {
         status = pass_queues(owner, part, true, &vhosts, err);

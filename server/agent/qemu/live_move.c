@@ -3,6 +3,7 @@
 
 #include "guest_memory.h"
 #include "host_disks.h"
+#include "layout.h"
 #include "machine.h"
 #include "machine_state.h"
 #include "mirrors.h"
@@ -132,6 +133,7 @@ static int abandon(const struct part_owner *machine, bool paused, bool has_sent_
 const struct runtime_live_move qemu__live_move = {
     .find_obstacle = machine_obstacle,
     .describe = machine_state__describe,
+    .check_host = layout__check_host,
     .probe = probe,
     .explain_exit = machine__explain_exit,
     .wait = state_stream__wait,
@@ -151,6 +153,9 @@ const struct runtime_live_move qemu__live_move = {
     .send_state = send_state,
     .look_at_state = state_stream__look,
     .finish_state = state_stream__finish,
+    .track_memory = guest_memory__track,
+    .trim_memory = guest_memory__trim,
+    .close_memory = guest_memory__close,
     .receive_state = state_stream__receive,
     .prepare_pivot = prepare_pivot,
     .pivot = pivot,

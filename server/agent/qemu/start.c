@@ -4,6 +4,7 @@
 #include "guest.h"
 #include "hardware.h"
 #include "layout.h"
+#include "nic_features.h"
 #include "proto/core/passing.h"
 #include "proto/core/program.h"
 #include "raw_keys.h"
@@ -148,6 +149,7 @@ static int add_board(const struct runtime_start *start, struct qemu_plan *plan, 
     qemu__add_option(plan, "-cpu", "%s", cpu.option);
     json_object_update_new(
         facts, json_pack("{s:s, s:s, s:i}", "cpu", cpu.cpu, "version", cpu.version, "variables_set", variables));
+    nic_features__configure(facts, start->arrival != NULL ? start->arrival->layout : NULL, plan);
     json_object_set_new(plan->description, "machine", facts);
     const struct board board = {.limits = facts,
                                 .bounds = facts,

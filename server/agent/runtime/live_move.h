@@ -6,6 +6,7 @@
 
 #include "abilities.h"
 
+struct guest_memory;
 struct part_owner;
 
 struct guest_pause {
@@ -34,6 +35,8 @@ struct runtime_live_move {
     const char *(*find_obstacle)(const InstanceSpec *spec, enum mobility use, struct arena *arena);
     /* Returns the layout, which the caller releases. FAILED_PRECONDITION if a device prevents the move. */
     int (*describe)(const struct host *host, const char *key, json_t **layout, struct error *err);
+    /* FAILED_PRECONDITION if this host cannot provide the layout's hardware. Changes nothing. */
+    int (*check_host)(const json_t *layout, struct arena *arena, struct error *err);
 
     /* Fails with UNAVAILABLE or CAUSE_NOBODY_THERE if the guest's process has exited. A `timeout_ms` of 0 is the
      * default. `out` may be NULL. */
@@ -77,6 +80,12 @@ struct runtime_live_move {
     int (*send_state)(const struct part_owner *machine, int socket, struct error *err);
     int (*look_at_state)(const struct part_owner *machine, struct state_progress *out, struct error *err);
     int (*finish_state)(const struct part_owner *machine, struct error *err);
+    /* Sending the state allocates the guest's unused memory. Call `track_memory` before that. `trim_memory` then frees
+     * a little of it without pausing the guest, and returns whether it should be called again at once. One thread at
+     * a time. */
+    struct guest_memory *(*track_memory)(const struct part_owner *machine);
+    bool (*trim_memory)(struct guest_memory *memory);
+    void (*close_memory)(struct guest_memory *memory);
     /* For a guest that was started with a layout. Its process exits if the load fails. */
     int (*receive_state)(const struct part_owner *machine, int socket, struct error *err);
 

@@ -129,6 +129,12 @@ static int describe_machine(struct rpc_call *call, const LiveMove *request,
     return list_leases(ud, request->spec, rpc_arena(call), *response, err);
 }
 
+static int check_machine(struct rpc_call *call, const Covey__Internal__V1__MachineHardware *request,
+                         Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return machine_move__check(ud, request->description, rpc_arena(call), err);
+}
+
 static int await_machine(struct rpc_call *call, const Covey__Internal__V1__AwaitMachineRequest *request,
                          Covey__Internal__V1__StartInstanceResponse **response, struct error *err, void *ud)
 {
@@ -279,6 +285,7 @@ void live_service__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Internal_LiveMoveAgent, DescribeMachine, describe_machine),
+        RPC_METHOD(Internal_LiveMoveAgent, CheckMachine, check_machine),
         RPC_METHOD(Internal_LiveMoveAgent, AwaitMachine, await_machine),
         RPC_METHOD(Internal_LiveMoveAgent, SendMachine, send_machine),
         RPC_METHOD(Internal_LiveMoveAgent, SettleMachine, settle_machine),

@@ -26,6 +26,8 @@ struct machine_sending {
 
 /* On the source: returns the machine's hardware as text in `arena`. FAILED_PRECONDITION if it cannot move. */
 int machine_move__describe(const struct host_job *job, struct arena *arena, const char **layout, struct error *err);
+/* On the target, before anything is copied: FAILED_PRECONDITION if it cannot provide that hardware. */
+int machine_move__check(struct host *host, const char *layout, struct arena *arena, struct error *err);
 /* On the target: starts a QEMU that waits for the machine, which then has the status Frozen here. The volumes of `spec`
  * must exist. The root disk and all writable block volumes must have the source's sizes, and are overwritten unless
  * both sides share them. */

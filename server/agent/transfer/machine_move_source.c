@@ -9,6 +9,7 @@
 #include "server/agent/system/step.h"
 #include "server/model/move_pace.h"
 #include "tunnel.h"
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -33,7 +34,9 @@ struct sender {
     struct disk_relay **relays;
     size_t relay_count;
     struct tunnel *tunnel;
-    int64_t disk_position; /* the sum over the relays */
+    struct guest_memory *memory; /* the tunnel's thread uses it */
+    atomic_bool trims;           /* false from the pause on, which trimming would lengthen */
+    int64_t disk_position;       /* the sum over the relays */
     struct machine_progress progress;
     int64_t seen;                       /* for the runtime's `wait` */
     int64_t mark, marked_at, report_at; /* the last progress, and its time; the time of the next report */
@@ -81,6 +84,14 @@ static int greet_target(struct sender *sender, struct rpc_call *call, struct err
                                               : error_set(err, STATUS_ABORTED, "The target has closed the connection");
 }
 
+/* QEMU has to wait when its socket is full, so it cannot allocate memory faster than this frees it. */
+static void trim_memory(void *ud)
+{
+    struct sender *sender = ud;
+    while (atomic_load(&sender->trims) && sender->runtime->trim_memory(sender->memory)) {
+    }
+}
+
 /* *socket is QEMU's end, which the caller closes after a success. */
 static int open_tunnel(struct sender *sender, int *socket, struct error *err)
 {
@@ -92,7 +103,7 @@ static int open_tunnel(struct sender *sender, int *socket, struct error *err)
         return (int)err->code;
     }
     if (greet_target(sender, call, err) == STATUS_OK && tunnel__make_pair(&ours, socket, err) == STATUS_OK &&
-        (tunnel = tunnel__start(call, ours, err)) == NULL) {
+        (tunnel = tunnel__start(call, ours, (struct tunnel_hook){trim_memory, sender}, err)) == NULL) {
         close(*socket);
     }
     if (tunnel == NULL) {
@@ -344,6 +355,8 @@ static int start_memory(struct sender *sender, int64_t pause_ms, struct error *e
 {
     const struct part_owner *machine = &sender->work.machine;
     int socket = -1;
+    sender->memory = sender->runtime->track_memory(machine);
+    atomic_store(&sender->trims, true);
     if (sender->runtime->allow_pause(machine, pause_ms, err) != STATUS_OK ||
         open_tunnel(sender, &socket, err) != STATUS_OK) {
         return (int)err->code;
@@ -383,6 +396,7 @@ static int copy_memory(struct sender *sender, struct error *err)
     for (struct state_progress state;
          sender->runtime->look_at_state(&sender->work.machine, &state, err) == STATUS_OK;) {
         if (state.step == STATE_HALTED) {
+            atomic_store(&sender->trims, false);
             return STATUS_OK;
         }
         if (steer_memory(sender, &pace, &state, err) != STATUS_OK) {
@@ -474,7 +488,11 @@ static int run_sender(struct sender *sender, int (*send)(struct sender *sender, 
     }
     free(sender->relays);
     const bool has_sent_state = sender->tunnel != NULL;
+    atomic_store(&sender->trims, false);
     tunnel__destroy(sender->tunnel);
+    if (sender->memory != NULL) {
+        sender->runtime->close_memory(sender->memory);
+    }
     if (sent) {
         crash_point("machine-move:sent");
         return STATUS_OK;

@@ -49,6 +49,26 @@ static int start_waiting(const struct move_work *work, const InstanceSpec *spec,
     return status;
 }
 
+/* Returns NULL with an error. */
+static json_t *parse_layout(const char *text, struct error *err)
+{
+    json_t *layout = json_loads(text, 0, NULL);
+    if (!json_is_object(layout)) {
+        json_decref(layout);
+        error_set(err, STATUS_INVALID_ARGUMENT, "The machine's layout is not a JSON object");
+        return NULL;
+    }
+    return layout;
+}
+
+int machine_move__check(struct host *host, const char *layout, struct arena *arena, struct error *err)
+{
+    json_t *parsed = parse_layout(layout, err);
+    const int status = parsed != NULL ? machine_move__runtime(host)->check_host(parsed, arena, err) : (int)err->code;
+    json_decref(parsed);
+    return status;
+}
+
 int machine_move__receive(struct host *host, const InstanceSpec *spec, const char *move, const char *layout,
                           struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
 {
@@ -56,10 +76,8 @@ int machine_move__receive(struct host *host, const InstanceSpec *spec, const cha
     if (machine_move__begin(&work, host, spec, move, err) != STATUS_OK) {
         return (int)err->code;
     }
-    json_t *parsed = json_loads(layout, 0, NULL);
-    const int status = json_is_object(parsed)
-                           ? start_waiting(&work, spec, parsed, arena, out, err)
-                           : error_set(err, STATUS_INVALID_ARGUMENT, "The machine's layout is not a JSON object");
+    json_t *parsed = parse_layout(layout, err);
+    const int status = parsed != NULL ? start_waiting(&work, spec, parsed, arena, out, err) : (int)err->code;
     json_decref(parsed);
     machine_move__end(&work);
     return status;
@@ -153,7 +171,7 @@ static int serve_tunnel(struct rpc_call *call, const Frame *unused, Frame **resp
     }
     Frame accepted = COVEY__INTERNAL__V1__TUNNEL_FRAME__INIT;
     rpc_send(call, &accepted.base, ERROR_IGNORED); /* the tunnel of a failed call ends at once */
-    struct tunnel *tunnel = tunnel__start(call, socket, err);
+    struct tunnel *tunnel = tunnel__start(call, socket, (struct tunnel_hook){0}, err);
     if (tunnel == NULL) {
         return (int)err->code;
     }

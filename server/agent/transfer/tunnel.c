@@ -26,6 +26,7 @@ enum {
 struct tunnel {
     struct rpc_call *call;
     int socket;
+    struct tunnel_hook hook;
     pthread_t sender, receiver;
     bool has_sender;
     struct waitable_lock lock; /* protects the rest */
@@ -87,6 +88,9 @@ static void *run_sender(void *ud)
         const size_t count = await_input(tunnel->socket);
         if (count == 0 || rpc_send_from(tunnel->call, tunnel->socket, count, &sent, ERROR_IGNORED) != STATUS_OK) {
             break;
+        }
+        if (tunnel->hook.run != NULL) {
+            tunnel->hook.run(tunnel->hook.ud);
         }
     }
     Frame last = COVEY__INTERNAL__V1__TUNNEL_FRAME__INIT;
@@ -157,11 +161,12 @@ static void free_tunnel(struct tunnel *tunnel)
     free(tunnel);
 }
 
-struct tunnel *tunnel__start(struct rpc_call *call, int socket, struct error *err)
+struct tunnel *tunnel__start(struct rpc_call *call, int socket, struct tunnel_hook hook, struct error *err)
 {
     struct tunnel *tunnel = xcalloc(1, sizeof *tunnel);
     tunnel->call = rpc_call_ref(call);
     tunnel->socket = socket;
+    tunnel->hook = hook;
     waitable_lock_init(&tunnel->lock);
     enlarge_buffer(socket);
     int reason = fcntl(socket, F_SETFL, 0) < 0 ? errno : pthread_create(&tunnel->receiver, NULL, run_receiver, tunnel);

@@ -7,10 +7,16 @@
 
 struct tunnel;
 
+/* Runs on the tunnel's thread after each piece that it has sent. The socket is not read meanwhile. */
+struct tunnel_hook {
+    void (*run)(void *ud); /* may be NULL */
+    void *ud;
+};
+
 /* Creates the sockets between a tunnel and QEMU. */
 int tunnel__make_pair(int *ours, int *theirs, struct error *err);
 /* Takes the socket, after a failure too, and its own reference of the call. Returns NULL with an error. */
-struct tunnel *tunnel__start(struct rpc_call *call, int socket, struct error *err);
+struct tunnel *tunnel__start(struct rpc_call *call, int socket, struct tunnel_hook hook, struct error *err);
 /* Blocks until the call has ended. It ends when either side's socket has. */
 void tunnel__wait(struct tunnel *tunnel);
 bool tunnel__has_ended(struct tunnel *tunnel);

@@ -240,13 +240,24 @@ static void copy_console_log(const struct live_move *live)
     }
 }
 
-/* Describing the machine puts its generated CDs into its root volume, whose files travel first. */
-static int store_cds(const struct live_move *live, struct error *err)
+/* Describing the machine also puts its generated CDs into its root volume, whose files travel first. The start on the
+ * target repeats the check, so a target that cannot answer, such as one of an earlier version, is not refused here. */
+static int check_hardware(const struct live_move *live, const struct instance *there, struct error *err)
 {
     const struct transfer *root = live->root;
     const Covey__Internal__V1__LiveMove source = side_of(live, root->moved);
-    return live_move_agent_describe_machine(to_agent_until_cancelled(root->op, root->from, CALL_MS), &source, NULL,
-                                            err);
+    Covey__Internal__V1__MachineHardware *hardware = NULL;
+    struct error why = ERROR_INIT;
+    if (live_move_agent_describe_machine(to_agent_until_cancelled(root->op, root->from, CALL_MS), &source, &hardware,
+                                         err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (live_move_agent_check_machine(to_agent_until_cancelled(root->op, root->member, CALL_MS), hardware, NULL,
+                                      &why) != STATUS_FAILED_PRECONDITION) {
+        return STATUS_OK;
+    }
+    *err = why;
+    return error_prefix(err, "Failed to prepare the machine on %s", there->member_name);
 }
 
 int live_copy(struct live_move *live, const struct instance *there, struct error *err)
@@ -254,7 +265,7 @@ int live_copy(struct live_move *live, const struct instance *there, struct error
     struct transfer *root = live->root;
     const bool leaves = root->member != root->from;
     show_progress(live, "Copying the snapshots", 0, 0);
-    if ((leaves && store_cds(live, err) != STATUS_OK) ||
+    if ((leaves && check_hardware(live, there, err) != STATUS_OK) ||
         cargo_copy_without_disks(live->cargo, root, err) != STATUS_OK) {
         return (int)err->code;
     }
