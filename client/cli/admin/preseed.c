@@ -5,6 +5,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/yaml_json.h"
+#include "proto/core/cert.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -31,7 +32,8 @@ static const struct key pool_keys[] = {{"name", TEXT, NULL}, {"driver", TEXT, NU
 static const struct key network_keys[] = {{"name", TEXT, NULL}, {"type", TEXT, NULL}, {"description", TEXT, NULL},
                                           {"config", TEXT_MAP, NULL}, {"project", TEXT, NULL}, {NULL, TEXT, NULL}};
 static const struct key project_keys[] = {{"name", TEXT, NULL}, {"description", TEXT, NULL}, {"config", TEXT_MAP, NULL}, {NULL, TEXT, NULL}};
-static const struct key profile_keys[] = {{"name", TEXT, NULL}, {"description", TEXT, NULL}, {"config", TEXT_MAP, NULL}, {"devices", DEVICE_MAP, NULL}, {NULL, TEXT, NULL}};
+static const struct key profile_keys[] = {{"name", TEXT, NULL}, {"description", TEXT, NULL}, {"config", TEXT_MAP, NULL}, {"devices", DEVICE_MAP, NULL},
+                                          {"project", TEXT, NULL}, {NULL, TEXT, NULL}};
 static const struct key rule_keys[] = {{"action", TEXT, NULL}, {"source", TEXT, NULL}, {"destination", TEXT, NULL}, {"protocol", TEXT, NULL},
                                        {"source_port", TEXT, NULL}, {"destination_port", TEXT, NULL}, {"icmp_type", TEXT, NULL}, {"icmp_code", TEXT, NULL},
                                        {"description", TEXT, NULL}, {"state", TEXT, NULL}, {NULL, TEXT, NULL}};
@@ -41,6 +43,8 @@ static const struct key zone_keys[] = {{"name", TEXT, NULL}, {"description", TEX
 static const struct key volume_keys[] = {{"name", TEXT, NULL}, {"pool", TEXT, NULL}, {"project", TEXT, NULL}, {"type", TEXT, NULL}, {"content_type", TEXT, NULL},
                                          {"description", TEXT, NULL}, {"config", TEXT_MAP, NULL}, {NULL, TEXT, NULL}};
 static const struct key group_keys[] = {{"name", TEXT, NULL}, {"description", TEXT, NULL}, {"config", TEXT_MAP, NULL}, {"members", TEXT_LIST, NULL}, {NULL, TEXT, NULL}};
+static const struct key certificate_keys[] = {{"name", TEXT, NULL}, {"type", TEXT, NULL}, {"certificate", TEXT, NULL}, {"restricted", BOOL, NULL},
+                                              {"projects", TEXT_LIST, NULL}, {"description", TEXT, NULL}, {NULL, TEXT, NULL}};
 static const struct key member_keys[] = {{"entity", TEXT, NULL}, {"name", TEXT, NULL}, {"key", TEXT, NULL}, {"value", TEXT, NULL}, {"description", TEXT, NULL}, {NULL, TEXT, NULL}};
 static const struct key cluster_keys[] = {{"enabled", BOOL, NULL}, {"server_name", TEXT, NULL}, {"server_address", TEXT, NULL}, {"cluster_address", TEXT, NULL},
                                           {"cluster_certificate", TEXT, NULL}, {"cluster_certificate_path", TEXT, NULL}, {"cluster_password", TEXT, NULL},
@@ -48,7 +52,7 @@ static const struct key cluster_keys[] = {{"enabled", BOOL, NULL}, {"server_name
 static const struct key top_keys[] = {{"config", SERVER_MAP, NULL}, {"storage_pools", LIST, pool_keys}, {"networks", LIST, network_keys},
                                       {"projects", LIST, project_keys}, {"profiles", LIST, profile_keys}, {"network_acls", LIST, acl_keys},
                                       {"network_zones", LIST, zone_keys}, {"storage_volumes", LIST, volume_keys},
-                                      {"cluster_groups", LIST, group_keys}, {NULL, TEXT, NULL}};
+                                      {"cluster_groups", LIST, group_keys}, {"certificates", LIST, certificate_keys}, {NULL, TEXT, NULL}};
 
 #define PARSE_PREFIX "Failed to parse the preseed: yaml: unmarshal errors: "
 
@@ -463,6 +467,37 @@ static json_t *without_zones(const json_t *networks)
     return list;
 }
 
+/* A certificate that is trusted already stays as it is. */
+static int apply_certificate(struct apply *apply, const json_t *item, struct error *err)
+{
+    char fingerprint[FINGERPRINT_SIZE];
+    if (cert_fingerprint(json_text(item, "certificate"), fingerprint, err))
+        return (int)err->code;
+    int status = client_call(apply->client, "Certificates/GetCertificate", json_pack("{s:s}", "fingerprint", fingerprint), NULL, err);
+    if (status != STATUS_NOT_FOUND)
+        return status;
+    char *der = cert_pem_to_base64_der(json_text(item, "certificate"));
+    json_t *request = json_deep_copy(item);
+    json_object_del(request, "description"); /* covey stores none */
+    json_object_set_new(request, "certificate", json_string(der ? der : ""));
+    json_object_set_new(request, "type", json_string(*json_text(item, "type") ? json_text(item, "type") : "client"));
+    free(der);
+    status = client_call(apply->client, "Certificates/CreateCertificate", request, NULL, err);
+    if (!status)
+        on_failure(apply, "Certificates/DeleteCertificate", json_pack("{s:s}", "fingerprint", fingerprint));
+    return status;
+}
+
+static int apply_certificates(struct apply *apply, const json_t *list, struct error *err)
+{
+    size_t index;
+    const json_t *item;
+    json_array_foreach(list, index, item)
+        if (apply_certificate(apply, item, err))
+            return error_prefix(err, "Failed to add certificate \"%s\"", json_text(item, "name"));
+    return STATUS_OK;
+}
+
 static int apply_cluster(struct apply *apply, const json_t *cluster, struct error *err)
 {
     json_t *now;
@@ -541,6 +576,8 @@ static int apply_all(struct apply *apply, json_t *preseed, const json_t *cluster
         status = apply_list(apply, &volume_noun, json_object_get(preseed, "storage_volumes"), err);
     if (!status)
         status = apply_list(apply, &profile_noun, json_object_get(preseed, "profiles"), err);
+    if (!status)
+        status = apply_certificates(apply, json_object_get(preseed, "certificates"), err);
     if (!status && cluster)
         status = apply_cluster(apply, cluster, err);
     if (!status && json_object_size(apply->late))

@@ -2,7 +2,7 @@
 import os
 
 import yaml
-from harness import Member, main, needs_covey, test
+from harness import Member, client_certificate, main, needs_covey, test
 from host_cluster import HostCluster
 
 
@@ -39,6 +39,20 @@ def create_references(member: Member) -> None:
         member.covey(*command.split())
 
 
+def check_sections_of_incus(member: Member) -> None:
+    certificate = client_certificate("team")
+    with open(f"{certificate}.crt", encoding="ascii") as file:
+        trusted = {"name": "team", "certificate": file.read(), "restricted": True, "projects": ["team"]}
+    preseed = {"profiles": [{"name": "own", "project": "team", "config": {"user.kind": "own"}}]}
+    result = member.preseed(yaml.safe_dump(preseed | {"certificates": [trusted, {"name": "bad"}]}), check=False)
+    assert 'certificate "bad"' in result.stderr and not member.rest.get("/1.0/certificates"), result
+    for _ in range(2):
+        member.preseed(yaml.safe_dump(preseed | {"certificates": [trusted]}))
+    assert member.tls(certificate).get("/1.0/projects") == ["/1.0/projects/team"]
+    assert member.rest.get("/1.0/profiles/own?project=team")["config"] == {"user.kind": "own"}
+    assert "/1.0/profiles/own" not in member.rest.get("/1.0/profiles")
+
+
 @test(120)
 def dump_applies_to_new_server() -> None:
     needs_covey("the sections for ACLs, zones and volumes")
@@ -63,6 +77,7 @@ def dump_applies_to_new_server() -> None:
     assert new.rest.get("/1.0/network-acls/web")["ingress"][0]["destination_port"] == "80"
     assert new.rest.get("/1.0/networks/direct")["config"]["parent"] == "eth0"
     assert new.rest.get("/1.0/storage-pools/default/volumes/custom/shared")["config"]["user.kind"] == "files"
+    check_sections_of_incus(new)
 
 
 main()
