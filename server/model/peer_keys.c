@@ -101,7 +101,7 @@ static const struct peer_keys network_rows[] = {
     {"vlan.tagged", "set vlan.tagged on a bridged NIC"},
     {"acceleration.parent bgp.ipv[46].instances bridge.multicast_relay bridge.multicast_snooping "
      "ipv[46].gateway.hwaddr ipv[46].l3only ipv6.ra"},
-    {"bridge.external_interfaces dns.mode ipv4.dhcp.expiry ipv4.dhcp.gateway ipv4.dhcp.routes tunnel.*",
+    {"bridge.external_interfaces dns.mode ipv4.dhcp.expiry ipv4.dhcp.gateway tunnel.*",
      "a network of the type bridge has it", "ovn"},
     {NULL},
 };

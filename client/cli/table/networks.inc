@@ -47,7 +47,7 @@
  "Remove the NIC on a network from a profile", run_network_detach, &noun_profiles},
 {"network acl", "", "", 0, 0, "",
  "Manage network access control lists (ACLs)", NULL,
- .description = "An ACL is a list of firewall rules. It applies to the networks and OVN NICs whose security.acls "
+ .description = "An ACL is a list of firewall rules. It applies to the networks and NICs whose security.acls "
                 "key names it."},
 {"network acl list", "ls", "[<remote>:]", 0, 1, "format,all-projects",
  "List ACLs", run_acl_list},
