@@ -8,6 +8,7 @@
 #include "server/agent/system/tools.h"
 #include "server/helpers/init/plan.h"
 #include "server/model/device_rules.h"
+#include "server/model/dhcp_routes.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -15,13 +16,27 @@
 
 #define PID_FILE_OPTION "--pid-file="
 
-enum { ARGUMENTS_MAX = 16, STOP_MS_MAX = 1000 };
+enum { ARGUMENTS_MAX = 16 + DHCP_ROUTES_MAX, STOP_MS_MAX = 1000 };
 
 /* ---- describing ---- */
 
 static void add_text(json_t *part, const char *list, const char *text)
 {
     json_array_append_new(json_object_get(part, list), json_string(text));
+}
+
+/* `list` is the network's ipv4.dhcp.routes. The part has no "routes" without it, like those of earlier versions. */
+static void add_routes(json_t *part, const char *list)
+{
+    char subnet[SUBNET_TEXT_MAX], gateway[SUBNET_TEXT_MAX];
+    if (str_empty(list) || !dhcp_routes_valid(list)) {
+        return;
+    }
+    json_t *routes = json_array();
+    while (config__next_item(&list, subnet, sizeof subnet) && config__next_item(&list, gateway, sizeof gateway)) {
+        json_array_append_new(routes, json_sprintf("%s,%s", subnet, gateway));
+    }
+    json_object_set_new(part, "routes", routes);
 }
 
 static bool describe_ovn(const struct device_view *view, const struct device *device, json_t *part)
@@ -35,6 +50,7 @@ static bool describe_ovn(const struct device_view *view, const struct device *de
             add_text(part, "addresses", nic->addresses[k]);
             add_text(part, "gateways", nic->gateways[k]);
         }
+        add_routes(part, nic->routes);
         json_object_set_new(part, "nameservers", json_string(nic->nameservers));
         json_object_set_new(part, "domains", json_string(nic->domains));
         return nic->n_addresses > 0;
@@ -88,6 +104,7 @@ static int describe_managed(const struct device_view *view, const struct device 
             add_text(part, "gateways", network.gateways[family]);
             json_object_set_new(nic, family == 1 ? "ipv6" : "ipv4", json_string(address));
             json_object_set_new(nic, "announced", json_true());
+            add_routes(part, family == 0 ? network.routes : NULL);
             *found = true;
         }
     }
@@ -192,6 +209,7 @@ static int attach_addresses(const struct part_owner *owner, const json_t *part, 
         return start_client(owner, part, err);
     }
     json_t *arguments = json_copy(json_object_get(part, "addresses"));
+    json_array_extend(arguments, json_object_get(part, "routes")); /* A default route among them wins. */
     json_array_extend(arguments, json_object_get(part, "gateways"));
     const int status = run_helper(owner, part, "set", arguments, err);
     json_decref(arguments);

@@ -12,6 +12,7 @@ struct network_subnets {
     struct subnet subnets[2]; /* the family is 0 for one that the network lacks */
     const char *gateways[2];
     const char *nameserver, *domains; /* both are separated by commas */
+    const char *routes;               /* ipv4.dhcp.routes, or NULL */
 };
 
 /* Returns false if the host has no such network, or the network manages no addresses. */

@@ -1,7 +1,7 @@
 /* covey-address: configures an interface of an application from the host; see README.md. It joins only the network
  * namespace of the process PID.
  *
- *   covey-address set PID INTERFACE ADDRESS/LENGTH… GATEWAY…
+ *   covey-address set PID INTERFACE ADDRESS/LENGTH… SUBNET,GATEWAY… GATEWAY…
  *   covey-address clear PID INTERFACE ADDRESS/LENGTH…
  *   covey-address --pid-file=FILE PID INTERFACE HOSTNAME RESOLV_CONF    runs udhcpc in the background
  *   covey-address EVENT                                                 is that client's script
@@ -113,19 +113,32 @@ static int change_address(int type, unsigned link, const struct address *address
     return send_message(&message);
 }
 
-/* The first interface with a gateway provides the default route. */
-static int add_default_route(unsigned link, const struct address *gateway)
+/* The first interface with a route to a subnet provides it. The gateway 0.0.0.0 means the link itself. */
+static int add_route(unsigned link, const struct address *subnet, const struct address *gateway)
 {
     union message message;
+    const bool direct = gateway->family == AF_INET && gateway->value.ipv4 == 0;
     const struct rtmsg body = {.rtm_family = (uint8_t)gateway->family,
+                               .rtm_dst_len = (uint8_t)subnet->length,
+                               .rtm_scope = direct ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE,
                                .rtm_table = RT_TABLE_MAIN,
                                .rtm_protocol = RTPROT_STATIC,
                                .rtm_type = RTN_UNICAST,
-                               .rtm_flags = gateway->family == AF_INET ? RTNH_F_ONLINK : 0};
+                               .rtm_flags = gateway->family == AF_INET && !direct ? RTNH_F_ONLINK : 0};
     begin(&message, RTM_NEWROUTE, NLM_F_CREATE | NLM_F_EXCL, &body, sizeof body);
-    add(&message, RTA_GATEWAY, &gateway->value, gateway->size);
+    if (subnet->length > 0) {
+        add(&message, RTA_DST, &subnet->value, subnet->size);
+    }
+    if (!direct) {
+        add(&message, RTA_GATEWAY, &gateway->value, gateway->size);
+    }
     add(&message, RTA_OIF, &link, sizeof link);
     return send_message(&message);
+}
+
+static int add_default_route(unsigned link, const struct address *gateway)
+{
+    return add_route(link, &(struct address){0}, gateway);
 }
 
 static int change_link(unsigned link, int attribute, const void *value, size_t size)
@@ -155,6 +168,13 @@ static void set_ready(unsigned link, bool ready)
 static void set_one(unsigned link, const char *text)
 {
     const struct address address = parse_address(text);
+    const char *comma = strchr(text, ',');
+    if (comma != NULL) {
+        const struct address gateway = parse_address(comma + 1);
+        const int refusal = add_route(link, &address, &gateway);
+        require(refusal == EINVAL ? 0 : refusal, text); /* The application may be that gateway itself. */
+        return;
+    }
     if (address.length == 0) {
         require(add_default_route(link, &address), text);
         return;

@@ -2,8 +2,11 @@
 import socket
 
 from api_level import announcing
+from application_host import wait_for_log
 from harness import main, refused, test, wait_until
 from host_cluster import HostCluster, pid_of
+from oci_images import base_layer
+from oci_registry import Registry
 from overlay_cluster import GATEWAY, NAME, PORT, SECONDS, SUBNETS, OverlayCluster, Place, host
 from ovn_lab import OvnCluster
 
@@ -57,6 +60,21 @@ def check_announcements(member, place):
     assert offered(place, member.dir) == [GATEWAY, ""]
 
 
+def check_application(member, options=()):
+    """An application runs no DHCP client, and has the same settings from its start."""
+    member.rest.patch(PATH, {"config": {"dns.nameservers": "192.0.2.53",
+                                        "ipv4.dhcp.routes": "198.18.0.0/15,10.99.0.7,192.0.2.9/32,0.0.0.0"}})
+    with Registry(place=member) as registry:
+        registry.add_remote(member, "hub")
+        registry.push("app:report", [base_layer()], {
+            "Entrypoint": ["sh", "-c", "ip route; cat /etc/resolv.conf; echo ready; exec sleep 1000"],
+            "Env": ["PATH=/bin"]})
+        member.covey("launch", "hub:app:report", "report", *options)
+    text = wait_for_log(member, "report", "ready")
+    for line in "198.18.0.0/15 via 10.99.0.7", "192.0.2.9 dev eth0", f"default via {GATEWAY}", "nameserver 192.0.2.53":
+        assert line in text, (line, text)
+
+
 def start(member, name):
     member.lxc("start", name)
     place = Place(f"../../proc/{pid_of(member, name)}/ns/net", None)
@@ -91,6 +109,7 @@ def check_network(cluster):
     place = start(cluster[1], "c1")
     check_announcements(cluster[1], place)
     check_proxies(cluster, place)
+    check_application(cluster[1])
 
 
 @test(300)
@@ -118,6 +137,7 @@ def dhcp_options_of_ovn():
                                             "ipv4.dhcp.routes": "198.18.0.0/15, 10.99.0.7"})
     place = cluster.launch("c1", cluster[1], NAME)
     assert offered(place, cluster[1].dir) == ["192.0.2.53", f"198.18.0.0/15 10.99.0.7 0.0.0.0/0 {GATEWAY}"]
+    check_application(cluster[1], ("--network", NAME))
 
 
 @test(180)

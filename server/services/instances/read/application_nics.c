@@ -49,9 +49,13 @@ static int describe_ovn_nic(struct sql *sql, int64_t instance, Covey__Internal__
             continue;
         }
         const char *search = settings_get(&network.config, "dns.search");
+        const char *routes = settings_get(&network.config, "ipv4.dhcp.routes");
         nic->addresses[nic->n_addresses++] = arena_printf(arena, "%s/%u", addresses[family], router->prefix);
         nic->gateways[nic->n_gateways++] = address_text(router, arena);
         nic->domains = (char *)(search != NULL ? search : network_setting(&network.config, "dns.domain"));
+        if (family == FAMILY_IPV4 && routes != NULL) {
+            nic->routes = (char *)routes;
+        }
         if (str_empty(nic->nameservers)) {
             nic->nameservers = (char *)nameservers_of(&network, family, arena);
         }
