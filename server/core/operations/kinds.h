@@ -81,6 +81,7 @@
     KIND(KIND_SEND, 123)                                                                                               \
     KIND(KIND_SEND_PUSHING, 124)                                                                                       \
     KIND(KIND_MACHINE_IMPORT, 125)                                                                                     \
+    KIND(KIND_CONTAINER_IMPORT, 126)                                                                                   \
     KIND(KIND_REPLICATE, 130)                                                                                          \
     KIND(KIND_TAKEOVER, 131)                                                                                           \
     KIND(KIND_VERIFY_REPLICAS, 132)                                                                                    \
