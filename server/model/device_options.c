@@ -221,7 +221,7 @@ static const struct config_key disk_rows[] = {
      "While the instance runs, only the size and the limits of its root disk can change."},
     {"source", &inner_path, NULL, KEY_LIVE,
      "A file or directory of the host (bind mount), a custom volume of `pool` (`VOLUME` or `VOLUME/SUBPATH`), `tmpfs:` "
-     "(containers) or `cloud-init:config` and `agent:config` (virtual machines)."},
+     "(containers) or `cloud-init:config`, `agent:config` and `ovf:environment` (virtual machines)."},
     {"pool", &any_string, NULL, KEY_LIVE,
      "Storage pool of the root disk or of the custom volume. To change the pool of a root disk, move the instance."},
     {"size", &byte_size, NULL, KEY_LIVE,

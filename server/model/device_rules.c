@@ -1,6 +1,7 @@
 /* Rules of devices (see device_rules.h): what a device and a set of them must have, beyond its options one by one (device_options.h), and what this
  * agent can start. Pure. */
 #include "device_rules.h"
+#include "ovf_environment.h"
 #include "device_options.h"
 #include "peer_keys.h"
 #include "proto/core/core.h"
@@ -32,7 +33,7 @@ static bool is_ceph(const char *source)
 
 bool device_source_is_generated(const char *source)
 {
-    return str_eq(source, DEVICE_CLOUD_INIT) || str_eq(source, DEVICE_AGENT);
+    return str_eq(source, DEVICE_CLOUD_INIT) || str_eq(source, DEVICE_AGENT) || str_eq(source, DEVICE_OVF);
 }
 
 static int check_disk(const struct device *device, struct error *err)

@@ -2,9 +2,11 @@
 #include "generated_cds.h"
 
 #include "iso.h"
+#include "ovf_cd.h"
 #include "proto/core/passing.h"
 #include "server/agent/storage/machine_volume.h"
 #include "server/model/machine_state_keys.h"
+#include "server/model/ovf_environment.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -18,9 +20,12 @@ enum { CD_BYTES_MAX = 128 << 20, DIGEST_BYTES = 65, PATH_BYTES = 64 };
 
 /* ---- writing ---- */
 
-static int write_cd(const struct device_view *view, bool is_agent, const char *path, struct error *err)
+static int write_cd(const struct device_view *view, const char *source, const char *path, struct error *err)
 {
-    if (!is_agent) {
+    if (str_eq(source, DEVICE_OVF)) {
+        return ovf_cd__write(view, path, err);
+    }
+    if (str_eq(source, DEVICE_CLOUD_INIT)) {
         return cloud_init_disk__write(view, path, err);
     }
     char *share = runtime_file(view->host, view->key, QEMU_CONFIG_SHARE);
@@ -41,7 +46,7 @@ int generated_cds__describe(const struct device_view *view, const char *source, 
         json_object_set_new(part, "serial", json_string("incus_agent"));
     }
     const int status =
-        view->dry_run || str_eq(part_text(now, "source"), path) ? STATUS_OK : write_cd(view, is_agent, path, err);
+        view->dry_run || str_eq(part_text(now, "source"), path) ? STATUS_OK : write_cd(view, source, path, err);
     free(path);
     return status == STATUS_OK ? STATUS_OK
                                : error_prefix(err, "Failed to start device \"%s\"", part_text(part, "device"));

@@ -75,7 +75,7 @@ static int convert_upload(void *ud, const char *folder, struct error *err)
     if (fill_empty(ud, folder, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return uploaded_disk__convert(root->host, root->upload, folder, true, err);
+    return uploaded_disk__convert_root(root->host, root->upload, folder, err);
 }
 
 static int fill_root(struct machine_root *root, struct error *err)

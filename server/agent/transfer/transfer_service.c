@@ -41,7 +41,10 @@ static int create_root(struct host *host, const Covey__Internal__V1__CreateInsta
         return volumes__copy_instance(host, request->source, request->like, request->spec, err);
     }
     if (request->disk != NULL) {
-        return machine_roots__import(host, request->spec, &(struct uploaded_disk){request->backup, request->disk}, err);
+        const struct uploaded_disk source = {request->backup, request->disk};
+        return instance_type_is_machine(request->spec->type)
+                   ? machine_roots__import(host, request->spec, &source, err)
+                   : uploaded_disk__create_container(host, &source, request->spec, omitted, err);
     }
     if (!str_empty(request->backup)) {
         return backups__restore_instance(host, request->backup, request->spec, request->like, omitted, err);
@@ -204,12 +207,11 @@ static int get_restore_progress(struct rpc_call *call, const Covey__Internal__V1
 static int unpack_backup(struct rpc_call *call, const Covey__Internal__V1__UnpackBackupRequest *request,
                          Covey__Internal__V1__UnpackBackupResponse **response, struct error *err, void *ud)
 {
-    if (request->disk != NULL) {
-        return uploaded_disk__create_volume(ud, &(struct uploaded_disk){request->id, request->disk}, request->target,
-                                            err);
-    }
     *response = arena_alloc(rpc_arena(call), sizeof **response);
     covey__internal__v1__unpack_backup_response__init(*response);
+    if (request->disk != NULL) {
+        return uploaded_disk__create_volumes(ud, request, &(*response)->omitted, err);
+    }
     return backups__restore_volume(ud, request, &(*response)->omitted, err);
 }
 

@@ -1,5 +1,5 @@
-/* Disks and OVA files from other hypervisors, which arrive like backups (backup_files.h). covey-archive reads them. Any
- * thread; blocks on the disk. */
+/* Disks, OVA files and backups of Proxmox VE, which arrive like covey's backups (backup_files.h). covey-archive reads
+ * them. Any thread; blocks on the disk. */
 #ifndef COVEY_SERVER_AGENT_TRANSFER_UPLOADED_DISK_H
 #define COVEY_SERVER_AGENT_TRANSFER_UPLOADED_DISK_H
 
@@ -11,7 +11,7 @@ enum upload_purpose {
     UPLOAD_FOR_VOLUME,
     UPLOAD_IS_VOLUME, /* the same, but even a file without a signature or a partition table is a disk */
 };
-/* Checks and describes the upload, and unpacks it if necessary. *out is NULL if it is neither a disk nor an OVA. */
+/* Checks and describes the upload, and unpacks it if necessary. *out is NULL if it is none of those. */
 int host_upload_inspect(struct host *host, const char *id, enum upload_purpose purpose, struct arena *arena,
                         Covey__Internal__V1__ForeignMachine **out, struct error *err);
 
@@ -21,10 +21,15 @@ struct uploaded_disk {
     const char *upload;
     const Covey__Internal__V1__UploadedDisk *disk;
 };
-/* Writes the disk into an unfinished volume, which has an empty one. `root` means that of a machine. */
-int uploaded_disk__convert(struct host *host, const struct uploaded_disk *source, const char *folder, bool root,
-                           struct error *err);
-int uploaded_disk__create_volume(struct host *host, const struct uploaded_disk *source, const VolumeSpec *volume,
-                                 struct error *err);
+/* Writes the disk into the unfinished root volume of a machine, which has an empty one. */
+int uploaded_disk__convert_root(struct host *host, const struct uploaded_disk *source, const char *folder,
+                                struct error *err);
+
+/* These two set *omitted to the metadata of a container's files that was left out (omissions.h). */
+int uploaded_disk__create_container(struct host *host, const struct uploaded_disk *source, const InstanceSpec *spec,
+                                    unsigned *omitted, struct error *err);
+/* Creates the custom volume of a request that has a `disk`. Its `others` are further disks of the same VMA file. */
+int uploaded_disk__create_volumes(struct host *host, const Covey__Internal__V1__UnpackBackupRequest *request,
+                                  unsigned *omitted, struct error *err);
 
 #endif

@@ -197,8 +197,7 @@ int helper__read_entry(struct archive *a, struct archive_entry *entry, const cha
     }
 }
 
-/* The bytes that the entry's content takes in the archive: holes take none. */
-static int64_t stored_bytes(struct archive_entry *entry)
+int64_t helper__stored_bytes(struct archive_entry *entry)
 {
     la_int64_t offset = 0, length = 0, total = 0;
     if (archive_entry_sparse_reset(entry) == 0)
@@ -241,7 +240,7 @@ static int find_metadata(struct archive *a, int64_t bytes_max, bool whole, struc
             if (helper__read_entry(a, entry, "metadata.yaml", METADATA_BYTES_MAX, text, err))
                 return err->code;
         }
-        if ((!metadata || !rootfs) && stored_bytes(entry) > bytes_max - archive_filter_bytes(a, 0))
+        if ((!metadata || !rootfs) && helper__stored_bytes(entry) > bytes_max - archive_filter_bytes(a, 0))
             return error_set(err, STATUS_INVALID_ARGUMENT, "Image has no %s within the first %lld MiB of its content: put it at the start of the archive",
                              metadata ? "rootfs directory" : "metadata.yaml", (long long)(bytes_max >> 20));
     }

@@ -29,6 +29,8 @@ struct archive *helper__archive_open_span(struct archive_span *span, bool raw, s
 /* Reads the current entry, a regular file of at most `bytes_max`. `what` names it in errors. */
 int helper__read_entry(struct archive *a, struct archive_entry *entry, const char *what, size_t bytes_max,
                        struct buf *text, struct error *err);
+/* The bytes that the entry's content takes in the archive. Holes take none. */
+int64_t helper__stored_bytes(struct archive_entry *entry);
 /* Returns the path without a leading "/" or "./" and a trailing "/", or NULL if it contains ".." or is too long. */
 const char *helper__entry_path(const char *path, char *out, size_t size, struct error *err);
 /* Returns 0, or -1 with errno. */

@@ -5,6 +5,7 @@
 #include "commands.h"
 #include "compression.h"
 #include "server/lib/templates/yaml_text.h"
+#include "vzdump.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -180,6 +181,10 @@ static int read_entry(struct scan *scan, struct archive_entry *entry, struct err
     char path[HELPER_PATH_BYTES_MAX];
     if (!helper__entry_path(archive_entry_pathname(entry), path, sizeof(path), err)) {
         return (int)err->code;
+    }
+    /* The files of that container must not be searched for an index. */
+    if (archive_file_count(scan->archive) == 1 && str_eq(path, VZDUMP_CONFIG)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The file is the backup of a container of Proxmox VE");
     }
     if (!scan->index && str_eq(path, BACKUP_INDEX)) {
         return read_yaml(scan, entry, path, &scan->index, NULL, err);

@@ -9,6 +9,7 @@
 #include "partitions.h"
 #include "qemu_img.h"
 #include "server/model/machine_files.h"
+#include "vma.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/openat2.h>
@@ -110,18 +111,18 @@ static void choose_firmware(json_t *machine, const char *stated, const json_t *f
 
 /* Input: "file", "is_disk" (see struct foreign_file), and "scratch", the path of a temporary file. Without that, the
  * file must be a single disk, and its firmware is not detected. Output: "machine" (covey.internal.v1.ForeignMachine),
- * unless the file is neither a disk nor an OVA. */
+ * unless the file is neither a disk, nor an OVA, nor a backup of Proxmox VE. */
 int helper__disk_inspect(const json_t *in, json_t *out, struct error *err)
 {
     const char *scratch_path = helper__text(in, "scratch");
-    struct foreign_file file = {.is_disk = flag(in, "is_disk"), .refuses_ova = *scratch_path == '\0'};
+    struct foreign_file file = {.is_disk = flag(in, "is_disk"), .only_disk = *scratch_path == '\0'};
     int scratch = -1;
     if (open_file(helper__text(in, "file"), O_RDWR, &file.range, err) != STATUS_OK ||
         helper__query_confined(&reader, foreign_file__describe, &file, out, err) != STATUS_OK) {
         return (int)err->code;
     }
     json_t *machine = json_object_get(out, "machine");
-    if (machine == NULL || *scratch_path == '\0') {
+    if (machine == NULL || *scratch_path == '\0' || flag(machine, "proxmox")) { /* that states its root and firmware */
         return STATUS_OK;
     }
     if (image_disk__create_scratch(scratch_path, &scratch, err) != STATUS_OK) {
@@ -185,25 +186,67 @@ static int create_variables(struct volume_disk *disk, struct error *err)
                : error_errno(err, errno, "Failed to write the firmware's variables");
 }
 
-/* Input: "file", "disk" (covey.internal.v1.UploadedDisk), "target" (an unfinished volume with an empty disk) and
- * "root" (it is that of a machine). */
+struct conversion {
+    struct disk_file disk; /* the first one */
+    struct volume_disk volumes[VMA_DEVICES];
+    struct vma_target targets[VMA_DEVICES];
+    size_t count;
+};
+
+static int add_target(struct conversion *conversion, const json_t *target, struct error *err)
+{
+    const json_t *disk = json_object_get(target, "disk");
+    struct volume_disk *volume = &conversion->volumes[conversion->count];
+    if (open_volume(helper__text(target, "volume"), volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    volume->range.length = helper__number(disk, "bytes", 0);
+    if (ftruncate(volume->range.fd, volume->range.length) < 0) {
+        return error_errno(err, errno, "This storage pool cannot hold a disk of %lld bytes",
+                           (long long)volume->range.length);
+    }
+    conversion->targets[conversion->count++] = (struct vma_target){helper__text(disk, "part"), volume->range};
+    return STATUS_OK;
+}
+
+static int extract_disks(void *ud, json_t *out, struct error *err)
+{
+    const struct conversion *conversion = ud;
+    return vma__extract(&conversion->disk.range, conversion->targets, conversion->count, err);
+}
+
+/* Input: "file", "targets" and "root" (the first target is that of a machine). Each target has a "disk"
+ * (covey.internal.v1.UploadedDisk) and a "volume" (an unfinished one with an empty disk). Only the disks of a VMA file
+ * can be several. */
 int helper__disk_convert(const json_t *in, json_t *out, struct error *err)
 {
+    const json_t *targets = json_object_get(in, "targets");
     struct file_range file;
-    struct volume_disk target;
-    if (open_file(helper__text(in, "file"), O_RDONLY, &file, err) != STATUS_OK ||
-        open_volume(helper__text(in, "target"), &target, err) != STATUS_OK) {
+    if (open_file(helper__text(in, "file"), O_RDONLY, &file, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct disk_file disk = disk_of(json_object_get(in, "disk"), file.fd);
-    target.range.length = disk.bytes;
-    if (qemu_img__to_raw(&disk, disk.bytes, target.range.fd, err) != STATUS_OK ||
-        (flag(in, "root") && create_variables(&target, err) != STATUS_OK)) {
+    struct conversion conversion = {.disk = disk_of(json_object_get(json_array_get(targets, 0), "disk"), file.fd)};
+    const bool is_vma = str_eq(conversion.disk.format, VMA_FORMAT);
+    if (json_array_size(targets) == 0 || json_array_size(targets) > (is_vma ? VMA_DEVICES : 1)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The file cannot have %zu disks", json_array_size(targets));
+    }
+    for (size_t i = 0; i < json_array_size(targets); i++) {
+        if (add_target(&conversion, json_array_get(targets, i), err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    const int status =
+        is_vma ? helper__query_confined(&reader, extract_disks, &conversion, out, err)
+               : qemu_img__to_raw(&conversion.disk, conversion.disk.bytes, conversion.volumes[0].range.fd, err);
+    if (status != STATUS_OK || (flag(in, "root") && create_variables(&conversion.volumes[0], err) != STATUS_OK)) {
         return (int)err->code;
     }
-    return fsync(target.range.fd) == 0 && fsync(target.directory) == 0
-               ? STATUS_OK
-               : error_errno(err, errno, "Failed to write the disk");
+    for (size_t i = 0; i < conversion.count; i++) {
+        if (fsync(conversion.volumes[i].range.fd) < 0 || fsync(conversion.volumes[i].directory) < 0) {
+            return error_errno(err, errno, "Failed to write the disk");
+        }
+    }
+    return STATUS_OK;
 }
 
 static int move_backup(void *ud, json_t *out, struct error *err)

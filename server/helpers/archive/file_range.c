@@ -2,6 +2,7 @@
 #include "file_range.h"
 
 #include "compression.h"
+#include "lzop.h"
 #include "qcow2.h"
 #include "qemu_img.h"
 #include <archive_entry.h>
@@ -85,12 +86,24 @@ static int refuse_damaged(struct archive *archive, struct error *err)
                      why != NULL ? why : "it cannot be decompressed");
 }
 
+static int open_source(struct range_reader *reader, const struct file_range *range)
+{
+    if (reader->lzop != NULL) {
+        return archive_read_open(reader->archive, reader->lzop, NULL, lzop__read, NULL);
+    }
+    if (helper__gunzip_open_part(range->fd, range->offset, range->length, &reader->gunzip)) {
+        return archive_read_open(reader->archive, reader->gunzip, NULL, helper__gunzip_read, NULL);
+    }
+    return archive_read_open2(reader->archive, reader, NULL, read_block, skip_bytes, NULL);
+}
+
 int range_reader__open(struct range_reader *reader, const struct file_range *range, bool tar, struct error *err)
 {
     struct archive_entry *entry = NULL;
     struct archive *archive = reader->archive = archive_read_new();
     reader->rest = *range;
     reader->gunzip = NULL;
+    reader->lzop = lzop__open(range);
     if (archive == NULL) {
         core_oom();
     }
@@ -99,19 +112,24 @@ int range_reader__open(struct range_reader *reader, const struct file_range *ran
          archive_read_support_filter_zstd(archive) | archive_read_support_filter_lz4(archive)) != ARCHIVE_OK) {
         return error_set(err, STATUS_INTERNAL, "libarchive lacks a compression format");
     }
-    const int opened = helper__gunzip_open_part(range->fd, range->offset, range->length, &reader->gunzip)
-                           ? archive_read_open(archive, reader->gunzip, NULL, helper__gunzip_read, NULL)
-                           : archive_read_open2(archive, reader, NULL, read_block, skip_bytes, NULL);
-    if (opened != ARCHIVE_OK || (!tar && archive_read_next_header(archive, &entry) != ARCHIVE_OK)) {
+    if (open_source(reader, range) != ARCHIVE_OK || (!tar && archive_read_next_header(archive, &entry) != ARCHIVE_OK)) {
         return refuse_damaged(archive, err);
     }
     return STATUS_OK;
+}
+
+int range_reader__read(struct range_reader *reader, void *out, size_t bytes, size_t *got, struct error *err)
+{
+    const la_ssize_t count = bytes > 0 ? archive_read_data(reader->archive, out, bytes) : 0;
+    *got = count > 0 ? (size_t)count : 0;
+    return count >= 0 ? STATUS_OK : refuse_damaged(reader->archive, err);
 }
 
 void range_reader__close(struct range_reader *reader)
 {
     archive_read_free(reader->archive);
     helper__gunzip_close(reader->gunzip, false, ERROR_IGNORED);
+    lzop__close(reader->lzop);
 }
 
 /* ---- appending ---- */

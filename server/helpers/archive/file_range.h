@@ -28,10 +28,13 @@ struct range_reader {
     struct archive *archive;
     struct file_range rest;
     struct gunzip *gunzip;
+    struct lzop *lzop;
     uint8_t block[64 << 10];
 };
 /* Call range_reader__close() after a failure too. Without `tar`, the entry's header has been read. */
 int range_reader__open(struct range_reader *reader, const struct file_range *range, bool tar, struct error *err);
+/* Without `tar`: reads the next bytes. *got is less than `bytes` only at the end. */
+int range_reader__read(struct range_reader *reader, void *out, size_t bytes, size_t *got, struct error *err);
 void range_reader__close(struct range_reader *reader);
 
 /* These append to the file `fd` or that of their input, and keep holes. */

@@ -2,6 +2,9 @@
 #include "foreign_file.h"
 
 #include "ova.h"
+#include "proxmox_guest.h"
+#include "server/model/ovf_environment.h"
+#include "vzdump.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -10,6 +13,41 @@ static json_t *describe_drive(const struct disk_file *disk, const char *bus, boo
     return json_pack("{s:{s:s, s:I, s:I, s:I}, s:s, s:b}", "disk", "format", disk->format, "offset",
                      (json_int_t)disk->range.offset, "length", (json_int_t)disk->range.length, "bytes",
                      (json_int_t)disk->bytes, "bus", bus, "cd", cd);
+}
+
+static void note_properties(const char *text, struct buf *keys, json_t *notes)
+{
+    if (keys->len > 0) {
+        json_array_append_new(notes, json_sprintf("%s: %s", text, keys->data + 1));
+    }
+    buf_free(keys);
+}
+
+static void describe_properties(const struct ovf_machine *machine, json_t *out)
+{
+    struct buf passed = {0}, dropped = {0};
+    json_t *config = json_object();
+    for (size_t i = 0; i < machine->property_count; i++) {
+        const struct ovf_property *property = &machine->properties[i];
+        const bool passes = machine->reads_cd && property->value != NULL;
+        buf_printf(passes ? &passed : &dropped, " %s", property->key);
+        if (passes && *property->value != '\0') {
+            char *key = xasprintf(OVF_PROPERTY_PREFIX "%s", property->key);
+            json_object_set_new(config, key, json_string(property->value));
+            free(key);
+        }
+    }
+    if (passed.len > 0) {
+        json_object_set_new(config, OVF_DECLARED_KEY, json_string(passed.data + 1));
+        json_object_set_new(out, "ovf_environment", json_true());
+    }
+    buf_free(&passed);
+    json_object_set_new(out, "config", config);
+    note_properties(machine->reads_cd ? "These OVF properties do not reach the guest, because their names or values "
+                                        "cannot be keys of the instance"
+                                      : "These OVF properties do not reach the guest, because it does not read them "
+                                        "from a CD",
+                    &dropped, json_object_get(out, "notes"));
 }
 
 static void describe_machine(const struct ova *ova, json_t *out)
@@ -37,6 +75,7 @@ static void describe_machine(const struct ova *ova, json_t *out)
                                   (json_int_t)machine->cpus, "memory_bytes", (json_int_t)machine->memory_bytes,
                                   "secure_boot", machine->secure_boot, "windows", machine->windows, "ova", true,
                                   "drives", drives, "nics", nics, "notes", notes));
+    describe_properties(machine, json_object_get(out, "machine"));
     if (machine->firmware != OVF_UNSTATED) {
         json_object_set_new(out, "firmware", json_string(machine->firmware == OVF_BIOS ? "bios" : "uefi"));
     }
@@ -45,7 +84,7 @@ static void describe_machine(const struct ova *ova, json_t *out)
 static int describe_ova(const struct foreign_file *file, json_t *out, struct error *err)
 {
     struct file_range range = file->range;
-    if (file->refuses_ova) {
+    if (file->only_disk) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "The file is an OVA, not a single disk; \"covey import\" creates a machine from it");
     }
@@ -111,6 +150,12 @@ int foreign_file__describe(void *ud, json_t *out, struct error *err)
     const struct foreign_file *file = ud;
     uint8_t sector[DISK_SECTOR_BYTES];
     const struct disk_signature *signature = identify(&file->range, sector);
+    if (signature != NULL && !file->only_disk && str_eq(signature->format, VMA_FORMAT)) {
+        return proxmox_machine__describe(&file->range, out, err);
+    }
+    if (signature != NULL && !file->only_disk && signature->kind == DISK_FILE_TAR && vzdump__detect(&file->range)) {
+        return proxmox_container__describe(&file->range, out, err);
+    }
     if (signature != NULL && signature->kind == DISK_FILE_REFUSED) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The file is %s; %s", signature->what, signature->advice);
     }

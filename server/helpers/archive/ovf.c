@@ -2,6 +2,7 @@
  * versions 0.9, 1 and 2 of the format are read, with the extensions of VMware, VirtualBox and oVirt. */
 #include "ovf.h"
 
+#include "server/model/ovf_environment.h"
 #include <ctype.h>
 #include <libxml/parser.h>
 #include <libxml/parserInternals.h>
@@ -18,6 +19,9 @@ enum resource_type { /* of CIM_ResourceAllocationSettingData */
                      RESOURCE_LOGICAL_DISK = 31,
 };
 enum { ITEMS_MAX = 1024, PRINTABLE_BYTES_MAX = 128, MAC_DIGITS = 12, MIB = 1 << 20 };
+
+/* An instance has at most 1,024 keys of 64 KiB, and one of them lists the properties. VMware's vCenter has about 150. */
+enum { PROPERTIES_MAX = 4096, PASSED_PROPERTIES_MAX = 500, VALUE_BYTES_MAX = 64 << 10 };
 
 struct reading {
     struct arena *arena;
@@ -305,8 +309,7 @@ static int read_drive(struct reading *in, const xmlNode *item, bool cd, struct e
 
 /* ---- NICs ---- */
 
-/* Accepts any separators. Leaves `out` as it is unless the text is a unicast address. */
-static void read_address(const char *text, char out[OVF_ADDRESS_BYTES])
+void ovf__read_address(const char *text, char out[OVF_ADDRESS_BYTES])
 {
     char digits[MAC_DIGITS + 1] = "";
     size_t count = 0;
@@ -341,8 +344,8 @@ static int read_nic(struct reading *in, const xmlNode *item, struct error *err)
     struct ovf_nic *nic = &in->out->nics[in->out->nic_count++];
     nic->network = ovf__printable(field(in, item, "Connection"), in->arena);
     nic->virtio = strcasestr(model, "virtio") != NULL || str_eq(model, "3"); /* oVirt's number */
-    read_address(field(in, item, "Address"), nic->address);
-    read_address(field(in, item, "MACAddress"), nic->address);
+    ovf__read_address(field(in, item, "Address"), nic->address);
+    ovf__read_address(field(in, item, "MACAddress"), nic->address);
     return STATUS_OK;
 }
 
@@ -444,10 +447,56 @@ static void read_extensions(const struct reading *in)
     for (const xmlNode *adapter = find(network, "Adapter"); adapter != NULL && index < out->nic_count;
          adapter = find_next(network, adapter, "Adapter")) {
         if (is_true(attribute(adapter, "enabled"))) {
-            read_address(attribute(adapter, "MACAddress"), out->nics[index].address);
+            ovf__read_address(attribute(adapter, "MACAddress"), out->nics[index].address);
             out->nics[index++].virtio |= same(attribute(adapter, "type"), "virtio");
         }
     }
+}
+
+/* Element Value overrides the default for a deployment option. */
+static const char *read_default(const struct reading *in, const xmlNode *property)
+{
+    for (const xmlNode *node = find(property, "Value"); node != NULL; node = find_next(property, node, "Value")) {
+        if (*attribute(node, "configuration") != '\0' && applies(in, node)) {
+            return attribute(node, "value");
+        }
+    }
+    return attribute(property, "value");
+}
+
+static void add_property(const struct reading *in, const xmlNode *node)
+{
+    struct ovf_machine *out = in->out;
+    const char *class = ovf__printable(attribute(node->parent, "class"), in->arena);
+    const char *instance = ovf__printable(attribute(node->parent, "instance"), in->arena);
+    const char *own = ovf__printable(attribute(node, "key"), in->arena), *value = read_default(in, node);
+    const char *key = arena_printf(in->arena, "%s%s%s%s%s", class, *class != '\0' ? "." : "", own,
+                                   *instance != '\0' ? "." : "", instance);
+    /* A value such as "${autoIp:LAN}" is an expression for vCenter, and means nothing to the guest. */
+    const bool is_expression = str_prefix(value, "${");
+    const bool fits = out->property_count < PASSED_PROPERTIES_MAX && strlen(key) < PRINTABLE_BYTES_MAX &&
+                      *own != '\0' && key[strspn(key, OVF_KEY_CHARACTERS)] == '\0' && strlen(value) <= VALUE_BYTES_MAX;
+    out->properties = arena_grow(in->arena, out->properties, out->property_count, sizeof *out->properties);
+    out->properties[out->property_count++] = (struct ovf_property){
+        ovf__printable(key, in->arena), fits ? arena_strdup(in->arena, is_expression ? "" : value) : NULL};
+}
+
+static int read_properties(const struct reading *in, struct error *err)
+{
+    const char *transports = attribute(in->hardware, "transport");
+    in->out->reads_cd = strcasestr(transports, "iso") != NULL; /* a list of words or URIs */
+    for (const xmlNode *node = find(in->envelope, "Property"); node != NULL;
+         node = find_next(in->envelope, node, "Property")) {
+        if (!is_element(node->parent, "ProductSection")) { /* VirtualBox has other elements of this name */
+            continue;
+        }
+        if (in->out->property_count == PROPERTIES_MAX) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "The OVF descriptor has more than %d properties",
+                             PROPERTIES_MAX);
+        }
+        add_property(in, node);
+    }
+    return STATUS_OK;
 }
 
 static int read_envelope(struct reading *in, struct error *err)
@@ -469,7 +518,7 @@ static int read_envelope(struct reading *in, struct error *err)
         return (int)err->code;
     }
     read_extensions(in);
-    return STATUS_OK;
+    return read_properties(in, err);
 }
 
 /* ---- the document ---- */

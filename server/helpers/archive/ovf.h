@@ -20,6 +20,11 @@ struct ovf_nic {
     bool virtio;
 };
 
+struct ovf_property {
+    const char *key;   /* as the guest sees it: [CLASS.]KEY[.INSTANCE] */
+    const char *value; /* the default, as it is; NULL if the property cannot be a key of an instance */
+};
+
 struct ovf_machine {
     const char *name;
     int64_t cpus, memory_bytes; /* 0 if unknown */
@@ -30,10 +35,15 @@ struct ovf_machine {
     size_t unattached; /* disks that the machine does not use */
     struct ovf_nic nics[OVF_NICS_MAX];
     size_t nic_count;
+    struct ovf_property *properties;
+    size_t property_count;
+    bool reads_cd; /* the guest accepts its properties through the transport "iso" */
 };
 
-/* The texts in *out belong to the arena. Except for file names, they are results of ovf__printable(). */
+/* The texts in *out belong to the arena. Except for file names and values, they are results of ovf__printable(). */
 int ovf__read(const char *text, size_t length, struct arena *arena, struct ovf_machine *out, struct error *err);
+/* Accepts any separators. Leaves `out` as it is unless the text is a unicast MAC address. */
+void ovf__read_address(const char *text, char out[OVF_ADDRESS_BYTES]);
 /* Returns a short copy with only printable ASCII, for messages. */
 const char *ovf__printable(const char *text, struct arena *arena);
 

@@ -13,6 +13,7 @@
 #include "shifted_backup.h"
 #include "tar_part.h"
 #include "tree_update.h"
+#include "vzdump.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <locale.h>
@@ -39,6 +40,7 @@ struct transfer {
     bool privileged;                  /* the files may get the metadata that only the host's root can set */
     struct part *part;                /* writes into the stream; NULL: somebody else does */
     bool without_disk;                /* the disk of a machine or a block volume is left out */
+    struct vzdump_volume *vzdump;     /* the backup is one of Proxmox VE, and this is restored from it */
 };
 
 static int open_stream(const json_t *in, struct transfer *out, int flags, struct error *err)
@@ -348,7 +350,10 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
     struct tree_update *update = transfer->updates ? tree_update_new(transfer->btrfs) : NULL;
     struct gunzip *gunzip = NULL;
     struct shifted_backup shifted = {0};
-    struct archive *in = arrives ? arriving.archive : status ? NULL : open_backup(transfer, &gunzip, &shifted, err), *disk = archive_write_disk_new();
+    struct vzdump_reader vzdump = {0};
+    if (!status && transfer->vzdump)
+        status = vzdump__open(&vzdump, &(struct file_range){transfer->stream, 0, lseek(transfer->stream, 0, SEEK_END)}, err);
+    struct archive *in = arrives ? arriving.archive : status ? NULL : transfer->vzdump ? vzdump.tar : open_backup(transfer, &gunzip, &shifted, err), *disk = archive_write_disk_new();
     if (!disk)
         core_oom();
     if (!status && !in)
@@ -366,7 +371,7 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
             status = error_set(err, STATUS_DATA_LOSS, transfer->place ? "The backup is damaged: %s" : "The transfer is damaged: %s",
                                archive_error_string(in) ? archive_error_string(in) : "it is truncated");
         if (!status && transfer->place)
-            status = helper__adopt_entry(entry, transfer->place, &transfer->owners, &taken, err);
+            status = transfer->vzdump ? vzdump__adopt_entry(transfer->vzdump, entry, &taken, err) : helper__adopt_entry(entry, transfer->place, &transfer->owners, &taken, err);
         if (!status && taken)
             result->omitted |= helper__filter_attributes(entry, transfer->privileged, transfer->btrfs);
         if (!status && taken)
@@ -385,6 +390,8 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
     result->omitted |= flags.omitted;
     if (arrives)
         incoming_volume_close(&arriving);
+    else if (transfer->vzdump)
+        vzdump__close(&vzdump);
     else if (shifted.tar)
         shifted_backup_close(&shifted);
     else
@@ -410,7 +417,8 @@ static int restore_confined(void *ud, int archive, struct error *err)
 /* "stream" (a pipe to read from), "target" (an existing empty folder), the id map -> "entries", "bytes". "open": no subvolume is made read-only. With "prefix" the stream is a backup, of which
  * the volume below that folder is restored; "owners": the ids that its files have, "folder": where in the target they go, "machine": see backup_format.h,
  * "skip" and "length": where they are in the stream, if that is uncompressed and goes on behind them, "update": the target is not empty (tree_update.h),
- * "privileged": the backup is trusted with the metadata that only the host's root can set. -> "omitted" (omissions.h). */
+ * "privileged": the backup is trusted with the metadata that only the host's root can set. -> "omitted" (omissions.h).
+ * With "vzdump" (see vzdump__read_volume()) the stream is a file that "disk-inspect" has verified, and "prefix" only says that it is a backup. */
 int helper__restore(const json_t *in, json_t *out, struct error *err)
 {
     const struct backup_place place = {helper__text(in, "prefix"), helper__text(in, "folder"), .machine = json_is_true(json_object_get(in, "machine"))};
@@ -422,6 +430,8 @@ int helper__restore(const json_t *in, json_t *out, struct error *err)
     status = status ? status : open_stream(in, &transfer, O_RDONLY, err);
     if (status)
         return status;
+    struct vzdump_volume vzdump = vzdump__read_volume(json_object_get(in, "vzdump"));
+    transfer.vzdump = transfer.place && vzdump.mount_point ? &vzdump : NULL;
     transfer.span = (struct archive_span){.skip = helper__number(in, "skip", 0), .length = helper__number(in, "length", 0)};
     transfer.updates = transfer.place && json_is_true(json_object_get(in, "update"));
     transfer.privileged = !transfer.place || transfer.in.uid < 0 || json_is_true(json_object_get(in, "privileged"));

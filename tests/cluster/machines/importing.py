@@ -312,7 +312,7 @@ def import_refusals():
     cases += [(saved("raw.cut", raw.read_bytes()[:8 * disks.MIB]), "is truncated"),
               (saved("footer.cut", with_footer(convert(raw, "stream").read_bytes())[:-1024]), "is truncated"),
               (saved("xz.cut", lzma.compress(raw.read_bytes(), preset=0)[:-4096]), "truncated"),
-              *referring_disks(raw), *bad_ovas(raw), (saved("backup.vma", b"VMA\0" + bytes(999)), "vma extract"),
+              *referring_disks(raw), *bad_ovas(raw), (saved("backup.vma", b"VMA\0" + bytes(999)), "is truncated"),
               (saved("alone.ovf", descriptor([]).encode()), "tar -cf"),
               (saved("text", b"text" * 999), "no OVA or disk")]
     for path, reason in cases:

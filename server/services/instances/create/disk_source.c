@@ -1,14 +1,15 @@
-/* An uploaded disk or OVA as the source of a new machine. The first drive becomes the root volume, and the others
- * custom volumes. Those are recorded like the upload (server/services/transfer/copies.h) until the write that completes
- * the instance stores and attaches them, so a failure leaves nothing. */
+/* An uploaded disk, OVA or backup of Proxmox VE as the source of a new instance. The first drive becomes the root
+ * volume, and the others custom volumes. Those are recorded like the upload (server/services/transfer/copies.h) until
+ * the write that completes the instance stores and attaches them, so a failure leaves nothing. */
 #include "disk_source.h"
 
 #include "create.h"
+#include "foreign_nics.h"
 #include "proto/core/hint.h"
-#include "server/model/device_options.h"
+#include "proto/core/size.h"
+#include "server/cluster/agents.h"
 #include "server/model/size_text.h"
 #include "server/services/instances/admission/admission.h"
-#include "server/services/instances/admission/nics.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/import.h"
@@ -41,6 +42,9 @@ struct drives {
 static const char *device_name(const struct drives *in, size_t index)
 {
     size_t number = 0;
+    if (!str_empty(in->machine->drives[index]->name)) {
+        return in->machine->drives[index]->name;
+    }
     for (size_t i = 1; i <= index; i++) {
         number += in->machine->drives[i]->cd == in->machine->drives[index]->cd;
     }
@@ -58,14 +62,35 @@ static int compose_volume(struct sql *sql, const struct drives *in, size_t index
         arena_printf(in->arena, "%.*s-%s", VOLUME_NAME_BYTES_MAX - 1 - (int)strlen(device), instance->name, device);
     struct volume_import import = {.place = {pool, instance->project, name, instance->member},
                                    .description = "",
-                                   .content = drive->cd ? "iso" : "block"};
-    settings_set(&import.config, "size", size_text(drive->disk->bytes, in->arena), in->arena);
+                                   .content = in->machine->container ? "filesystem"
+                                              : drive->cd            ? "iso"
+                                                                     : "block"};
+    if (drive->disk->bytes > 0) {
+        settings_set(&import.config, "size", size_text(drive->disk->bytes, in->arena), in->arena);
+    }
     if (volume_import_compose(sql, &import, in->arena, out, err) != STATUS_OK) {
         return (int)err->code;
     }
     out->pool = pool;
     out->volume = arena_printf(in->arena, "%.*s%04zx", KEPT_ID_BYTES, in->attempt, index);
     return STATUS_OK;
+}
+
+static void attach_drive(const struct drives *in, size_t index, const struct volume *volume, struct device_set *devices)
+{
+    const Covey__Internal__V1__ForeignDrive *drive = in->machine->drives[index];
+    struct settings *options = &devices_add(devices, device_name(in, index), in->arena)->options;
+    settings_from_map(options, drive->options, drive->n_options, in->arena);
+    settings_set(options, "type", "disk", in->arena);
+    settings_set(options, "pool", volume->pool, in->arena);
+    settings_set(options, "source", volume->name, in->arena);
+    settings_set(options, "io.bus", foreign_drive_bus(in->machine, index), in->arena);
+    if (in->machine->container) {
+        settings_set(options, "path", arena_printf(in->arena, "/%s", drive->disk->part), in->arena);
+    }
+    if (drive->read_only) {
+        settings_set(options, "readonly", "true", in->arena);
+    }
 }
 
 /* Inserts the volumes into *volumes and the database, and admits the instance with their devices as *next. */
@@ -85,17 +110,13 @@ static int add_drives(struct sql *sql, const struct drives *in, struct volume **
         }
         const int status = volume_name_free(sql, volume, err);
         if (status == STATUS_ALREADY_EXISTS) {
-            error_hint(err, "delete or rename that volume, or give the machine another name");
+            error_hint(err, "delete or rename that volume, or give the instance another name");
         }
         if (status != STATUS_OK || volume_admit(sql, &admission, err) != STATUS_OK ||
             volume_insert(sql, volume, 0, err) != STATUS_OK) {
             return error_prefix(err, "Volume \"%s\"", volume->name);
         }
-        struct settings *options = &devices_add(&next->own.devices, device_name(in, i), in->arena)->options;
-        settings_set(options, "type", "disk", in->arena);
-        settings_set(options, "pool", volume->pool, in->arena);
-        settings_set(options, "source", volume->name, in->arena);
-        settings_set(options, "io.bus", foreign_drive_bus(in->machine, i), in->arena);
+        attach_drive(in, i, volume, &next->own.devices);
     }
     const struct admission admission = {.change = "instance creation", .now = in->instance, .next = next};
     return admission_check(sql, &admission, in->arena, err);
@@ -132,6 +153,25 @@ static int write_records(struct sql *sql, void *ud, struct buf *result, struct e
     return STATUS_OK;
 }
 
+/* The disks of a VMA file are interleaved in one stream, so one request converts them all. */
+static int convert_together(const struct drives *in, struct error *err)
+{
+    const size_t count = in->machine->n_drives - 1;
+    Covey__Internal__V1__UnpackBackupRequest **requests = arena_alloc(in->arena, count * sizeof(void *));
+    for (size_t i = 0; i < count; i++) {
+        requests[i] = arena_alloc(in->arena, sizeof *requests[i]);
+        covey__internal__v1__unpack_backup_request__init(requests[i]);
+        requests[i]->id = (char *)in->transfer->upload;
+        requests[i]->custom = true;
+        requests[i]->target = in->specs[i + 1];
+        requests[i]->disk = in->machine->drives[i + 1]->disk;
+    }
+    requests[0]->others = requests + 1;
+    requests[0]->n_others = count - 1;
+    return agent_unpack_backup(to_agent_as_leader(in->transfer->member, in->arena, TRANSFER_MS), requests[0], NULL,
+                               err);
+}
+
 static int convert_drives(struct drives *in, struct error *err)
 {
     const struct transfer *root = in->transfer;
@@ -140,6 +180,9 @@ static int convert_drives(struct drives *in, struct error *err)
         return (int)err->code;
     }
     copies_remove(root->owner.uuid);
+    if (in->machine->proxmox && !in->machine->container) {
+        return convert_together(in, err);
+    }
     for (size_t i = 1; i < in->machine->n_drives; i++) {
         struct transfer transfer;
         transfer_init(&transfer, root->op);
@@ -180,29 +223,39 @@ static int store_drives(struct sql *sql, const struct transfer *transfer, int64_
 static int add_hardware(struct sql *sql, struct creation *creation, struct error *err)
 {
     const Upload *upload = upload_of(creation);
-    struct spec expanded = {0};
-    if (instance_expand(sql, creation->profile_ids, creation->profile_count, &creation->own, &expanded, creation->arena,
-                        err) != STATUS_OK) {
+    struct spec profiles = {0};
+    const struct foreign_nics nics = {upload->foreign, &profiles.devices, creation->arena};
+    if (instance_expand(sql, creation->profile_ids, creation->profile_count, &(struct spec){0}, &profiles,
+                        creation->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    foreign_add_settings(upload->foreign, upload->pool, &expanded, &creation->own, creation->arena);
-    return STATUS_OK;
+    foreign_add_settings(upload->foreign, upload->pool, &profiles.devices, &creation->own, creation->arena);
+    return foreign_nics_add(sql, &nics, creation->project_id, &creation->own.devices, err);
 }
 
-/* A NIC that is not connected gets its address when the user adds it. */
 static void keep_addresses(struct sql *sql, struct creation *creation)
 {
-    const Machine *machine = upload_of(creation)->foreign;
-    struct arena *arena = creation->arena;
-    struct settings seen = {0};
-    for (size_t i = 0; i < machine->n_nics; i++) {
-        const char *address = machine->nics[i]->address;
-        if (device_is_mac(address) && settings_get(&seen, address) == NULL && !instance_mac_taken(sql, address)) {
-            const char *name = foreign_nic_name(&creation->expanded.devices, i, arena);
-            settings_set(&creation->own.config, arena_printf(arena, "volatile.%s.hwaddr", name), address, arena);
-            settings_set(&seen, address, name, arena);
-        }
+    struct spec profiles = {0};
+    const struct foreign_nics nics = {upload_of(creation)->foreign, &profiles.devices, creation->arena};
+    /* add_hardware() has read the same rows in this transaction. */
+    if (instance_expand(sql, creation->profile_ids, creation->profile_count, &(struct spec){0}, &profiles,
+                        creation->arena, ERROR_IGNORED) == STATUS_OK) {
+        foreign_nics_keep_addresses(sql, &nics, &creation->own.config);
     }
+}
+
+/* The request may have changed the size, which is what the project counts. */
+static int check_root_size(const Machine *machine, const struct instance *instance, struct arena *arena,
+                           struct error *err)
+{
+    const struct device_settings *root = root_device(&instance->expanded.devices);
+    const int64_t bytes = machine->drives[0]->disk->bytes;
+    int64_t size = 0;
+    if (machine->container || (size_parse(settings_get(&root->options, "size"), &size) == 0 && size >= bytes)) {
+        return STATUS_OK;
+    }
+    return error_invalid(err, "devices", "The size of device \"%s\" must be at least %s, which the imported disk has",
+                         root->name, size_text(bytes, arena));
 }
 
 static int insert_rows(struct sql *sql, struct creation *creation, int64_t id, const char *operation, struct error *err)
@@ -210,6 +263,7 @@ static int insert_rows(struct sql *sql, struct creation *creation, int64_t id, c
     const Upload *upload = upload_of(creation);
     struct instance *instance = NULL;
     if (instance_load_id(sql, id, creation->arena, &instance, err) != STATUS_OK ||
+        check_root_size(upload->foreign, instance, creation->arena, err) != STATUS_OK ||
         try_drives(sql, &(struct drives){upload->foreign, instance, operation, creation->arena}, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -244,6 +298,7 @@ struct imported {
     const Upload *upload;
     struct arena *arena;
     struct instance *instance;
+    struct spec profiles;
     struct volume *volumes;
     size_t volume_count;
 };
@@ -251,7 +306,9 @@ struct imported {
 static int read_imported(struct sql *sql, void *ud, struct error *err)
 {
     struct imported *in = ud;
-    if (instance_load(sql, in->upload->project, in->upload->name, in->arena, &in->instance, err) != STATUS_OK) {
+    if (instance_load(sql, in->upload->project, in->upload->name, in->arena, &in->instance, err) != STATUS_OK ||
+        instance_expand(sql, in->instance->profile_ids, in->instance->profile_count, &(struct spec){0}, &in->profiles,
+                        in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     return volumes_attached(sql, in->instance->project_id, in->instance->member, &in->instance->own.devices, in->arena,
@@ -279,9 +336,14 @@ static int run_import(struct op *op, struct error *err)
         volume_describe(volume_url(&result.volumes[i], "custom", result.arena), result.volumes[i].project);
         volume_name_follow(&result.volumes[i]);
     }
-    op_set_metadata(op, "notes", foreign_notes(result.upload->foreign, result.instance, result.arena));
+    json_t *notes = foreign_notes(result.upload->foreign, result.instance, result.arena);
+    foreign_nics_note(&(struct foreign_nics){result.upload->foreign, &result.profiles.devices, result.arena},
+                      result.instance, notes);
+    op_set_metadata(op, "notes", notes);
     return STATUS_OK;
 }
 
 const struct op_kind instance_import_kind = {
     .type = KIND_MACHINE_IMPORT, .description = "Importing virtual machine", .class = OP_TASK, .run = run_import};
+const struct op_kind container_import_kind = {
+    .type = KIND_CONTAINER_IMPORT, .description = "Importing container", .class = OP_TASK, .run = run_import};

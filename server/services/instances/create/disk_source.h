@@ -1,4 +1,5 @@
-/* Creates a machine from an uploaded disk or OVA. The request's `foreign` describes it, and has at least one drive. */
+/* Creates an instance from an uploaded disk, OVA or backup of Proxmox VE. The request's `foreign` describes it, and has
+ * at least one drive. */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_CREATE_DISK_SOURCE_H
 #define COVEY_SERVER_SERVICES_INSTANCES_CREATE_DISK_SOURCE_H
 
@@ -9,20 +10,21 @@
 int create_from_disks(struct rpc_call *call, const Covey__Internal__V1__RestoreInstanceRequest *upload,
                       Covey__V1__Operation **out, struct error *err);
 
+/* Replaces the OVF properties by a note, for a cluster with members that cannot pass them on. Pure. */
+void foreign_drop_ovf(Covey__Internal__V1__ForeignMachine *machine, struct arena *arena);
+
 /* ---- private to this directory ---- */
 
-extern const struct op_kind instance_import_kind;
+extern const struct op_kind instance_import_kind, container_import_kind;
 
-/* disk_settings.c: the settings of such a machine. Pure. */
+/* disk_settings.c: the settings of such an instance. Pure. */
 
-/* Adds the hardware, except for the drives after the first, to `own`. `pool` is empty for that of the profiles. */
+/* Adds them to `own`, except for the NICs and the drives after the first. `pool` is empty for that of the profiles. */
 void foreign_add_settings(const Covey__Internal__V1__ForeignMachine *machine, const char *pool,
-                          const struct spec *expanded, struct spec *own, struct arena *arena);
-/* Returns the name of the device for the machine's NIC `index`. `expanded` lacks it if the profiles have too few. */
-const char *foreign_nic_name(const struct device_set *expanded, size_t index, struct arena *arena);
+                          const struct device_set *profiles, struct spec *own, struct arena *arena);
 /* The value of io.bus for a drive, or NULL. */
 const char *foreign_drive_bus(const Covey__Internal__V1__ForeignMachine *machine, size_t index);
-/* Returns a new array of texts that tell the user how the machine has arrived. */
+/* Returns a new array of texts that tell the user how the instance has arrived. */
 json_t *foreign_notes(const Covey__Internal__V1__ForeignMachine *machine, const struct instance *instance,
                       struct arena *arena);
 

@@ -1,0 +1,277 @@
+/* See foreign_nics.h. The names of an OVA's networks mean nothing here, so its further NICs are not connected. The
+ * bridges of Proxmox VE have names such as vmbr0, which a network or the parent of a profile's NIC may have too. */
+#include "foreign_nics.h"
+
+#include "server/model/device_options.h"
+#include "server/model/project_name.h"
+#include "server/services/instances/admission/nics.h"
+#include "server/services/networks/addresses/devices.h"
+#include <stdlib.h>
+#include <string.h>
+
+typedef Covey__Internal__V1__ForeignNic Nic;
+
+static bool is_nic(const struct device_settings *device)
+{
+    return str_eq(settings_get(&device->options, "type"), "nic");
+}
+
+/* The profiles lack a device of this name if they have too few NICs. */
+static const char *name_of(const struct foreign_nics *nics, size_t index)
+{
+    size_t number = 0;
+    for (size_t i = 0; i < nics->profiles->count; i++) {
+        if (is_nic(&nics->profiles->items[i]) && number++ == index) {
+            return nics->profiles->items[i].name;
+        }
+    }
+    for (size_t suffix = number;; suffix++) {
+        const char *name = arena_printf(nics->arena, "eth%zu", suffix);
+        if (devices_find(nics->profiles, name) == NULL && number++ == index) {
+            return name;
+        }
+    }
+}
+
+/* Returns the device's network or parent, or "". */
+static const char *link_of(const struct device_settings *device)
+{
+    const char *network = settings_get(&device->options, "network"), *parent = settings_get(&device->options, "parent");
+    return network != NULL ? network : parent != NULL ? parent : "";
+}
+
+static bool has_former_link(const struct device_settings *device, const Nic *nic)
+{
+    return !str_empty(nic->network) && str_eq(link_of(device), nic->network);
+}
+
+/* The options that the NIC had. An interface needs no option to get the name of its device. */
+static struct settings former_options(const Nic *nic, const struct device_settings *device, struct arena *arena)
+{
+    struct settings options = {0};
+    settings_from_map(&options, nic->options, nic->n_options, arena);
+    if (settings_get(&device->options, "name") == NULL && str_eq(settings_get(&options, "name"), device->name)) {
+        settings_set(&options, "name", NULL, arena);
+    }
+    if (nic->vlan != 0) {
+        settings_set(&options, "vlan", arena_printf(arena, "%lld", (long long)nic->vlan), arena);
+    }
+    return options;
+}
+
+static const char *without_prefix(const char *address, struct arena *arena)
+{
+    return arena_strndup(arena, address, strcspn(address, "/"));
+}
+
+/* ---- the devices ---- */
+
+struct connection {
+    struct sql *sql;
+    int64_t project;
+    struct arena *arena;
+    struct device_settings device; /* without options if the NIC is not connected */
+};
+
+/* Which options are valid depends on the type of the NIC and on its network. The notes name those that are not. */
+static void try_option(struct connection *in, const char *key, const char *value)
+{
+    const struct device_set alone = {&in->device, 1};
+    const char *before = settings_get(&in->device.options, key);
+    struct error refusal = ERROR_INIT;
+    settings_set(&in->device.options, key, value, in->arena);
+    if (device_set_check(&alone, false, &refusal) != STATUS_OK ||
+        device_set_supported(NULL, &alone, &refusal) != STATUS_OK ||
+        networks_check_devices(in->sql, in->project, NULL, &alone, &refusal) != STATUS_OK) {
+        settings_set(&in->device.options, key, before, in->arena);
+    }
+}
+
+static int has_network(const struct connection *in, const char *name, bool *found, struct error *err)
+{
+    struct stored_network network;
+    struct error why = ERROR_INIT;
+    char *project = NULL;
+    int status = sql_get_text(in->sql, &project, &why, "SELECT name FROM projects WHERE id = ?1", "i", in->project);
+    if (status == STATUS_OK) {
+        status = network_load_visible(in->sql, project, name, &network, in->arena, &why);
+    }
+    free(project);
+    *found = status == STATUS_OK && network.row.state == PHASED_CREATED;
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
+        *err = why;
+        return status;
+    }
+    return STATUS_OK;
+}
+
+/* Connects the NIC to its former bridge if the project has a network of that name, or a profile uses it. */
+static int follow_bridge(struct connection *in, const Nic *nic, const struct device_set *profiles, struct error *err)
+{
+    struct settings options = {0};
+    bool found = false;
+    if (str_empty(nic->network) || has_former_link(&in->device, nic)) {
+        return STATUS_OK;
+    }
+    if (has_network(in, nic->network, &found, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    settings_set(&options, "network", found ? nic->network : NULL, in->arena);
+    for (size_t i = 0; i < profiles->count && options.count == 0; i++) {
+        const struct device_settings *other = &profiles->items[i];
+        if (is_nic(other) && has_former_link(other, nic) &&
+            str_eq(settings_get(&other->options, "nictype"), "bridged")) {
+            settings_set(&options, "nictype", "bridged", in->arena);
+            settings_set(&options, "parent", nic->network, in->arena);
+        }
+    }
+    if (options.count > 0) {
+        settings_set(&options, "type", "nic", in->arena);
+        in->device.options = options;
+    }
+    return STATUS_OK;
+}
+
+static void add_former_options(struct connection *in, const Nic *nic)
+{
+    const struct settings options = former_options(nic, &in->device, in->arena);
+    for (size_t i = 0; i < options.count; i++) {
+        /* The number of a VLAN means nothing in another network. */
+        if (!str_eq(options.items[i].key, "vlan") || has_former_link(&in->device, nic)) {
+            try_option(in, options.items[i].key, options.items[i].value);
+        }
+    }
+    /* The guest's files have the addresses, so the network must not lease them to others. */
+    if (settings_get(&in->device.options, "network") != NULL && !str_empty(nic->ipv4)) {
+        try_option(in, "ipv4.address", without_prefix(nic->ipv4, in->arena));
+    }
+    if (settings_get(&in->device.options, "network") != NULL && !str_empty(nic->ipv6)) {
+        try_option(in, "ipv6.address", without_prefix(nic->ipv6, in->arena));
+    }
+}
+
+static int add_nic(struct connection *in, const struct foreign_nics *nics, size_t index, struct device_set *own,
+                   struct error *err)
+{
+    const Nic *nic = index < nics->machine->n_nics ? nics->machine->nics[index] : NULL;
+    const bool follows_bridge = nic != NULL && nics->machine->proxmox;
+    const struct device_settings *inherited = devices_find(nics->profiles, in->device.name);
+    if (inherited != NULL) {
+        settings_overlay(&in->device.options, &inherited->options, in->arena);
+    }
+    if (follows_bridge && follow_bridge(in, nic, nics->profiles, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in->device.options.count == 0) {
+        return STATUS_OK;
+    }
+    if (follows_bridge) {
+        add_former_options(in, nic);
+    }
+    if (nic != NULL ? !nic->virtio : nics->machine->lacks_virtio) {
+        settings_set(&in->device.options, "model", "e1000e", in->arena);
+    }
+    if (inherited == NULL || !settings_same(&inherited->options, &in->device.options)) {
+        devices_add(own, in->device.name, in->arena)->options = in->device.options;
+    }
+    return STATUS_OK;
+}
+
+int foreign_nics_add(struct sql *sql, const struct foreign_nics *nics, int64_t project, struct device_set *own,
+                     struct error *err)
+{
+    for (size_t i = 0; i < nics->machine->n_nics || devices_find(nics->profiles, name_of(nics, i)) != NULL; i++) {
+        struct connection connection = {sql, project, nics->arena, {.name = name_of(nics, i)}};
+        if (add_nic(&connection, nics, i, own, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+void foreign_nics_keep_addresses(struct sql *sql, const struct foreign_nics *nics, struct settings *config)
+{
+    struct settings seen = {0};
+    for (size_t i = 0; i < nics->machine->n_nics; i++) {
+        const char *address = nics->machine->nics[i]->address;
+        const char *key = arena_printf(nics->arena, "volatile.%s.hwaddr", name_of(nics, i));
+        if (device_is_mac(address) && settings_get(config, key) == NULL && settings_get(&seen, address) == NULL &&
+            !instance_mac_taken(sql, address)) {
+            settings_set(config, key, address, nics->arena);
+            settings_set(&seen, address, key, nics->arena);
+        }
+    }
+}
+
+/* ---- notes ---- */
+
+static void note_mac(const Nic *nic, const struct device_settings *device, const struct instance *instance,
+                     struct arena *arena, json_t *notes)
+{
+    const char *fixed = settings_get(&device->options, "hwaddr");
+    const char *key = arena_printf(arena, "volatile.%s.hwaddr", device->name);
+    const char *address = fixed != NULL ? fixed : settings_get(&instance->own.config, key);
+    if (str_empty(nic->address) || address == NULL || strcasecmp(address, nic->address) == 0) {
+        return;
+    }
+    const char *reason = fixed != NULL ? "its profile sets that" : arena_printf(arena, "%s is in use", nic->address);
+    json_array_append_new(notes, json_sprintf("%s has the MAC address %s, because %s", device->name, address, reason));
+}
+
+/* Returns the NIC's former options that the device lacks, each as " KEY=VALUE". */
+static const char *list_missing(const Nic *nic, const struct device_settings *device, struct arena *arena)
+{
+    const struct settings options = former_options(nic, device, arena);
+    const char *list = "";
+    for (size_t i = 0; i < options.count; i++) {
+        if (!str_eq(settings_get(&device->options, options.items[i].key), options.items[i].value)) {
+            list = arena_printf(arena, "%s %s=%s", list, options.items[i].key, options.items[i].value);
+        }
+    }
+    return list;
+}
+
+static void note_bridge(const Nic *nic, const struct device_settings *device, struct arena *arena, json_t *notes)
+{
+    const char *const addresses[][2] = {{"ipv4.address", nic->ipv4}, {"ipv6.address", nic->ipv6}};
+    const char *missing = list_missing(nic, device, arena);
+    if (!str_empty(nic->network) && !has_former_link(device, nic) && *link_of(device) != '\0') {
+        json_array_append_new(
+            notes, json_sprintf("%s is connected to %s instead of %s", device->name, link_of(device), nic->network));
+    }
+    if (*missing != '\0') {
+        json_array_append_new(notes, json_sprintf("%s lacks its former options:%s", device->name, missing));
+    }
+    for (size_t i = 0; i < sizeof addresses / sizeof *addresses; i++) {
+        const char *address = addresses[i][1];
+        if (!str_empty(address) &&
+            !str_eq(settings_get(&device->options, addresses[i][0]), without_prefix(address, arena))) {
+            json_array_append_new(notes, json_sprintf("%s had the static address %s, which covey has not reserved; if "
+                                                      "it does not fit the network, change it in the guest's files",
+                                                      device->name, address));
+        }
+    }
+}
+
+void foreign_nics_note(const struct foreign_nics *nics, const struct instance *instance, json_t *notes)
+{
+    struct arena *arena = nics->arena;
+    for (size_t i = 0; i < nics->machine->n_nics; i++) {
+        const Nic *nic = nics->machine->nics[i];
+        const char *name = name_of(nics, i);
+        const struct device_settings *device = devices_find(&instance->expanded.devices, name);
+        if (device == NULL) {
+            const char *options = list_missing(nic, &(struct device_settings){.name = name}, arena);
+            json_array_append_new(notes,
+                                  json_sprintf("The NIC of the network \"%s\" is not connected; add it with: "
+                                               "covey config device add %s %s nic network=NETWORK%s%s%s",
+                                               nic->network, instance->name, name, nic->virtio ? "" : " model=e1000e",
+                                               options, project_option(instance->project, arena)));
+            continue;
+        }
+        note_mac(nic, device, instance, arena, notes);
+        if (nics->machine->proxmox) {
+            note_bridge(nic, device, arena, notes);
+        }
+    }
+}

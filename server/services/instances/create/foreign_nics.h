@@ -1,0 +1,24 @@
+/* The NICs of an imported instance. They take the place of those in its profiles, in order. `profiles` has the devices
+ * that the profiles alone give the instance. */
+#ifndef COVEY_SERVER_SERVICES_INSTANCES_CREATE_FOREIGN_NICS_H
+#define COVEY_SERVER_SERVICES_INSTANCES_CREATE_FOREIGN_NICS_H
+
+#include "covey/internal/v1/backup.pb-c.h"
+#include "server/services/instances/instance.h"
+
+struct foreign_nics {
+    const Covey__Internal__V1__ForeignMachine *machine;
+    const struct device_set *profiles;
+    struct arena *arena;
+};
+
+/* Inside a transaction: adds the devices that differ from those of the profiles to `own`. */
+int foreign_nics_add(struct sql *sql, const struct foreign_nics *nics, int64_t project, struct device_set *own,
+                     struct error *err);
+/* Inside a transaction: sets the MAC addresses that are free. A NIC that is not connected gets its address when the
+ * user adds it. */
+void foreign_nics_keep_addresses(struct sql *sql, const struct foreign_nics *nics, struct settings *config);
+/* Appends a text for everything that the new instance's NICs lack. */
+void foreign_nics_note(const struct foreign_nics *nics, const struct instance *instance, json_t *notes);
+
+#endif
