@@ -51,7 +51,8 @@ NOT_ANNOUNCED = {
         init_preseed_storage_volumes init_preseed_profile_project api_filtering_extended""",
 }
 # covey's own names, those of later LXD and Incus versions, and one that is only a heading in LXD's documentation.
-OWN = {"clustering_groups_config", "init_preseed_cluster_groups", "server_shutdown_action",
+OWN = {"clustering_groups_vm_cpu_definition",
+       "clustering_groups_config", "init_preseed_cluster_groups", "server_shutdown_action",
        "backup_s3_upload", "network_bridge_overlay", "proxy_priv_drop", "access_management", "acme_eab",
        "instance_oci", "instance_oci_entrypoint", "oidc_client_secret", "oidc_device_client_id", "oidc_groups_claim",
        "operation_requestor", "custom_volume_sftp", "file_storage_volume", "instance_snapshots_multi_volume"}

@@ -1,16 +1,20 @@
-"""Virtual machines for scenarios: the small image of deploy/make-vm-image, and guests that boot under emulation.
+"""Virtual machines for scenarios: the small image of deploy/make-vm-image, and guests that boot under KVM or
+emulation.
 
-A boot costs about 6 s of CPU time with BIOS, 9 s with UEFI and 15 s with Secure Boot, so `launch` uses BIOS unless the
-scenario asks for other firmware. In the guest, these files change what the next boot does: /etc/no-agent, /etc/no-dhcp
-and an executable /etc/rc.local. /etc/ignore-power-button applies at once.
+Under emulation, a boot costs about 6 s of CPU time with BIOS, 9 s with UEFI and 15 s with Secure Boot, so `launch` uses
+BIOS unless the scenario asks for other firmware. In the guest, these files change what the next boot does: /etc/no-
+agent, /etc/no-dhcp and an executable /etc/rc.local. /etc/ignore-power-button applies at once.
 """
 import contextlib
 import functools
 import os
+import pathlib
 import shutil
 import subprocess
 import tempfile
 
+import harness
+import suites
 from harness import ROOT, Skip, needs_covey, wait_until
 
 BOOT_SECONDS = 300  # from the start until the agent answers, on a busy host
@@ -41,9 +45,35 @@ def image_file(name, kernel="cloud"):
     return os.path.join(_directory(kernel), name)
 
 
+@functools.cache
+def _kvm_works():
+    """/dev/kvm can exist on a host where guests hang. The probe takes long there, so a success or a failure is kept
+    until the host reboots."""
+    if not os.access("/dev/kvm", os.R_OK | os.W_OK):
+        return False
+    boot = pathlib.Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+    record = pathlib.Path(_directory("cloud"), f"accelerator-{boot}")
+    if not record.exists():
+        command = [os.path.join(ROOT, "tests", "vm", "accelerator"), image_file("vmlinuz")]
+        new = record.with_suffix(f".{os.getpid()}")
+        new.write_bytes(subprocess.check_output(command))
+        new.rename(record)
+    return "-accel kvm" in record.read_text(encoding="ascii")
+
+
+def uses_kvm():
+    """CI emulates, so that its result does not depend on the machine that it is given."""
+    if os.environ.get("CI") or os.environ.get("COVEY_TEST_EMULATE"):
+        return False
+    scenario = harness.CURRENT.name.rpartition("/")[2] if harness.CURRENT else ""
+    return _kvm_works() and not suites.matches(scenario, suites.read_patterns("emulated"))
+
+
 def allow_emulation(*members):
-    """Guests do not run under the KVM of every test host, so the tests always emulate."""
+    """Lets the members run machines: under KVM if that works on this host, and otherwise under emulation."""
     need_machines()
+    if uses_kvm():
+        return
     for member in members:
         member.rest.patch("/1.0", {"config": {"vm.emulation": "true"}})
 

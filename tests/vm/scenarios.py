@@ -326,6 +326,44 @@ def machine_kvm():
         in_machine(QEMU, script("machines"), "kvm", image)
 
 
+def from_debian13(part):
+    return run(os.path.join(ROOT, "tests", "lib", "get-debian13"), part).splitlines()[-1]
+
+
+def under_kvm(kernel, qemus, *steps):
+    """Runs steps of the script `kvm`. The numbers are the Debian releases of the kernel, and of each member's QEMU.
+    All calls of one scenario share a disk."""
+    image = run(os.path.join(ROOT, "deploy", "make-vm-image"), "--directory").splitlines()[-1]
+    disk = os.path.join(harness.CURRENT.dir, "disk")
+    with open(disk, "ab") as file:
+        file.truncate(4 << 30)
+    run("env", "COVEY_VM_NESTS=1", f"COVEY_VM_DISK={disk}", f"COVEY_VM_SHARE={os.path.dirname(image)}",
+        f"COVEY_VM_KERNEL={from_debian13('kernel') if kernel == 13 else ''}", script("run"), script("kvm"), image,
+        *(from_debian13("qemu") if release == 13 else "/" for release in qemus), *steps)
+
+
+@scenario(HOUR)
+def kvm_on_debian12():
+    under_kvm(12, (12, 12), "boot", "hot_plug", "save", "continue", "move")
+
+
+@scenario(HOUR)
+def kvm_on_debian13():
+    under_kvm(13, (13, 13), "plain", "boot", "hot_plug", "save", "continue", "move")
+
+
+@scenario(2 * HOUR)
+def kvm_between_debian13_and_12():
+    """The guest boots on the newer host, whose kernel offers its network card more."""
+    under_kvm(13, (13, 12), "boot", "hot_plug", "move", "save")
+    under_kvm(12, (13, 12), "continue", "move")
+
+
+@scenario(HOUR)
+def kvm_with_uefi():
+    under_kvm(12, (12, 12), "uefi")
+
+
 @scenario(HOUR)
 def lvm_machine():
     with new_image("make-vm-image") as image:

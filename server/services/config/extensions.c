@@ -45,6 +45,7 @@ static const char *const names[] = {
     "clustering_failure_domains",
     "clustering_groups",
     "clustering_groups_config",
+    "clustering_groups_vm_cpu_definition",
     "clustering_image_replication",
     "clustering_join",
     "clustering_join_token",

@@ -320,6 +320,15 @@ def check_qemu_agent(member, serial, program):
     assert debugfs(disk_of(member, "v1", "qemu"), "cat /root/written") == "by-qemu"
     check_clock_after_pause(member, lambda: serial.run("date +%s"))
 
+    # As in Windows after ten seconds, only the answer to the thaw shows that the freeze has ended early.
+    serial.type("echo wait$((1 + 2)); read go; fsfreeze --unfreeze /")
+    serial.console.read_until(b"wait3")
+    with snapshot_waiting_at(member, "quiesce:guest-frozen", "lapsed") as operation:
+        serial.type("")
+        assert serial.run("echo thawed >/root/written; cat /root/written") == "thawed"
+    assert member.rest.wait(operation)["metadata"]["consistency"] == "crash"
+    assert "thawed before the copy was complete" in freeze_problems(member)
+
     serial.run("killall -STOP qemu-ga")
     assert take_snapshot(member, "v1", "silent") == "crash"
     assert "does not respond" in freeze_problems(member)

@@ -77,6 +77,18 @@ def check_drive_id_schemes(member):
         "whole", "incus", "incus", None]
 
 
+def check_windows_from_peers(member):
+    """`covey admin migrate-from` names the sender in the scheme of the drives' IDs."""
+    for scheme, system, wanted in (("incus", "Windows", ["true", "localtime"]), ("lxd", "Windows", ["true", None]),
+                                   ("incus", "Debian", [None, None])):
+        member.covey("config", "set", "earlier", f"volatile.drive_ids={scheme}", f"image.os={system}",
+                     "hardware.clock=", "hardware.hyperv=")
+        name = f"{scheme}-{system}"
+        member.covey("export", "earlier", f"{harness.CURRENT.dir}/{name}.tar.gz")
+        member.covey("import", f"{harness.CURRENT.dir}/{name}.tar.gz", name)
+        assert [config(member, name).get(key) for key in ("hardware.hyperv", "hardware.clock")] == wanted, name
+
+
 def check_refusals(member):
     disk, add = host_file("disk"), ("config", "device", "add", "old", "d", "disk")
     fails(member, "cannot have readonly=true", *add, f"source={disk}", "io.bus=sata", "readonly=true")
@@ -91,12 +103,13 @@ def check_refusals(member):
           "security.shared=true")
 
 
-@test(120)
+@test(240)
 def machine_hardware_keys():
     member = empty_member()
     member.covey("profile", "device", "set", "default", "root", "size=8MiB")
     check_windows_keys(member)
     check_drive_id_schemes(member)
+    check_windows_from_peers(member)
     check_refusals(member)
 
 

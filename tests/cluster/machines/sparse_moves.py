@@ -4,10 +4,11 @@ import hashlib
 import os
 import random
 
+import boot_media
 import harness
 import machines
-from crashes import waiting_at
-from harness import main, test, wait_until
+from crashes import crash_at, waiting_at
+from harness import main, refused, test, wait_until
 from live_moves import SECONDS, Traveller, never_twice, qemu_pid, scribble, sql
 from machine_space import MIB, disks_in, has_copy_on_write, occupied_bytes, resident_bytes
 from moving import create_pool, sent_bytes
@@ -237,7 +238,6 @@ def live_moves_keep_memory_free_and_disks_exact():
 
     with never_twice(cluster, "v1"):
         with waiting_at(one, "machine-move:paused", lambda: machine.move(two, wait=False)) as operation:
-            assert resident_bytes(one, "v1") > 1024 * MIB
             os.kill(qemu_pid(two, "v1"), 9)
         assert one.rest.get(f"/1.0/operations/{operation['id']}/wait", timeout=SECONDS)["status"] == "Failure"
         machine.expect(one)
@@ -258,6 +258,45 @@ def live_moves_keep_memory_free_and_disks_exact():
     two.covey("snapshot", "v1", "saved", "--stateful", seconds=SECONDS)
     assert resident_bytes(two, "v1") < limit
     machine.expect(two)
+
+
+def start_idle_machine(memory):
+    """It has no system, and so uses almost none of its memory."""
+    os.environ["COVEY_TEST_CRASH_AT"] = f"@{harness.CURRENT.dir}/point"
+    cluster = harness.Cluster(2)
+    machines.allow_emulation(*cluster)
+    boot_media.init_empty(cluster[1], "v1", "--target", cluster[1].name, "-d", "root,size=8MiB")
+    cluster[1].covey("config", "set", "v1", f"limits.memory={memory}")
+    cluster[1].covey("start", "v1")
+    return cluster
+
+
+@test(600)
+def live_move_frees_memory_on_its_source():
+    """QEMU can read ahead by as many empty pages as the sockets hold, which is less than 1 GiB."""
+    one, two = start_idle_machine("2GiB")
+    before = resident_bytes(one, "v1")
+    with waiting_at(one, "machine-move:paused", lambda: one.rest.post(
+            f"/1.0/instances/v1?target={two.name}", {"migration": True}, wait=False)) as operation:
+        growth = resident_bytes(one, "v1", "VmHWM") - before
+    one.rest.wait(f"/1.0/operations/{operation['id']}", SECONDS)
+    print(f"the source grew by {growth // MIB} MiB")
+    assert growth < 1024 * MIB
+
+
+@test(600)
+def live_move_checks_hardware_before_it_copies():
+    one, two = start_idle_machine("128MiB")
+    url = f"/1.0/instances/v1?target={two.name}"
+    if b"[spice]" in one.rest.request("GET", "/1.0/instances/v1/logs/qemu.conf").body:  # optional in Debian 13
+        crash_at(one, "live:prepared")  # the end of the first copies must not be reached
+        with machines.without_spice():
+            refused(400, "module ui-spice-core", one.rest.post, url, {"migration": True}, timeout=SECONDS)
+        os.unlink(f"{harness.CURRENT.dir}/point")
+        one.expected_down = False
+    one.rest.post(url, {"migration": True}, timeout=SECONDS)
+    with open(f"/proc/{qemu_pid(two, 'v1')}/cmdline", "rb") as file:
+        assert b"virtio-net-device.queue_reset=off" in file.read()
 
 
 main()

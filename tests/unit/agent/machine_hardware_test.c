@@ -4,6 +4,7 @@
 #include "server/agent/qemu/drives.h"
 #include "server/agent/qemu/hardware.h"
 #include "server/agent/qemu/layout.h"
+#include "server/agent/qemu/nic_features.h"
 #include "server/model/machine_cpu.h"
 #include <setjmp.h>
 #include <stdarg.h>
@@ -112,10 +113,47 @@ static void test_earlier_layout(void **state)
     json_decref(layout);
 }
 
+/* Returns the number of properties that a start turns off. `layout` is JSON, or NULL for a boot. */
+static size_t count_disabled(const char *version, const char *layout, const char *expected_facts)
+{
+    struct qemu_plan plan = {.description = json_object()};
+    json_t *facts = json_pack("{s:s}", "version", version), *expected = json_loads(expected_facts, 0, NULL);
+    json_t *parsed = layout != NULL ? json_loads(layout, 0, NULL) : NULL;
+    nic_features__configure(facts, parsed, &plan);
+    json_object_del(facts, "version");
+    assert_true(json_equal(facts, expected));
+    const size_t count = json_array_size(json_object_get(plan.description, "arguments")) / 2;
+    json_decref(parsed);
+    json_decref(expected);
+    json_decref(facts);
+    json_decref(plan.description);
+    return count;
+}
+
+static void test_nic_features(void **state)
+{
+    static const char *const off = "{\"nic_queue_reset\": false}", *const on = "{\"nic_queue_reset\": true}";
+    assert_int_equal(count_disabled("pc-q35-6.2", NULL, "{}"), 0);
+    assert_int_equal(count_disabled("pc-q35-rhel9.4.0", NULL, "{}"), 0);
+    assert_int_equal(count_disabled("pc-q35-7.2", NULL, off), 1);
+    assert_int_equal(count_disabled("pc-q35-10.0", NULL, "{\"nic_queue_reset\": false, \"nic_uso\": false}"), 4);
+    assert_int_equal(count_disabled("pc-q35-10.0", off, off), 1);
+    assert_int_equal(count_disabled("pc-q35-10.0", on, on), 0);
+    assert_int_equal(count_disabled("pc-q35-10.0", "{}", "{}"), 0); /* the state of version 0.3 */
+
+    json_t *layout = json_pack("{s:s, s:b}", "version", "pc-q35-7.2", "emulated", true);
+    nic_features__describe(layout);
+    assert_true(json_is_true(json_object_get(layout, "nic_queue_reset")));
+    json_object_set_new(layout, "nic_queue_reset", json_false());
+    nic_features__describe(layout);
+    assert_true(json_is_false(json_object_get(layout, "nic_queue_reset")));
+    json_decref(layout);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_drive_ids), cmocka_unit_test(test_sector_sizes),
-                                       cmocka_unit_test(test_io_modes), cmocka_unit_test(test_cpu),
-                                       cmocka_unit_test(test_earlier_layout)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_drive_ids),      cmocka_unit_test(test_sector_sizes),
+                                       cmocka_unit_test(test_io_modes),       cmocka_unit_test(test_cpu),
+                                       cmocka_unit_test(test_earlier_layout), cmocka_unit_test(test_nic_features)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

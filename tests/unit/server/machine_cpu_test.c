@@ -64,10 +64,52 @@ static void test_lists_are_plain_words(void **state)
     }
 }
 
+static void test_shortfalls_are_named(void **state)
+{
+    struct arena arena;
+    arena_init(&arena);
+    assert_string_equal(machine_model_shortfall(new_host, old_host, &arena),
+                        "avx2,avx512f, the machine version pc-q35-10.0");
+    assert_string_equal(machine_model_shortfall(old_host, new_host, &arena), "hle, 46 address bits");
+    assert_null(machine_model_shortfall((struct machine_model){COMMON, "pc-q35-7.2"}, new_host, &arena));
+    arena_clear(&arena);
+}
+
+static void test_baseline_restricts_flags(void **state)
+{
+    static const char cpu[] = "kvm,family=6,aes,avx,kvmclock,lahf-lm,lm,sse4.2,vmx,vmx-ept";
+    static const struct {
+        const char *baseline, *changes, *result;
+    } cases[] = {
+        {"lm,sse4.2,3dnow", "", "kvm,family=6,kvmclock,lm,sse4.2"},
+        {"lm,sse4.2", "+aes,lahf_lm,-sse4_2,avx512f,vmx", "kvm,family=6,aes,kvmclock,lahf-lm,lm,vmx,vmx-ept"},
+        {NULL, "-avx,-vmx,-kvm,-kvmclock", "kvm,family=6,aes,lahf-lm,lm,sse4.2"},
+    };
+    struct arena arena;
+    arena_init(&arena);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        assert_string_equal(machine_cpu_restrict(cpu, cases[i].baseline, cases[i].changes, &arena), cases[i].result);
+    }
+    arena_clear(&arena);
+}
+
+static void test_hidden_flags(void **state)
+{
+    static const char *const refused[] = {"pmu=on",        "phys-bits=35", "phys-bits=53",
+                                          "phys-bits=39x", "phys-bits=",   "phys-bits=39,pmu=on"};
+    assert_true(machine_hidden_flags_valid("avx2") && machine_hidden_flags_valid("avx2,phys-bits=39,aes"));
+    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
+        assert_false(machine_hidden_flags_valid(refused[i]));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_both_hosts_run_the_intersection),
                                        cmocka_unit_test(test_misfits_are_named),
+                                       cmocka_unit_test(test_shortfalls_are_named),
+                                       cmocka_unit_test(test_baseline_restricts_flags),
+                                       cmocka_unit_test(test_hidden_flags),
                                        cmocka_unit_test(test_lists_are_plain_words)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
