@@ -4,6 +4,7 @@
 #include "google/protobuf/field_mask.pb-c.h"
 #include "proto/core/file_name.h"
 #include "proto/rpc/omitted.h"
+#include "import_headers.h"
 #include "unsupported.h"
 #include <ctype.h>
 #include <stdlib.h>
@@ -313,6 +314,8 @@ int bind_message(struct request *r, ProtobufCMessage **out, struct error *err)
         rc = set_alias_type(r, message, err);
     if (rc == STATUS_OK)
         rc = set_headers(r, info, message, err);
+    if (rc == STATUS_OK)
+        rc = import_headers_read(r, message, err);
     if (rc == STATUS_OK && query_field(info, ROUTE_HEAD_FIELD) != NULL) /* only the verb decides it */
         rc = codec_set_text(message, ROUTE_HEAD_FIELD, strcmp(r->verb, "HEAD") == 0 ? "true" : "false", &r->arena, err);
     for (size_t i = 0; rc == STATUS_OK && i < r->match.segment_count; i++)

@@ -210,6 +210,10 @@ static const struct value_type acceleration = {VALUE_STRING, "none, because hard
         "boot.priority", &number, NULL, KEY_NEXT_START,                                                                \
             "A virtual machine tries devices with a higher value first when it boots."                                 \
     }
+#define ATTACHED_OPTION                                                                                                \
+    {                                                                                                                  \
+        "attached", &boolean, "true", KEY_LIVE, "With `false`, the device stays configured but the instance lacks it." \
+    }
 #define OPTION_ROWS(rows) KEY_ROWS(rows), .value_bytes_max = DEVICE_VALUE_MAX, .empty_wildcard = true
 
 static const struct config_key none_rows[] = {TYPE_OPTION, USER_KEYS};
@@ -226,6 +230,10 @@ static const struct config_key disk_rows[] = {
      "Storage pool of the root disk or of the custom volume. To change the pool of a root disk, move the instance."},
     {"size", &byte_size, NULL, KEY_LIVE,
      "Size limit of the root disk or of a tmpfs. The root disk of a virtual machine has 10GiB by default."},
+    ATTACHED_OPTION,
+    {"dependent", &boolean, "false", KEY_LIVE,
+     "Move, replicate, snapshot and restore the custom volume together with the instance, as long as no other "
+     "instance attaches it."},
     {"size.state", &byte_size, NULL, KEY_IGNORED, "Accepted but ignored (saved state)."},
     {"limits.read", &disk_rate, NULL, KEY_LIVE,
      "Read limit, in bytes a second (`30MB`) or operations a second (`100iops`)."},
@@ -272,6 +280,10 @@ static const struct config_key nic_rows[] = {
     {"host_name", &interface_name, NULL, KEY_LIVE, "Name of the host's end of the veth pair."},
     {"mtu", &mtu, NULL, KEY_LIVE, "MTU of the interface."},
     BOOT_PRIORITY,
+    ATTACHED_OPTION,
+    {"connected", &boolean, "true", KEY_LIVE,
+     "With `false`, the interface has no carrier, as if its cable were unplugged. In a container, it needs a "
+     "bridged, OVN, p2p or routed NIC."},
     {"model", &nic_model, "virtio", KEY_LIVE,
      "Network card of a virtual machine: `virtio`, or `e1000e` for a guest without that driver. Containers ignore it."},
     {"queue.tx.length", &number, NULL, KEY_LIVE, "Length of the transmit queue.", .only = "bridged p2p routed"},
@@ -393,6 +405,7 @@ static const struct config_key hotplug_rows[] = {
     {"gid", &number, "0", KEY_LIVE, "Group in the instance."},
     {"mode", &file_mode, "0660", KEY_LIVE, "Permissions in the instance."},
     {"required", &boolean, "false", KEY_LIVE, "Refuse to start if no device matches."},
+    ATTACHED_OPTION,
     TYPE_OPTION,
     USER_KEYS,
 };

@@ -18,6 +18,13 @@ const char *device_get(const struct device *device, const char *key)
     return NULL;
 }
 
+static bool has_value(const struct device *device, const char *key, bool wanted)
+{
+    const char *text = device_get(device, key);
+    bool value = false;
+    return text != NULL && parse_bool(text, &value) == 0 && value == wanted;
+}
+
 int device__invalid(const struct device *device, struct error *err, const char *fmt, const char *a)
 {
     char why[320];
@@ -44,7 +51,11 @@ static int check_disk(const struct device *device, struct error *err)
     if ((pool || !str_eq(source, DEVICE_TMPFS)) &&
         (device_get(device, "initial.uid") || device_get(device, "initial.gid") || device_get(device, "initial.mode")))
         return device__invalid(device, err, "The initial owner and mode of a disk need \"source=tmpfs:\"%s", "");
+    if (has_value(device, "dependent", true) && !(pool && source))
+        return device__invalid(device, err, "The \"dependent\" property needs a custom volume%s", "");
     if (path && str_eq(path, "/")) {
+        if (has_value(device, "attached", false))
+            return device__invalid(device, err, "The root disk cannot have %s", "attached=false");
         if (source)
             return device__invalid(device, err, "Root disk entry may not have a \"source\" property set%s", "");
         return pool ? STATUS_OK : device__invalid(device, err, "Root disk entry must have a \"pool\" property set%s", "");

@@ -10,6 +10,7 @@
 #include "oci_rules.h"
 #include "proto/core/hint.h"
 #include "schedule.h"
+#include "swap_limit.h"
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -240,6 +241,12 @@ static bool is_memory_limit(const char *value)
     return memory_limit_parse(value, 0, &bytes) == 0;
 }
 
+static bool is_swap_limit(const char *value)
+{
+    struct swap_limit limit;
+    return swap_limit_parse(value, &limit) == 0;
+}
+
 static bool is_idmap_size(const char *value)
 {
     int64_t count;
@@ -263,6 +270,7 @@ static int check_replica_schedule(const char *value, struct error *err)
 #define INVALID_INTEGER "Invalid value for an integer"
 
 static const struct value_type boolean = {VALUE_BOOL, "Invalid value for a boolean"};
+static const struct value_type autostart = {VALUE_BOOL, "Invalid value for a boolean", .aliases = "last-state"};
 static const struct value_type integer = {VALUE_INTEGER, INVALID_INTEGER, .min = INT64_MIN, .max = INT64_MAX};
 static const struct value_type uint32 = {VALUE_INTEGER, INVALID_INTEGER, .max = UINT32_MAX};
 static const struct value_type backup_count = {VALUE_INTEGER, INVALID_INTEGER, .min = 1, .max = 1000};
@@ -275,6 +283,8 @@ static const struct value_type priority = {VALUE_INTEGER, "Invalid value: must b
                                            .max = PRIORITY_MAX};
 static const struct value_type byte_size = {VALUE_SIZE, "Invalid value: not a size"};
 static const struct value_type memory_limit = {VALUE_STRING, INVALID, is_memory_limit};
+static const struct value_type swap_size = {VALUE_STRING, "Invalid value: neither a boolean nor a size with a unit",
+                                            is_swap_limit};
 static const struct value_type idmap_size = {VALUE_STRING, INVALID_INTEGER, is_idmap_size};
 static const struct value_type enforcement = {VALUE_STRING, INVALID, .choices = "hard soft"};
 static const struct value_type evacuation_mode = {VALUE_STRING, INVALID,
@@ -347,8 +357,8 @@ static const struct config_key rows[] = {
     {"boot.autorestart.condition", &restart_condition, "always", KEY_LIVE,
      "Whether `boot.autorestart` applies `always`, or only `on-failure`: after a crash or an exit status "
      "other than 0."},
-    {"boot.autostart", &boolean, NULL, KEY_LIVE,
-     "Start the instance when its member starts. Default: only if it was running before."},
+    {"boot.autostart", &autostart, NULL, KEY_LIVE,
+     "Start the instance when its member starts. By default, or with `last-state`, only if it was running before."},
     {"boot.autostart.delay", &integer, "0", KEY_LIVE, "Seconds to wait before the next instance is started."},
     {"boot.autostart.priority", &integer, "0", KEY_LIVE, "Instances with a higher value start first."},
     {"boot.host_shutdown_action", &shutdown_action, "stop", KEY_LIVE,
@@ -407,7 +417,10 @@ static const struct config_key rows[] = {
      CONTAINERS},
     {"limits.memory.hugepages", &boolean, "false", KEY_NEXT_START, "Take the memory from the host's huge pages.",
      MACHINES},
-    {"limits.memory.swap", &boolean, "true", KEY_LIVE, "Whether the instance's memory may be swapped out.", CONTAINERS},
+    {"limits.memory.swap", &swap_size, "true", KEY_LIVE,
+     "Whether the instance's memory may be swapped out (`true`, `false`), or how much swap space it may use in "
+     "addition to `limits.memory` (`1GiB`).",
+     CONTAINERS},
     {"limits.memory.swap.priority", &priority, "10", KEY_LIVE,
      "Swap priority, 0 to 10 (cgroup v1 only). With a higher value, memory is swapped out later.", CONTAINERS},
     {"limits.network.priority", &priority, NULL, KEY_LIVE, "Priority of outgoing traffic, 0 to 10."},
@@ -502,6 +515,8 @@ static const struct config_key rows[] = {
     {"security.protection.delete", &boolean, "false", KEY_LIVE, "Prevent deletion of the instance."},
     {"security.protection.shift", &boolean, "false", KEY_LIVE,
      "Refuse a start that would have to change the owners of the instance's files.", CONTAINERS},
+    {"security.protection.start", &boolean, "false", KEY_LIVE,
+     "Prevent every start of the instance, including automatic ones. A running instance keeps running."},
     {"security.protection.state", &boolean, "false", KEY_LIVE,
      "Keep the state of a removed TPM, and fail an automatic start that cannot load the saved state instead of "
      "booting.",
@@ -552,6 +567,8 @@ static const struct config_key rows[] = {
      CONTAINERS},
     /* The services validate the expiry and the pattern; a stored value never prevents a start. */
     {"snapshots.expiry", &any_string, NULL, KEY_LIVE, "How long snapshots are kept: `2w`, `1d 12H`."},
+    {"snapshots.expiry.manual", &any_string, NULL, KEY_LIVE,
+     "How long snapshots are kept that no schedule has created. Default: `snapshots.expiry`."},
     {"snapshots.pattern", &any_string, "snap%d", KEY_LIVE, "Pattern for snapshot names."},
     {"snapshots.schedule", &snapshot_schedule, NULL, KEY_LIVE,
      "When to create snapshots: aliases such as `@daily` and `@startup`, or five-field cron expressions."},

@@ -106,7 +106,10 @@ static bool has_kind(const struct value_type *type, const char *value)
 
 static bool follows_rule(const struct value_type *type, const char *value)
 {
-    if (type->choices != NULL && !words_contain(type->choices, value) && !words_contain(type->aliases, value)) {
+    if (words_contain(type->aliases, value)) {
+        return true;
+    }
+    if (type->choices != NULL && !words_contain(type->choices, value)) {
         return false;
     }
     return has_kind(type, value) && (type->accepts == NULL || type->accepts(value));

@@ -115,6 +115,9 @@ static const struct config_key rows[] = {
     {"limits.disk", &byte_size, NULL, KEY_LIVE,
      "Maximum sum of the sizes of root disks and custom volumes, which each must then have. Images must fit into the "
      "remainder."},
+    {"limits.disk.pool.*", &byte_size, NULL, KEY_LIVE,
+     "Maximum sum of the sizes of root disks and custom volumes in the named storage pool, which each must then have. "
+     "`0` keeps the project out of the pool."},
     {"limits.instances", &uint32, NULL, KEY_LIVE, "Maximum number of instances."},
     {"limits.memory", &byte_size, NULL, KEY_LIVE,
      "Maximum sum of the instances' `limits.memory`, which each must then have."},

@@ -227,7 +227,7 @@ const char *spelling_normalize(const struct key_table *table, const char *name, 
     if (table == &server_keys && spelling_is_secret(name)) {
         return trimmed;
     }
-    if (table == &instance_keys && str_eq(name, "snapshots.expiry")) {
+    if (table == &instance_keys && str_prefix(name, "snapshots.expiry")) {
         table = &volume_keys; /* the instances' row leaves the same validation to the service */
     }
     const struct config_key *key = key_find(table, NULL, name);

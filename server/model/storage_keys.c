@@ -146,6 +146,8 @@ static const struct config_key pool_rows[] = {
     {"volume.block.mount_options", &any_string, "discard", KEY_NEXT_START, "Mount options of volumes.",
      .only = "lvm ceph"},
     {"volume.snapshots.expiry", &expiry, NULL, KEY_AT_CREATION, "Default `snapshots.expiry` of new custom volumes."},
+    {"volume.snapshots.expiry.manual", &expiry, NULL, KEY_AT_CREATION,
+     "Default `snapshots.expiry.manual` of new custom volumes."},
     {"volume.snapshots.pattern", &name_pattern, NULL, KEY_AT_CREATION,
      "Default `snapshots.pattern` of new custom volumes."},
     {"volume.snapshots.schedule", &schedule, NULL, KEY_AT_CREATION,
@@ -294,6 +296,8 @@ static const struct config_key volume_rows[] = {
     {"protection.keep_last_contents", &volume_boolean, "true", KEY_LIVE,
      "While the volume is entirely empty, keep its last backup and replica state with contents. Turn this off for a "
      "spool."},
+    {"dependent", &volume_boolean, NULL, KEY_IGNORED,
+     "Accepted but ignored: the option `dependent` of the disk counts."},
     {"size", &volume_bytes, NULL, KEY_LIVE, "Size limit of the volume."},
     {"security.shifted", &volume_boolean, "false", KEY_NEXT_START,
      "Show the files to each container with that container's UID/GID map (idmapped mount), so that containers with "
@@ -302,6 +306,8 @@ static const struct config_key volume_rows[] = {
      "Never change the owners of the files: containers see the host's UIDs and GIDs. It excludes `security.shifted`. A "
      "restricted project needs `restricted.containers.privilege=allow`."},
     {"snapshots.expiry", &volume_expiry, NULL, KEY_LIVE, "How long snapshots are kept: `2w`, `1d 12H`."},
+    {"snapshots.expiry.manual", &volume_expiry, NULL, KEY_LIVE,
+     "How long snapshots are kept that no schedule has created. Default: `snapshots.expiry`."},
     {"snapshots.pattern", &name_pattern, "snap%d", KEY_LIVE, "Pattern for snapshot names."},
     {"snapshots.schedule", &volume_schedule, NULL, KEY_LIVE,
      "When to create snapshots: aliases such as `@daily`, or five-field cron expressions."},

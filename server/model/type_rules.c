@@ -109,6 +109,11 @@ static int check_container_device(const struct device *device, const char *type,
     if (str_eq(type, "tpm") && !has_path) {
         return device__invalid(device, err, "Invalid value for device option \"path\": %s", "Required value");
     }
+    const char *connected = device_get(device, "connected"), *nictype = device_get(device, "nictype");
+    if (connected != NULL && !is_true(connected) && words_contain("ipvlan macvlan physical sriov", nictype)) {
+        return device__invalid(device, err,
+                               "A container's NIC of type %s cannot have connected=false; use attached=false", nictype);
+    }
     if (!str_eq(type, "disk")) {
         return STATUS_OK;
     }

@@ -52,7 +52,8 @@ static bool is_down(const char *interface)
 
 static bool has_host_end_down(const json_t *part)
 {
-    return parts__kind(part) == &nic_part && is_down(part_text(part, "host_name"));
+    return parts__kind(part) == &nic_part && json_object_get(part, "disconnected") == NULL &&
+           is_down(part_text(part, "host_name"));
 }
 
 /* A routed NIC can use other routes than its parent's, and a container has taken a physical parent along. */

@@ -64,6 +64,10 @@ bool devices__is_machine(const struct device_view *view)
 
 static int describe_device(struct device_view *view, const struct device *device, struct error *err)
 {
+    if (config__is_detached(device)) { /* a NIC */
+        devices__decide(view, device->name, "host_name", NULL);
+        return STATUS_OK;
+    }
     for (const struct runtime_device *one = view->runtime->devices; one->type != NULL; one++) {
         if (str_eq(one->type, device_get(device, "type"))) {
             return one->describe(view, device, err);
@@ -72,13 +76,25 @@ static int describe_device(struct device_view *view, const struct device *device
     return STATUS_OK;
 }
 
-int devices__describe(struct device_view *view, struct error *err)
+static int describe_devices(struct device_view *view, bool nat_proxies, struct error *err)
 {
     for (size_t i = 0; i < view->count; i++) {
+        if (devices__flag(&view->devices[i], "nat", false) != nat_proxies) {
+            continue;
+        }
         if (device_supported(&view->devices[i], err) != STATUS_OK ||
             describe_device(view, &view->devices[i], err) != STATUS_OK) {
             return (int)err->code;
         }
+    }
+    return STATUS_OK;
+}
+
+int devices__describe(struct device_view *view, struct error *err)
+{
+    /* NAT proxies come last, because they may need the address that a NIC's network has chosen. */
+    if (describe_devices(view, false, err) != STATUS_OK || describe_devices(view, true, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return devices__is_machine(view) ? STATUS_OK : disk_limits__describe(view, err); /* QEMU limits each drive */
 }

@@ -51,6 +51,10 @@ int nic_ovn__add_port(struct device_view *view, const struct device *device, jso
         return error_set(err, STATUS_INVALID_ARGUMENT, "Failed to start device \"%s\": It has no OVN network",
                          device->name);
     }
+    json_object_set_new(pair, "ovn_network", json_string(nic->network_prefix));
+    if (!devices__flag(device, "connected", true)) { /* plugging the interface in would bring it up */
+        return STATUS_OK;
+    }
     ovn_nic_port_name(nic->network_prefix, part_text(pair, "hwaddr"), logical_port);
     /* The part repeats "name" and "mtu" so that it is replaced whenever the pair is. */
     json_t *port = json_pack("{s:s, s:s, s:s, s:s, s:s, s:{s:s, s:s, s:s}}", "device", device->name, "kind",
@@ -63,7 +67,6 @@ int nic_ovn__add_port(struct device_view *view, const struct device *device, jso
     if (taps__is_tap(pair)) {
         json_object_set_new(port, "tap", json_true());
     }
-    json_object_set_new(pair, "ovn_network", json_string(nic->network_prefix));
     if (!json_equal(port, devices__now(view, device->name, ovn_port_part.name)) &&
         ovn__check_host(nic->integration_bridge, err) != STATUS_OK) {
         return error_prefix(err, "Failed to start device \"%s\"", device->name);

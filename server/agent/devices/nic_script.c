@@ -243,6 +243,10 @@ void nic_script(const struct nic_setup *setup, struct buf *up, struct buf *down)
 {
     const char *name = setup->interface, *queue = device_get(setup->device, "queue.tx.length");
     int64_t bits = get_rate(setup, "limits.ingress");
+    if (device_get(setup->device, "connected") != NULL && !is_on(setup, "connected")) {
+        buf_printf(up, "ip link set dev '%s' down\n", name); /* the other end loses its carrier */
+        return;
+    }
     if (queue != NULL) {
         buf_printf(up, "ip link set dev '%s' txqueuelen %s\n", name, queue);
     }

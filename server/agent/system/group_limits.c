@@ -4,6 +4,8 @@
 #include "server/model/device_rules.h"
 #include "server/model/key_rules.h"
 #include "server/model/key_table.h"
+#include "server/model/swap_limit.h"
+#include "sysfs.h"
 #include <glob.h>
 #include <sched.h>
 #include <stdio.h>
@@ -106,7 +108,8 @@ static int invalid_value(const char *key, const char *value, struct error *err)
 
 /* cgroup v1 limits the sum of memory and swap, which must never be below the memory limit. The sum's limit is
  * therefore lifted first and set last. It is left unset if raw.lxc sets the memory limit, which may be higher. */
-static int add_memory_v1(struct limits_builder *b, const char *hard, const char *soft, struct error *err)
+static int add_memory_v1(struct limits_builder *b, const char *hard, const char *soft, int64_t swap_bytes,
+                         struct error *err)
 {
     static const struct cgroup_file hard_limit[2] = {{"memory.limit_in_bytes", "-1"}},
                                     soft_limit[2] = {{"memory.soft_limit_in_bytes", "-1"}},
@@ -115,14 +118,23 @@ static int add_memory_v1(struct limits_builder *b, const char *hard, const char 
     if (add_value(b, "limits.memory", with_swap, NULL, err) || add_value(b, "limits.memory", hard_limit, hard, err) ||
         add_value(b, "limits.memory", soft_limit, soft, err))
         return err->code;
+    if (swap_bytes > 0) {
+        int64_t sum = 0;
+        if (!hard || parse_i64(hard, 0, INT64_MAX - swap_bytes, &sum) != 0)
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "Cannot apply limits.memory.swap: with cgroup v1, a size needs a hard limits.memory");
+        return add_value(b, "limits.memory.swap", with_swap, format_number(b, sum + swap_bytes), err);
+    }
     if (!hard || !has_file(b, with_swap->file) || (raw && strstr(raw, hard_limit->file)))
         return STATUS_OK;
     return add_value(b, "limits.memory", with_swap, hard, err);
 }
 
-/* memory.max does not count swap, so a hard limit also turns swap off. A soft limit is memory.low. memory.high, which
- * throttles even on an idle host, is only reset: earlier versions set it on containers that may still be running. */
-static int add_memory_v2(struct limits_builder *b, const char *hard, const char *soft, bool swapping, struct error *err)
+/* memory.max does not count swap, so a hard limit also turns swap off, unless swap has a size. A soft limit is
+ * memory.low. memory.high, which throttles even on an idle host, is only reset: earlier versions set it on containers
+ * that may still be running. */
+static int add_memory_v2(struct limits_builder *b, const char *hard, const char *soft, struct swap_limit limit,
+                         struct error *err)
 {
     static const struct cgroup_file hard_limit[2] = {[1] = {"memory.max", "max"}},
                                     soft_limit[2] = {[1] = {"memory.low", "0"}},
@@ -131,7 +143,9 @@ static int add_memory_v2(struct limits_builder *b, const char *hard, const char 
     if (add_value(b, "limits.memory", hard_limit, hard, err) || add_value(b, "limits.memory", soft_limit, soft, err) ||
         add_value(b, "limits.memory", throttle, NULL, err))
         return err->code;
-    bool no_swap = (hard && has_file(b, swap[1].file)) || (!swapping && access("/proc/swaps", F_OK) == 0);
+    if (limit.bytes > 0)
+        return add_value(b, "limits.memory.swap", swap, format_number(b, limit.bytes), err);
+    bool no_swap = (hard && has_file(b, swap[1].file)) || (!limit.allowed && access("/proc/swaps", F_OK) == 0);
     return add_value(b, "limits.memory.swap", swap, no_swap ? "0" : NULL, err);
 }
 
@@ -142,26 +156,26 @@ static int add_memory(struct limits_builder *b, struct error *err)
     const char *priority = config__get(b->spec, "limits.memory.swap.priority"), *value = NULL, *swappiness_value = NULL;
     struct sysinfo info;
     int64_t bytes, level = key_integer(&instance_keys, "limits.memory.swap.priority", NULL);
-    bool swapping = key_bool(&instance_keys, "limits.memory.swap", NULL),
-         is_soft = str_eq(config__get(b->spec, "limits.memory.enforce"), "soft");
+    struct swap_limit swap;
+    bool is_soft = str_eq(config__get(b->spec, "limits.memory.enforce"), "soft");
     if (limit && (sysinfo(&info) || memory_limit_parse(limit, (int64_t)info.totalram * info.mem_unit, &bytes)))
         return invalid_value("limits.memory", limit, err);
-    if (may_swap && parse_bool(may_swap, &swapping))
+    if (swap_limit_parse(may_swap, &swap))
         return invalid_value("limits.memory.swap", may_swap, err);
     if (priority && parse_i64(priority, 0, PRIORITY_MAX, &level))
         return invalid_value("limits.memory.swap.priority", priority, err);
     value = limit ? format_number(b, bytes) : NULL;
     const char *hard = is_soft ? NULL : value, *soft = is_soft ? value : NULL;
     if (b->groups->v2) /* cgroup v2 has no swappiness, so the priority has no effect there, as in LXD */
-        return add_memory_v2(b, hard, soft, swapping, err);
-    if (!swapping)
+        return add_memory_v2(b, hard, soft, swap, err);
+    if (!swap.allowed)
         swappiness_value = "0";
     else if (level != PRIORITY_MAX) /* a lower priority swaps the memory out sooner */
         swappiness_value = format_number(b, SWAPPINESS_DEFAULT + PRIORITY_MAX - level);
-    if (add_memory_v1(b, hard, soft, err))
+    if (add_memory_v1(b, hard, soft, swap.bytes, err))
         return err->code;
-    return add_value(b, swapping ? "limits.memory.swap.priority" : "limits.memory.swap", swappiness, swappiness_value,
-                     err);
+    return add_value(b, swap.allowed ? "limits.memory.swap.priority" : "limits.memory.swap", swappiness,
+                     swappiness_value, err);
 }
 
 /* Lists `count` of the CPUs in `set`. A hash of the container's name selects the first one. */
@@ -185,12 +199,12 @@ static char *pick_cpus(const struct limits_builder *b, const cpu_set_t *set, int
 }
 
 /* Returns the first CPU of a validated list such as "0-3,5" that the host lacks, or -1. */
-static long missing_cpu(const char *list, const cpu_set_t *set)
+static long missing_cpu(const char *list, const char *online)
 {
     for (char *end; *list; list = *end ? end + 1 : end) {
         long first = strtol(list, &end, 10), last = *end == '-' ? strtol(end + 1, &end, 10) : first;
         for (long cpu = first; cpu <= last; cpu++)
-            if (cpu >= CPU_SETSIZE || !CPU_ISSET((size_t)cpu, set))
+            if (cpu >= CPU_SETSIZE || !sysfs_listed(online, cpu))
                 return cpu;
     }
     return -1;
@@ -205,9 +219,12 @@ static int add_cpus(struct limits_builder *b, struct error *err)
         return error_set(err, STATUS_INTERNAL, "Failed to list the host's CPUs");
     if (limit && cpu_limit_parse(limit, &count, err))
         return err->code;
-    if (limit && count == 0 && missing_cpu(limit, &set) >= 0)
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot apply limits.cpu: this host has no CPU %ld",
-                         missing_cpu(limit, &set));
+    /* This includes the isolated CPUs, which the daemon may not use. */
+    char *online = limit && count == 0 ? sysfs_text("", "/sys/devices/system/cpu/online") : NULL;
+    const long missing = online != NULL ? missing_cpu(limit, online) : -1;
+    free(online);
+    if (missing >= 0)
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot apply limits.cpu: this host has no CPU %ld", missing);
     if (count > 0)
         list = count < CPU_COUNT(&set) ? pick_cpus(b, &set, count) : NULL;
     const char *all = pick_cpus(b, &set, CPU_COUNT(&set));

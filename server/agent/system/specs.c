@@ -25,15 +25,24 @@ bool config__bool(const InstanceSpec *spec, const char *key)
 struct device *config__devices(const InstanceSpec *spec, struct arena *arena, size_t *count)
 {
     struct device *devices = arena_alloc(arena, (spec->n_devices + 1) * sizeof(*devices));
-    *count = spec->n_devices;
+    *count = 0;
     for (size_t i = 0; i < spec->n_devices; i++) {
         const Covey__V1__Device *from = spec->devices[i]->value;
         struct device_option *options = arena_alloc(arena, (from->n_options + 1) * sizeof(*options));
         for (size_t k = 0; k < from->n_options; k++)
             options[k] = (struct device_option){from->options[k]->key, from->options[k]->value};
-        devices[i] = (struct device){spec->devices[i]->key, options, from->n_options};
+        const struct device device = {spec->devices[i]->key, options, from->n_options};
+        if (!config__is_detached(&device) || str_eq(device_get(&device, "type"), "nic"))
+            devices[(*count)++] = device;
     }
     return devices;
+}
+
+bool config__is_detached(const struct device *device)
+{
+    const char *text = device_get(device, "attached");
+    bool attached = true;
+    return text != NULL && parse_bool(text, &attached) == 0 && !attached;
 }
 
 const char *pools__key(const PoolSpec *pool, const char *key)

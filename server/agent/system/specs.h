@@ -24,8 +24,10 @@ struct volatile_key {
 /* Returns the value of an instance's configuration key, or NULL if it is absent or empty. */
 const char *config__get(const InstanceSpec *spec, const char *key);
 bool config__bool(const InstanceSpec *spec, const char *key);
-/* Returns the instance's devices in the form that server/model uses. */
+/* Returns the instance's devices in the form that server/model uses. Those with attached=false are left out, except
+ * NICs, which keep their names and PCI ports. */
 struct device *config__devices(const InstanceSpec *spec, struct arena *arena, size_t *count);
+bool config__is_detached(const struct device *device);
 /* Returns the value of a pool's configuration key, or NULL if it is absent or empty. */
 const char *pools__key(const PoolSpec *pool, const char *key);
 /* Whether `name` is safe as one component of a path: letters, digits, "-", "_" and ".". */

@@ -40,6 +40,11 @@ enum quota quota_of(const char *key)
     return quota;
 }
 
+const char *quota_pool_of(const char *key)
+{
+    return str_prefix(key, QUOTA_POOL_PREFIX) ? key + strlen(QUOTA_POOL_PREFIX) : NULL;
+}
+
 int quota_parse(enum quota quota, const char *value, int64_t *out)
 {
     return quota == QUOTA_MEMORY || quota == QUOTA_DISK ? size_parse(value, out) : parse_i64(value, 0, UINT32_MAX, out);
@@ -56,7 +61,31 @@ int quota_limit(struct sql *sql, int64_t project, enum quota quota, int64_t *lim
     return sql_done(s, err);
 }
 
+int quota_limits_pool(struct sql *sql, int64_t project, int64_t pool, bool *limited, struct error *err)
+{
+    int64_t count = 0;
+    const int status =
+        sql_get_int(sql, &count, err,
+                    "SELECT count(*) FROM projects_config WHERE project_id = ?1 AND (key = 'limits.disk'"
+                    " OR key = (SELECT '" QUOTA_POOL_PREFIX "' || name FROM storage_pools WHERE id = ?2))",
+                    "ii", project, pool);
+    *limited = count > 0;
+    return status;
+}
+
 /* ---- usage ---- */
+
+struct limit {
+    enum quota quota;
+    const char *pool;       /* of a QUOTA_DISK; NULL means all */
+    const char *key, *text; /* as the user wrote them */
+    int64_t amount;
+};
+
+static bool covers_pool(const struct limit *limit, const char *pool)
+{
+    return limit->pool == NULL || str_eq(limit->pool, pool);
+}
 
 static char *project_name(struct sql *sql, int64_t project)
 {
@@ -85,7 +114,8 @@ static int count_objects(struct sql *sql, int64_t project, enum quota quota, int
                              "ii", project, exempt_type(quota));
 }
 
-/* Each query returns rows of an object's name and its limit, which is NULL if it has none. */
+/* Each query returns rows of an object's name and its limit, which is NULL if it has none. Those of disks add
+ * the pool. */
 static const char settings_query[] =
     "SELECT i.name, coalesce((SELECT value FROM instances_config WHERE instance_id = i.id AND key = ?2),"
     " (SELECT c.value FROM instances_profiles p JOIN profiles_config c ON c.profile_id = p.profile_id AND c.key = ?2"
@@ -103,8 +133,8 @@ static const char root_disks_query[] =
     " FROM instances i JOIN instances_profiles p ON p.instance_id = i.id JOIN profiles_devices d"
     " ON d.profile_id = p.profile_id WHERE i.project_id = ?1 AND " COUNTS "),"
     " counting AS (SELECT instance_name, device, own, max(place) FROM every GROUP BY instance, name)"
-    " SELECT instance_name, " OPTION("size") " FROM counting WHERE " OPTION("path") " = '/' AND " OPTION(
-        "type") " = 'disk' ORDER BY instance_name";
+    " SELECT instance_name, " OPTION("size") ", " OPTION("pool") " FROM counting WHERE " OPTION(
+        "path") " = '/' AND " OPTION("type") " = 'disk' ORDER BY instance_name";
 
 /* Joins the devices `d` of a table's objects that name the volume `v` in the pool `o`. */
 #define NAMING(table, reference)                                                                                       \
@@ -182,14 +212,18 @@ static bool is_amount(enum quota quota, const char *value)
     return value != NULL && quota_parse(quota, value, &amount) == 0;
 }
 
-static int sum_limits(struct sql *sql, int64_t project, const char *query, enum quota quota, enum required required,
-                      int64_t *used, struct error *err)
+static int sum_limits(struct sql *sql, int64_t project, const char *query, const struct limit *limit,
+                      enum required required, int64_t *used, struct error *err)
 {
+    const enum quota quota = limit->quota;
     int status = STATUS_OK;
     struct sql_stmt *s = query == settings_query
                              ? sql_query(sql, query, "isi", project, names[quota], exempt_type(quota))
                              : sql_query(sql, query, "i", project);
     while (status == STATUS_OK && sql_next(s)) {
+        if (quota == QUOTA_DISK && !covers_pool(limit, sql_text(s, 2))) {
+            continue;
+        }
         const char *value = sql_null(s, 1) ? NULL : sql_text(s, 1);
         const int64_t amount = amount_of(quota, value);
         *used = add_saturated(*used, amount);
@@ -204,7 +238,7 @@ static int sum_limits(struct sql *sql, int64_t project, const char *query, enum 
     return sql_done(s, err);
 }
 
-static int add_saved_states(struct sql *sql, int64_t project, int64_t *used, struct error *err)
+static int add_saved_states(struct sql *sql, int64_t project, const char *pool, int64_t *used, struct error *err)
 {
     enum { SAVED_STATES_STEP = 33 }; /* storage/schema/033_machine_state.sql */
     bool known = false;
@@ -212,40 +246,51 @@ static int add_saved_states(struct sql *sql, int64_t project, int64_t *used, str
     if (db_schema_has(sql, SAVED_STATES_STEP, &known, err) != STATUS_OK ||
         (known && sql_get_int(sql, &bytes, err,
                               "SELECT coalesce(sum(s.bytes), 0) FROM saved_states s JOIN instances i"
-                              " ON i.id = s.instance_id WHERE i.project_id = ?1 AND " COUNTS,
-                              "i", project) != STATUS_OK)) {
+                              " ON i.id = s.instance_id WHERE i.project_id = ?1 AND (?2 = '' OR i.storage_pool_id ="
+                              " (SELECT id FROM storage_pools WHERE name = ?2)) AND " COUNTS,
+                              "is", project, pool != NULL ? pool : "") != STATUS_OK)) {
         return (int)err->code;
     }
     *used = add_saturated(*used, bytes);
     return STATUS_OK;
 }
 
-static int total_of(struct sql *sql, int64_t project, enum quota quota, enum required required, int64_t *used,
+static int total_of(struct sql *sql, int64_t project, const struct limit *limit, enum required required, int64_t *used,
                     struct error *err)
 {
+    const enum quota quota = limit->quota;
     *used = 0;
     if (quota < QUOTA_CPU) {
         return count_objects(sql, project, quota, used, err);
     }
     if (quota != QUOTA_DISK) {
-        return sum_limits(sql, project, settings_query, quota, required, used, err);
+        return sum_limits(sql, project, settings_query, limit, required, used, err);
     }
-    if (sum_limits(sql, project, volumes_query, quota, required, used, err) != STATUS_OK ||
-        add_saved_states(sql, project, used, err) != STATUS_OK) {
+    if (sum_limits(sql, project, volumes_query, limit, required, used, err) != STATUS_OK ||
+        add_saved_states(sql, project, limit->pool, used, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return sum_limits(sql, project, root_disks_query, quota, required, used, err);
+    return sum_limits(sql, project, root_disks_query, limit, required, used, err);
 }
 
 int quota_used(struct sql *sql, int64_t project, enum quota quota, bool complete, int64_t *used, struct error *err)
 {
-    return total_of(sql, project, quota, complete ? REQUIRE_LIMIT : REQUIRE_NOTHING, used, err);
+    return total_of(sql, project, &(struct limit){.quota = quota}, complete ? REQUIRE_LIMIT : REQUIRE_NOTHING, used,
+                    err);
+}
+
+int quota_used_in_pool(struct sql *sql, int64_t project, const char *pool, bool complete, int64_t *used,
+                       struct error *err)
+{
+    const struct limit limit = {.quota = QUOTA_DISK, .pool = pool};
+    return total_of(sql, project, &limit, complete ? REQUIRE_LIMIT : REQUIRE_NOTHING, used, err);
 }
 
 /* ---- changes ---- */
 
-static int refuse_exceeded(struct sql *sql, int64_t project, enum quota quota, const char *limit, struct error *err)
+static int refuse_exceeded(struct sql *sql, int64_t project, const struct limit *limit, struct error *err)
 {
+    const enum quota quota = limit->quota;
     char *in = project_name(sql, project);
     if (quota == QUOTA_INSTANCES) {
         error_because(err, CAUSE_PROJECT_LIMIT, STATUS_FAILED_PRECONDITION,
@@ -257,17 +302,13 @@ static int refuse_exceeded(struct sql *sql, int64_t project, enum quota quota, c
                       in);
     } else {
         error_because(err, CAUSE_PROJECT_LIMIT, STATUS_FAILED_PRECONDITION,
-                      "Reached maximum aggregate value \"%s\" for \"%s\" in project \"%s\"", limit, names[quota], in);
+                      "Reached maximum aggregate value \"%s\" for \"%s\" in project \"%s\"", limit->text, limit->key,
+                      in);
     }
     free(in);
     return (int)err->code;
 }
 
-struct limit {
-    enum quota quota;
-    const char *text; /* as the user wrote it */
-    int64_t amount;
-};
 typedef int limit_fn(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err);
 
 /* Calls `check` for each limit that the project sets on instances and volumes, until one fails. */
@@ -279,7 +320,8 @@ static int each_limit(struct sql *sql, int64_t project, limit_fn *check, const v
         sql, "SELECT key, value FROM projects_config WHERE project_id = ?1 AND key LIKE 'limits.%' ORDER BY key", "i",
         project);
     while (status == STATUS_OK && sql_next(s)) {
-        struct limit limit = {.quota = quota_of(sql_text(s, 0)), .text = sql_text(s, 1)};
+        struct limit limit = {.pool = quota_pool_of(sql_text(s, 0)), .key = sql_text(s, 0), .text = sql_text(s, 1)};
+        limit.quota = limit.pool != NULL ? QUOTA_DISK : quota_of(limit.key);
         if (limit.quota == QUOTAS || limit.quota == QUOTA_NETWORKS ||
             quota_parse(limit.quota, limit.text, &limit.amount) != 0) {
             continue;
@@ -326,7 +368,7 @@ static int check_beside_images(struct sql *sql, int64_t project, const struct li
         return STATUS_OK;
     }
     struct error refusal = ERROR_INIT;
-    refuse_exceeded(sql, project, limit->quota, limit->text, &refusal);
+    refuse_exceeded(sql, project, limit, &refusal);
     return error_set(err, refusal.code, "%.900s, including %lld bytes of images", refusal.text, (long long)images);
 }
 
@@ -334,13 +376,15 @@ static int check_beside_images(struct sql *sql, int64_t project, const struct li
 static int check_total(struct sql *sql, int64_t project, const struct limit *limit, int64_t growth, struct error *err)
 {
     int64_t used = 0;
-    if (quota_used(sql, project, limit->quota, false, &used, err) != STATUS_OK) {
+    if (total_of(sql, project, limit, REQUIRE_NOTHING, &used, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (add_saturated(used, growth) > limit->amount) {
-        return refuse_exceeded(sql, project, limit->quota, limit->text, err);
+        return refuse_exceeded(sql, project, limit, err);
     }
-    return limit->quota == QUOTA_DISK ? check_beside_images(sql, project, limit, used + growth, err) : STATUS_OK;
+    return limit->quota == QUOTA_DISK && limit->pool == NULL
+               ? check_beside_images(sql, project, limit, used + growth, err)
+               : STATUS_OK;
 }
 
 /* Returns an instance's value for a quota. For the quotas that count instances, every instance counts. */
@@ -357,6 +401,24 @@ static const char *instance_value(const struct spec *expanded, enum quota quota)
     }
     const struct device_settings *root = root_device(&expanded->devices);
     return root != NULL ? settings_get(&root->options, "size") : NULL;
+}
+
+static bool counts_instance(const struct limit *limit, const struct spec *expanded)
+{
+    if (expanded == NULL || limit->pool == NULL) {
+        return expanded != NULL;
+    }
+    const struct device_settings *root = root_device(&expanded->devices);
+    return root != NULL && covers_pool(limit, settings_get(&root->options, "pool"));
+}
+
+/* A limit of 0 excludes the pool, so the error does not ask for a size. */
+static int refuse_without_size(struct sql *sql, int64_t project, const struct limit *limit, bool volume,
+                               const char *name, const char *value, struct error *err)
+{
+    return limit->pool != NULL && limit->amount == 0
+               ? refuse_exceeded(sql, project, limit, err)
+               : refuse_unlimited(sql, project, volume, limit->quota, name, value, err);
 }
 
 struct claims {
@@ -379,14 +441,14 @@ static bool attaches_volume(const struct spec *expanded, const char *pool, const
 }
 
 /* Adds the sizes of the volumes that a failover has left, and that begin to count because a claim attaches them. */
-static int add_left_volumes(struct sql *sql, int64_t project, const struct claims *claims, int64_t *claimed,
-                            struct error *err)
+static int add_left_volumes(struct sql *sql, int64_t project, const struct limit *limit, const struct claims *claims,
+                            int64_t *claimed, struct error *err)
 {
     struct sql_stmt *s = sql_query(sql, left_volumes_query, "i", project);
     while (sql_next(s)) {
         const char *name = sql_text(s, 0), *pool = sql_text(s, 2);
         bool attached = false;
-        for (size_t i = 0; i < claims->count && !attached; i++) {
+        for (size_t i = 0; i < claims->count && !attached && covers_pool(limit, pool); i++) {
             attached = attaches_volume(claims->items[i].after, pool, name) &&
                        !attaches_volume(claims->items[i].before, pool, name);
         }
@@ -400,7 +462,7 @@ static int check_lent_volumes(struct sql *sql, int64_t project, const struct lim
                               struct error *err)
 {
     int64_t claimed = 0;
-    if (limit->quota == QUOTA_DISK && add_left_volumes(sql, project, ud, &claimed, err) != STATUS_OK) {
+    if (limit->quota == QUOTA_DISK && add_left_volumes(sql, project, limit, ud, &claimed, err) != STATUS_OK) {
         return (int)err->code;
     }
     return claimed > 0 ? check_total(sql, project, limit, claimed, err) : STATUS_OK;
@@ -418,18 +480,20 @@ static int check_claims(struct sql *sql, int64_t project, const struct limit *li
     int64_t released = 0, claimed = 0;
     for (size_t i = 0; i < claims->count; i++) {
         const struct quota_claim *claim = &claims->items[i];
-        const char *before = instance_value(claim->before, quota), *after = instance_value(claim->after, quota);
-        if (claim->type == exempt_type(quota) || (claim->before != NULL && str_eq(before, after))) {
+        const bool counted = counts_instance(limit, claim->before), counts = counts_instance(limit, claim->after);
+        const char *before = counted ? instance_value(claim->before, quota) : NULL;
+        const char *after = counts ? instance_value(claim->after, quota) : NULL;
+        if (claim->type == exempt_type(quota) || (counted == counts && str_eq(before, after))) {
             continue;
         }
-        if (amount_of(quota, after) == 0 && !is_accepted_zero(claim, quota, after)) {
-            return refuse_unlimited(sql, project, false, quota, claim->name, after, err);
+        if (counts && amount_of(quota, after) == 0 && !is_accepted_zero(claim, quota, after)) {
+            return refuse_without_size(sql, project, limit, false, claim->name, after, err);
         }
         released = add_saturated(released, amount_of(quota, before));
         claimed = add_saturated(claimed, amount_of(quota, after));
     }
     if (quota == QUOTA_DISK && claims->with_volumes &&
-        add_left_volumes(sql, project, claims, &claimed, err) != STATUS_OK) {
+        add_left_volumes(sql, project, limit, claims, &claimed, err) != STATUS_OK) {
         return (int)err->code;
     }
     return claimed > released ? check_total(sql, project, limit, claimed - released, err) : STATUS_OK;
@@ -450,15 +514,36 @@ int quota_admit(struct sql *sql, int64_t project, const struct quota_claim *clai
     return each_limit(sql, project, check_claims, &all, change, err);
 }
 
-static int check_state(struct sql *sql, int64_t project, const struct limit *limit, const void *bytes,
-                       struct error *err)
+/* Whether the limit counts the disk space in the pool with this row ID; 0 is no pool. */
+static int counts_pool(struct sql *sql, const struct limit *limit, int64_t pool, bool *counts, struct error *err)
 {
-    return limit->quota == QUOTA_DISK ? check_total(sql, project, limit, *(const int64_t *)bytes, err) : STATUS_OK;
+    int64_t found = pool;
+    if (limit->pool != NULL &&
+        sql_get_int(sql, &found, err, "SELECT coalesce(max(id), 0) FROM storage_pools WHERE name = ?1", "s",
+                    limit->pool) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *counts = limit->quota == QUOTA_DISK && pool != 0 && found == pool;
+    return STATUS_OK;
 }
 
-int quota_admit_state(struct sql *sql, int64_t project, int64_t bytes, struct error *err)
+struct state_claim {
+    int64_t pool, bytes;
+};
+
+static int check_state(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
 {
-    return each_limit(sql, project, check_state, &bytes, "saved state", err);
+    const struct state_claim *claim = ud;
+    bool counts = limit->quota == QUOTA_DISK;
+    if (limit->pool != NULL && counts_pool(sql, limit, claim->pool, &counts, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return counts ? check_total(sql, project, limit, claim->bytes, err) : STATUS_OK;
+}
+
+int quota_admit_state(struct sql *sql, int64_t project, int64_t pool, int64_t bytes, struct error *err)
+{
+    return each_limit(sql, project, check_state, &(struct state_claim){pool, bytes}, "saved state", err);
 }
 
 static int check_instance_limit(struct sql *sql, int64_t project, const struct limit *limit, const void *ud,
@@ -466,7 +551,8 @@ static int check_instance_limit(struct sql *sql, int64_t project, const struct l
 {
     const struct quota_claim *claim = ud;
     const char *value = instance_value(claim->after, limit->quota);
-    if (claim->type != exempt_type(limit->quota) && amount_of(limit->quota, value) == 0) {
+    if (claim->type != exempt_type(limit->quota) && counts_instance(limit, claim->after) &&
+        amount_of(limit->quota, value) == 0) {
         return refuse_unlimited(sql, project, false, limit->quota, claim->name, value, err);
     }
     return STATUS_OK;
@@ -479,41 +565,41 @@ int quota_check_instance_limits(struct sql *sql, int64_t project, const char *na
     return each_limit(sql, project, check_instance_limit, &claim, NULL, err);
 }
 
-struct volume_claim {
-    const char *name, *before, *after;
-};
-
 static int check_volume(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
 {
-    const struct volume_claim *claim = ud;
-    if (limit->quota != QUOTA_DISK) {
+    const struct quota_volume_claim *claim = ud;
+    bool counted = false, counts = false;
+    if (counts_pool(sql, limit, claim->pool_before, &counted, err) != STATUS_OK ||
+        counts_pool(sql, limit, claim->pool_after, &counts, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!counts || (counted && str_eq(claim->size_before, claim->size_after))) {
         return STATUS_OK;
     }
-    const int64_t size = amount_of(QUOTA_DISK, claim->after);
+    const int64_t size = amount_of(QUOTA_DISK, claim->size_after);
     if (size == 0) {
-        return refuse_unlimited(sql, project, true, QUOTA_DISK, claim->name, claim->after, err);
+        return refuse_without_size(sql, project, limit, true, claim->name, claim->size_after, err);
     }
-    const int64_t growth = size - amount_of(QUOTA_DISK, claim->before);
+    const int64_t growth = size - (counted ? amount_of(QUOTA_DISK, claim->size_before) : 0);
     return growth > 0 ? check_total(sql, project, limit, growth, err) : STATUS_OK;
 }
 
-int quota_check_volume(struct sql *sql, int64_t project, const char *name, bool is_new, const char *size_before,
-                       const char *size_after, struct error *err)
+int quota_check_volume(struct sql *sql, int64_t project, const struct quota_volume_claim *claim, struct error *err)
 {
-    if (!is_new && str_eq(size_before, size_after)) {
+    if (claim->pool_before == claim->pool_after && str_eq(claim->size_before, claim->size_after)) {
         return STATUS_OK;
     }
-    const struct volume_claim claim = {name, is_new ? NULL : size_before, size_after};
-    return each_limit(sql, project, check_volume, &claim, is_new ? "volume creation" : "volume update", err);
+    return each_limit(sql, project, check_volume, claim, claim->pool_before == 0 ? "volume creation" : "volume update",
+                      err);
 }
 
 static int check_stored(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
 {
     int64_t used = 0;
-    if (total_of(sql, project, limit->quota, REQUIRE_AMOUNT, &used, err) != STATUS_OK) {
+    if (total_of(sql, project, limit, REQUIRE_AMOUNT, &used, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return used > limit->amount ? refuse_exceeded(sql, project, limit->quota, limit->text, err) : STATUS_OK;
+    return used > limit->amount ? refuse_exceeded(sql, project, limit, err) : STATUS_OK;
 }
 
 int quota_check(struct sql *sql, int64_t project, const char *change, struct error *err)

@@ -28,12 +28,20 @@ enum { QUOTA_NONE = -1 }; /* no limit */
 /* Convert between a quota and its key, such as "limits.cpu". quota_of() returns QUOTAS for any other key. */
 const char *quota_key(enum quota quota);
 enum quota quota_of(const char *key);
+/* limits.disk.pool.POOL is a QUOTA_DISK for one pool. Returns POOL, or NULL for any other key. */
+#define QUOTA_POOL_PREFIX "limits.disk.pool."
+const char *quota_pool_of(const char *key);
 /* Parses the value of such a key. Returns -1 if it is invalid. */
 int quota_parse(enum quota quota, const char *value, int64_t *out);
 int quota_limit(struct sql *sql, int64_t project, enum quota quota, int64_t *limit, struct error *err);
 /* With `complete`, an instance or volume without a limit (or with 0) is an INVALID_ARGUMENT error that names it.
  * Otherwise such objects count as 0. */
 int quota_used(struct sql *sql, int64_t project, enum quota quota, bool complete, int64_t *used, struct error *err);
+/* The same for the disk space in one pool. */
+int quota_used_in_pool(struct sql *sql, int64_t project, const char *pool, bool complete, int64_t *used,
+                       struct error *err);
+/* Whether limits.disk or the pool's own limit applies to the project's volumes in this pool. */
+int quota_limits_pool(struct sql *sql, int64_t project, int64_t pool, bool *limited, struct error *err);
 
 /* One instance that enters a project or changes in it. The settings are expanded. */
 struct quota_claim {
@@ -48,11 +56,15 @@ struct quota_claim {
  * "instance update", goes into the error and may be NULL. */
 int quota_admit(struct sql *sql, int64_t project, const struct quota_claim *claims, size_t count, const char *change,
                 struct error *err);
-/* The same for one custom volume, also before its rows change. Sizes are NULL when they are not set. */
-int quota_check_volume(struct sql *sql, int64_t project, const char *name, bool is_new, const char *size_before,
-                       const char *size_after, struct error *err);
-/* The same for the saved state of a virtual machine. */
-int quota_admit_state(struct sql *sql, int64_t project, int64_t bytes, struct error *err);
+/* The same for one custom volume, also before its rows change. */
+struct quota_volume_claim {
+    const char *name;
+    int64_t pool_before, pool_after;      /* row IDs; `pool_before` is 0 if the project does not count the volume yet */
+    const char *size_before, *size_after; /* NULL when they are not set */
+};
+int quota_check_volume(struct sql *sql, int64_t project, const struct quota_volume_claim *claim, struct error *err);
+/* The same for the saved state of a virtual machine, whose root disk is in `pool`. */
+int quota_admit_state(struct sql *sql, int64_t project, int64_t pool, int64_t bytes, struct error *err);
 /* Checks that every total of the project is within its limit. Runs after a change, in its transaction. */
 int quota_check(struct sql *sql, int64_t project, const char *change, struct error *err);
 /* INVALID_ARGUMENT when the instance lacks a limit that its project requires. Totals are not compared. */

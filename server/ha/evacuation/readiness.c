@@ -5,6 +5,7 @@
 #include "server/cluster/failover_mark.h"
 #include "server/cluster/members.h"
 #include "server/services/ceph/ceph.h"
+#include "server/services/instances/policy/start_protection.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/networks/addresses/backends.h"
 #include "server/services/networks/addresses/failover_addresses.h"
@@ -112,7 +113,8 @@ static int inspect_stopped(struct sql *sql, struct inspection *in, int64_t id, s
     if (!str_empty(power.error)) {
         const char *text = arena_printf(in->arena, "should run, but does not: %s", power.error);
         add_obstacle(in, "", describe_instance(instance, text, in->arena));
-    } else if (power_should_run(power.state) && config_flag(&instance->expanded.config, "boot.autostart", true)) {
+    } else if (power_should_run(power.state) && config_flag(&instance->expanded.config, "boot.autostart", true) &&
+               !start_protection_is_on(&instance->expanded.config)) {
         add_obstacle(in, "", describe_instance(instance, "does not run yet", in->arena));
     }
     return STATUS_OK;

@@ -102,7 +102,7 @@ static int read_without_followers(struct sql *sql, void *ud, struct error *err)
 int held_without_followers(struct held *held, struct spec *out, struct error *err)
 {
     *out = held->instance->expanded;
-    if (!volumes_may_follow(held->instance->type, &out->config)) {
+    if (!volumes_may_follow(held->instance->type, out)) {
         return STATUS_OK;
     }
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_without_followers, &(struct reduction){held, out}, NULL, err);

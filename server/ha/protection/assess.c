@@ -191,8 +191,12 @@ static void find_replica_gap(struct protection *out, const struct volume *volume
         }
     }
     const struct instance *instance = out->instance;
-    const bool may_follow = volume->block ? volumes_may_follow(instance->type, &instance->expanded.config)
-                                          : config_flag(&instance->expanded.config, VOLUMES_FOLLOW, false) != 0;
+    bool may_follow = volume->block ? volumes_all_disks_follow(instance->type, &instance->expanded.config)
+                                    : config_flag(&instance->expanded.config, VOLUMES_FOLLOW, false) != 0;
+    for (size_t i = 0; i < instance->expanded.devices.count && !may_follow; i++) {
+        const struct device_settings *device = &instance->expanded.devices.items[i];
+        may_follow = volume_is_dependent(device) && str_eq(volume_of_device(device, arena), volume->name);
+    }
     const char *text =
         arena_printf(arena, "The volume %s/%s is not replicated, because %s.%s", volume->pool, volume->name,
                      may_follow ? "another instance attaches it too" : VOLUMES_FOLLOW " is not true",

@@ -2,6 +2,7 @@
  * their own, and may wait for the client and for the disk. */
 #include "backups.h"
 
+#include "covey/v1/backup_target.pb-c.h"
 #include "proto/core/hint.h"
 #include "server/agent/images/archive_extension.h"
 #include "server/agent/transfer/backup_files.h"
@@ -200,14 +201,14 @@ static int measure_upload(const char *file, int64_t *bytes, struct error *err)
     return *bytes > 0 ? STATUS_OK : error_invalid(err, "data", "The ISO file is empty");
 }
 
-/* An older member would ignore the description of the disks. */
-static int check_members_convert(struct error *err)
+/* An older member would ignore the description of the disks, or the overrides. */
+static int check_members(int64_t level, const char *what, struct error *err)
 {
     const struct view *view = view_get();
-    const bool mixed = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_3;
+    const bool mixed = view->message->n_members > 1 && view->message->api_extensions < level;
     view_unref(view);
     return mixed ? error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                                 "Cannot import disks until all members are upgraded")
+                                 "Cannot import %s until all members are upgraded", what)
                  : STATUS_OK;
 }
 
@@ -234,13 +235,51 @@ static int describe_upload(const ProtobufCMessage *request, struct arena *arena,
         return (int)err->code;
     }
     if (restore->foreign != NULL) {
-        return check_members_convert(err);
+        return restore->foreign->proxmox ? check_members(COVEY_API_0_4, "backups of Proxmox VE", err)
+                                         : check_members(COVEY_API_0_3, "disks", err);
     }
     *err = as_backup;
     return !may_be_disk ? (int)err->code
            : is_volume  ? error_hint(err, "for a raw disk without a partition table, add --type=disk")
                         : error_hint(err, "the file is no OVA or disk either; import a raw disk without a partition "
                                            "table with \"covey storage volume import --type=disk\"");
+}
+
+/* Returns NULL if the request changes nothing. */
+static Covey__V1__ImportOverrides *overrides_of(const ProtobufCMessage *request)
+{
+    Covey__V1__ImportOverrides *found = NULL;
+    if (request->descriptor == &covey__v1__import_instance_request__descriptor) {
+        found = ((const Covey__V1__ImportInstanceRequest *)request)->overrides;
+    } else if (request->descriptor == &covey__v1__import_stored_backup_request__descriptor) {
+        found = ((const Covey__V1__ImportStoredBackupRequest *)request)->overrides;
+    }
+    return found != NULL && found->n_config + found->n_devices > 0 ? found : NULL;
+}
+
+static int check_overrides(const char *method, const ProtobufCMessage *request, struct error *err)
+{
+    if (overrides_of(request) == NULL) {
+        return STATUS_OK;
+    }
+    return str_eq(method, "RestoreInstance")
+               ? check_members(COVEY_API_0_4, "with other configuration or devices", err)
+               : error_invalid(err, "overrides", "overrides: a volume has no instance configuration or devices");
+}
+
+/* Clients of LXD also choose the pool with the option of the root disk. */
+static const char *requested_pool(const ProtobufCMessage *request)
+{
+    const Covey__V1__ImportOverrides *overrides = overrides_of(request);
+    const char *pool = codec_get_string(request, "pool");
+    for (size_t i = 0; overrides != NULL && i < overrides->n_devices && str_empty(pool); i++) {
+        const Covey__V1__Device *root =
+            str_eq(overrides->devices[i]->key, "root") ? overrides->devices[i]->value : NULL;
+        for (size_t k = 0; root != NULL && k < root->n_options; k++) {
+            pool = str_eq(root->options[k]->key, "pool") ? root->options[k]->value : pool;
+        }
+    }
+    return pool;
 }
 
 /* The upload is complete: asks the leader to create the instance or volume. */
@@ -251,6 +290,10 @@ static int request_restore(struct rpc_call *call, const char *method, const Prot
     json_t *index = NULL;
     ProtobufCMessage *answer = NULL;
     restore.file = (char *)file;
+    restore.overrides = overrides_of(request);
+    if (check_overrides(method, request, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     int status = describe_upload(request, rpc_arena(call), &restore, &index, err);
     if (status != STATUS_OK) {
         return status;
@@ -260,7 +303,7 @@ static int request_restore(struct rpc_call *call, const char *method, const Prot
     restore.project = (char *)project_or_default(codec_get_string(request, "project"));
     restore.member = daemon_id(the_daemon);
     restore.targeted = !str_empty(codec_get_string(request, "target"));
-    restore.pool = (char *)codec_get_string(request, "pool");
+    restore.pool = (char *)requested_pool(request);
     restore.name = (char *)codec_get_string(request, "name");
     restore.index = index != NULL ? json_dumps(index, JSON_COMPACT) : xstrdup("");
     json_decref(index);
@@ -284,7 +327,8 @@ static int import_file(struct rpc_call *call, const char *method, Covey__V1__Ope
 {
     ProtobufCMessage *first = NULL;
     struct host_backup_upload upload;
-    if (rpc_recv(call, &first, rpc_arena(call), err) != STATUS_OK || check_import_type(first, err) != STATUS_OK) {
+    if (rpc_recv(call, &first, rpc_arena(call), err) != STATUS_OK || check_import_type(first, err) != STATUS_OK ||
+        check_overrides(method, first, err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = host_backup_begin(the_daemon->host, &upload, err);

@@ -252,7 +252,8 @@ int backup_check_foreign(const Covey__Internal__V1__ForeignMachine *machine, str
 {
     bool valid = machine->n_drives > 0;
     for (size_t i = 0; i < machine->n_drives; i++) {
-        valid = valid && machine->drives[i]->disk != NULL && machine->drives[i]->disk->bytes > 0;
+        valid = valid && machine->drives[i]->disk != NULL &&
+                machine->drives[i]->disk->bytes >= (machine->container ? 0 : 1);
     }
     return valid ? STATUS_OK
                  : error_set(err, STATUS_INVALID_ARGUMENT, "foreign.drives: each one needs a disk with a size");
@@ -290,6 +291,7 @@ int restore_instance(struct rpc_call *call, const Covey__Internal__V1__RestoreIn
     from->file = request->file;
     from->member = request->member;
     from->targeted = request->targeted;
+    from->overrides = request->overrides;
     return create_from_backup(call, backup_instance_request(&in.instance, request->project, request->name), from,
                               response, err);
 }

@@ -8,6 +8,7 @@
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/machines/time_limits.h"
+#include "server/services/instances/policy/start_protection.h"
 #include "server/services/instances/relocation/stop_order.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/instances/run/selection.h"
@@ -295,6 +296,12 @@ static int refuse_evacuated(const struct instance *instance, const char *action,
                : error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
 }
 
+/* Before the request is recorded, and before a restart stops the instance. */
+static int refuse_protected(const struct instance *instance, const char *action, struct error *err)
+{
+    return str_eq(action, "start") || str_eq(action, "restart") ? start_protection_check(&instance->expanded.config, err) : STATUS_OK;
+}
+
 static enum power_event event_of(const struct change *change)
 {
     if (change->condition.member != 0) {
@@ -355,6 +362,7 @@ static int change_run(struct op *op, const void *ud, struct arena *arena, struct
     if (status == STATUS_OK && !leaving) {
         status = refuse_phase(instance, err);
         status = status == STATUS_OK ? refuse_evacuated(instance, change->action, err) : status;
+        status = status == STATUS_OK ? refuse_protected(instance, change->action, err) : status;
     }
     /* A resumed start may have changed the time of the last use itself. */
     if (status == STATUS_OK && change->condition.member != 0 &&
@@ -725,6 +733,7 @@ int update_instance_state(struct rpc_call *call, const Covey__V1__UpdateInstance
     const bool cancels_start = checks == STATUS_OK && event_of(&change) == POWER_STOP && !change.stateful && due_start_is_recorded(instance->id);
     checks = checks == STATUS_OK && !cancels_start ? instance_reachable(instance, err) : checks;
     checks = checks == STATUS_OK ? refuse_evacuated(instance, change.action, err) : checks;
+    checks = checks == STATUS_OK ? refuse_protected(instance, change.action, err) : checks;
     if (checks == STATUS_OK && event_of(&change) != POWER_NO_EVENT && change.condition.member == 0 && !cancels_start) {
         checks = instance_refuse_dead_member(instance, arena, err);
     }

@@ -60,7 +60,11 @@ int config_check(const struct settings *config, bool profile, struct error *err)
         }
     }
     int64_t ends = 0;
-    return snapshot_expiry(settings_get(config, "snapshots.expiry"), 0, &ends, err) == STATUS_OK ? syscalls_check(config, err) : (int)err->code;
+    if (snapshot_expiry(config, SNAPSHOT_EXPIRY_KEY, 0, &ends, err) != STATUS_OK ||
+        snapshot_expiry(config, SNAPSHOT_MANUAL_EXPIRY_KEY, 0, &ends, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return syscalls_check(config, err);
 }
 
 /* Every later snapshot needs a number in its name: in place of "%d", or behind a hyphen at the end. */

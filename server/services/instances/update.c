@@ -367,6 +367,9 @@ int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceReques
     if (!str_empty(request->restore)) {
         return instance_restore(call, request, &out->operation, err);
     }
+    if (request->disk_only) {
+        return error_invalid(err, "disk_only", "disk_only: needs the snapshot to restore in \"restore\"");
+    }
     if (admission_check_size(request->n_config, request->devices, request->n_devices, request->n_profiles, err) != STATUS_OK ||
         instance_find(work.project, request->name, arena, &instance, &spec, err) != STATUS_OK ||
         instance_reachable(instance, err) != STATUS_OK) {

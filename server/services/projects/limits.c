@@ -1,6 +1,8 @@
 /* Checks that a project's new limits are not below its usage. Runs inside transactions on the leader. */
 #include "projects.h"
+#include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
+#include "server/services/volumes/admission.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -21,9 +23,8 @@ static char *show_bytes(int64_t bytes)
     return xasprintf("%.1f%s", number, units[unit]);
 }
 
-static int too_low(const char *project, enum quota quota, int64_t used, struct error *err)
+static int too_low(const char *project, const char *key, enum quota quota, int64_t used, struct error *err)
 {
-    const char *key = quota_key(quota);
     if (quota == QUOTA_INSTANCES) {
         return error_set(
             err, STATUS_FAILED_PRECONDITION,
@@ -44,12 +45,37 @@ static int too_low(const char *project, enum quota quota, int64_t used, struct e
     return (int)err->code;
 }
 
+int projects__check_pools(struct sql *sql, const struct settings *before, const struct settings *after,
+                          struct error *err)
+{
+    for (size_t i = 0; i < after->count; i++) {
+        const char *key = after->items[i].key, *pool = quota_pool_of(key);
+        int64_t count = 0;
+        if (pool == NULL || settings_get(before, key) != NULL) {
+            continue;
+        }
+        if (volume_require_level(sql, COVEY_API_0_4, err) != STATUS_OK) { /* an older leader would ignore the limit */
+            return error_prefix(err, "Cannot set %.128s yet", key);
+        }
+        if (sql_get_int(sql, &count, err, "SELECT count(*) FROM storage_pools WHERE name = ?1", "s", pool) !=
+            STATUS_OK) {
+            return (int)err->code;
+        }
+        if (count == 0 && !config_restore_unconfirmed()) {
+            return error_invalid(err, "config", "Invalid project configuration key \"%.128s\": Storage pool not found",
+                                 key);
+        }
+    }
+    return STATUS_OK;
+}
+
 int projects__check_limits(struct sql *sql, int64_t id, const char *name, const struct settings *before,
                            const struct settings *after, struct error *err)
 {
     for (size_t i = 0; i < after->count; i++) {
         const char *key = after->items[i].key, *value = after->items[i].value;
-        const enum quota quota = quota_of(key);
+        const char *pool = quota_pool_of(key);
+        const enum quota quota = pool != NULL ? QUOTA_DISK : quota_of(key);
         int64_t limit = 0, used = 0;
         if (quota == QUOTAS || quota == QUOTA_NETWORKS || str_eq(settings_get(before, key), value) ||
             quota_parse(quota, value, &limit) != 0) {
@@ -61,8 +87,9 @@ int projects__check_limits(struct sql *sql, int64_t id, const char *name, const 
         if (old != NULL && quota_parse(quota, old, &former) == 0 && limit >= former) {
             continue;
         }
-        if (quota_used(sql, id, quota, old == NULL, &used, err) != STATUS_OK ||
-            (used > limit && too_low(name, quota, used, err) != STATUS_OK)) {
+        const int status = pool != NULL ? quota_used_in_pool(sql, id, pool, old == NULL, &used, err)
+                                        : quota_used(sql, id, quota, old == NULL, &used, err);
+        if (status != STATUS_OK || (used > limit && too_low(name, key, quota, used, err) != STATUS_OK)) {
             return (int)err->code;
         }
     }

@@ -22,6 +22,9 @@ int projects__check_config(const struct settings *config, struct error *err);
 /* Refuses new values that released versions accepted although they cannot work. The configuration must have passed
  * projects__check_config(). */
 int projects__check_new(const struct settings *before, const struct settings *after, struct error *err);
+/* Refuses a new limits.disk.pool.* for a pool that does not exist, which would limit nothing (limits.c). */
+int projects__check_pools(struct sql *sql, const struct settings *before, const struct settings *after,
+                          struct error *err);
 /* Refuses a changed limit that is below the current usage (limits.c). */
 int projects__check_limits(struct sql *sql, int64_t id, const char *name, const struct settings *before,
                            const struct settings *after, struct error *err);

@@ -172,6 +172,9 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
 {
     const struct project_change *in = ud;
     int64_t id = 0;
+    if (projects__check_pools(sql, &(struct settings){0}, &in->config, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return project_insert(sql, in->name, in->description, &in->config, &id, err);
 }
 
@@ -274,6 +277,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (settings_check_count(after.count > before.count ? after.count : 0, 0, err) != STATUS_OK ||
         check_values(&changed, err) != STATUS_OK || projects__check_new(&before, &after, err) != STATUS_OK ||
         check_features(project, &before, &after, err) != STATUS_OK || check_profiles(&after, err) != STATUS_OK ||
+        projects__check_pools(sql, &before, &after, err) != STATUS_OK ||
         projects__check_limits(sql, id, in->name, &before, &after, err) != STATUS_OK ||
         switch_profiles(sql, id, in->name, projects__feature(&before, "features.profiles", false),
                         projects__feature(&after, "features.profiles", false), err) != STATUS_OK ||

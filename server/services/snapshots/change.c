@@ -216,7 +216,8 @@ static int write_removed(struct sql *sql, void *ud, struct buf *result, struct e
 static int read_companions(struct sql *sql, void *ud, struct error *err)
 {
     struct change_run *in = ud;
-    return snapshot_companions_find(in->owner, sql, &in->target, "", &in->companions, err);
+    return in->request.with_companions ? snapshot_companions_find(in->owner, sql, &in->target, "", &in->companions, err)
+                                       : in->owner->find_dependents(sql, &in->target, &in->companions, err);
 }
 
 /* The caller has claimed the object. */
@@ -224,7 +225,7 @@ static int delete_locked(struct change_run *in, struct error *err)
 {
     struct job_request request = {.wait = JOB_WAIT_USER, .is_nested = true};
     AUTO(job_end) struct job *job = NULL;
-    if (in->request.with_companions &&
+    if ((in->request.with_companions || in->owner->find_dependents != NULL) &&
         daemon_read(the_daemon, DB_LINEARIZABLE, read_companions, in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }

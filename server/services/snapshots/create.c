@@ -64,10 +64,11 @@ static int insert_row(struct sql *sql, struct snapshot_change *change, const cha
     if (choose_name(sql, change, err) != STATUS_OK) {
         return (int)err->code;
     }
+    const bool is_manual = change->by_user && settings_get(target->object.config, SNAPSHOT_MANUAL_EXPIRY_KEY) != NULL;
     /* Clients ask for no expiry at all with a time in the year 1. */
     if (change->request->expires_at == NULL && change->along == NULL &&
-        snapshot_expiry(settings_get(target->object.config, "snapshots.expiry"), target->row.created_ns,
-                        &target->row.expires_ns, err) != STATUS_OK) {
+        snapshot_expiry(target->object.config, is_manual ? SNAPSHOT_MANUAL_EXPIRY_KEY : SNAPSHOT_EXPIRY_KEY,
+                        target->row.created_ns, &target->row.expires_ns, err) != STATUS_OK) {
         return (int)err->code;
     }
     return owner->insert(sql, change->request, target, operation, err);
@@ -91,6 +92,7 @@ int snapshot_create(const struct snapshot_owner *owner, struct rpc_call *call, c
                     Covey__V1__Operation **out, struct error *err)
 {
     struct snapshot_change change = {.owner = owner, .request = request, .write = insert_row};
+    change.by_user = !str_eq(rpc_caller(call)->address, SCHEDULER_ADDRESS);
     if (!str_empty(request->name) && snapshot_name_check_new(request->name, err) != STATUS_OK) {
         return (int)err->code;
     }

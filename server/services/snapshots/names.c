@@ -80,12 +80,13 @@ int snapshot_name_taken(struct sql *sql, const struct snapshot_table *table, int
     return status;
 }
 
-int snapshot_expiry(const char *expression, int64_t now_ns, int64_t *out, struct error *err)
+int snapshot_expiry(const struct settings *config, const char *key, int64_t now_ns, int64_t *out, struct error *err)
 {
+    const char *expression = settings_get(config, key);
     *out = 0;
     if (str_empty(expression) || expiry_add(expression, now_ns, out) == 0) {
         return STATUS_OK;
     }
-    error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value for snapshots.expiry: \"%.64s\"", expression);
+    error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value for %s: \"%.64s\"", key, expression);
     return error_hint(err, EXPIRY_HINT);
 }

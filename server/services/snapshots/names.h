@@ -3,6 +3,7 @@
 #define COVEY_SERVER_SNAPSHOTS_NAMES_H
 
 #include "rows.h"
+#include "server/core/base/settings.h"
 #include "server/model/snapshot_pattern.h"
 
 enum { SNAPSHOTS_MAX = 10000 }; /* of one instance or volume */
@@ -20,7 +21,10 @@ int snapshot_name_new(struct sql *sql, const struct snapshot_table *table, int64
 int snapshot_name_taken(struct sql *sql, const struct snapshot_table *table, int64_t object, const char *name,
                         bool *taken, struct error *err);
 
-/* Computes the expiry time from the value of snapshots.expiry; 0 means never. */
-int snapshot_expiry(const char *expression, int64_t now_ns, int64_t *out, struct error *err);
+#define SNAPSHOT_EXPIRY_KEY "snapshots.expiry"
+#define SNAPSHOT_MANUAL_EXPIRY_KEY "snapshots.expiry.manual"
+
+/* Computes the expiry time from the value of one of these keys; 0 means never. */
+int snapshot_expiry(const struct settings *config, const char *key, int64_t now_ns, int64_t *out, struct error *err);
 
 #endif

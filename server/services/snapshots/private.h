@@ -16,6 +16,7 @@ struct snapshot_change {
     const struct caller *requestor;
     int64_t expires_ns;               /* of the request */
     const struct snapshot_row *along; /* for a companion: the snapshot whose times it gets */
+    bool by_user;                     /* no schedule has requested the new snapshot */
     struct snapshot_target target;
     /* Checks the request, sets target.object and writes the row. `operation` is "" for a plain write. */
     int (*write)(struct sql *sql, struct snapshot_change *change, const char *operation, struct error *err);

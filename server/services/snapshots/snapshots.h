@@ -86,6 +86,9 @@ struct snapshot_owner {
     /* Optional: finds the snapshots of other objects that belong to this one, and whose rows have this `operation`. */
     int (*find_companions)(struct sql *sql, const struct snapshot_target *target, const char *operation,
                            struct snapshot_companions *out, struct error *err);
+    /* Optional: finds the complete companions that every deletion of the snapshot includes. */
+    int (*find_dependents)(struct sql *sql, const struct snapshot_target *target, struct snapshot_companions *out,
+                           struct error *err);
 
     /* ---- outside a transaction; these may block ---- */
     int (*check_mounted)(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, struct error *err);

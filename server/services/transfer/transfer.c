@@ -75,14 +75,28 @@ static int compare_names(const void *a, const void *b)
     return strcmp(((const struct transfer_present *)a)->name, ((const struct transfer_present *)b)->name);
 }
 
-void transfer_skip_present(struct transfer *transfer, struct transfer_present *present, size_t count)
+/* Removes the first `older` snapshots, except those that replace one of the same name. */
+static void skip_older(struct transfer *transfer, const struct transfer_present *present, size_t count, size_t older)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        const struct transfer_present wanted = {.name = transfer->snapshots[i].name};
+        if (i >= older || bsearch(&wanted, present, count, sizeof *present, compare_names) != NULL) {
+            transfer->snapshots[kept++] = transfer->snapshots[i];
+        }
+    }
+    transfer->snapshot_count = kept;
+}
+
+void transfer_skip_present(struct transfer *transfer, struct transfer_present *present, size_t count,
+                           bool exclude_older)
 {
     if (count == 0) {
         return;
     }
     /* Snapshots of instances are always compared in seconds: either side may have come from another server. */
     const int64_t unit_ns = transfer->source->times_in_seconds || transfer->instance != NULL ? SECOND_NS : 1;
-    size_t missing = 0;
+    size_t missing = 0, older = 0;
     qsort(present, count, sizeof *present, compare_names);
     for (size_t i = 0; i < transfer->snapshot_count; i++) {
         const struct transfer_part *snapshot = &transfer->snapshots[i];
@@ -90,11 +104,15 @@ void transfer_skip_present(struct transfer *transfer, struct transfer_present *p
         struct transfer_present *same = bsearch(&wanted, present, count, sizeof *present, compare_names);
         if (same != NULL && snapshot->created_ns > 0 && same->created_ns / unit_ns == snapshot->created_ns / unit_ns) {
             same->row = 0;
+            older = missing; /* the list is ordered by age */
         } else {
             transfer->snapshots[missing++] = *snapshot;
         }
     }
     transfer->snapshot_count = missing;
+    if (exclude_older) {
+        skip_older(transfer, present, count, older);
+    }
     transfer->stale = arena_alloc(op_arena(transfer->op), count * sizeof *transfer->stale);
     transfer->stale_count = 0;
     for (size_t i = 0; i < count; i++) {

@@ -120,8 +120,10 @@ struct transfer_present {
     int64_t created_ns;
 };
 /* For a refresh: removes the snapshots that the destination already has with the same name and creation time, and lists
- * the destination's other snapshots in transfer->stale. Reorders and overwrites `present`. */
-void transfer_skip_present(struct transfer *transfer, struct transfer_present *present, size_t count);
+ * the destination's other snapshots in transfer->stale. `exclude_older` also removes the missing snapshots that
+ * precede the last one that both sides have. Reorders and overwrites `present`. */
+void transfer_skip_present(struct transfer *transfer, struct transfer_present *present, size_t count,
+                           bool exclude_older);
 
 /* ---- inside writes ---- */
 

@@ -299,7 +299,12 @@ static int check_quota(struct sql *sql, const struct volume_admission *in, struc
     const bool is_new = in->current == NULL || in->current->project_id != next->project_id;
     const char *before = is_new ? NULL : settings_get(&in->current->config, "size");
     const char *after = settings_get(&next->config, "size");
-    const int status = quota_check_volume(sql, next->project_id, next->name, is_new, before, after, err);
+    const struct quota_volume_claim claim = {.name = next->name,
+                                             .pool_before = is_new ? 0 : in->current->pool_id,
+                                             .pool_after = next->pool_id,
+                                             .size_before = before,
+                                             .size_after = after};
+    const int status = quota_check_volume(sql, next->project_id, &claim, err);
     const bool size_is_zero = after != NULL && volume_size(&next->config) == 0;
     return status != STATUS_OK && size_is_zero && is_waived(in, err) ? STATUS_OK : status;
 }
@@ -328,7 +333,8 @@ static int check_initial(struct sql *sql, const struct check *check, struct erro
         if (str_prefix(key, "initial.") && volume_require_level(sql, COVEY_API_APPLICATIONS, err) != STATUS_OK) {
             return error_prefix(err, "Cannot set %s yet", key);
         }
-        if (str_eq(key, KEEP_LAST_CONTENTS_KEY) && volume_require_level(sql, COVEY_API_0_4, err) != STATUS_OK) {
+        if (words_contain(KEEP_LAST_CONTENTS_KEY " dependent snapshots.expiry.manual", key) &&
+            volume_require_level(sql, COVEY_API_0_4, err) != STATUS_OK) {
             return error_prefix(err, "Cannot set %s yet", key);
         }
         if (str_prefix(key, "backups.keep.") && volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK) {

@@ -124,6 +124,7 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     in->source_member = source->member;
     in->task.snapshot = snapshot != NULL ? snapshot->id : 0;
     in->task.volume_only = in->from->volume_only;
+    in->task.exclude_older = in->request->source->refresh_exclude_older;
     in->task.member = in->member != 0 ? in->member : source->remote ? in->asked : source->member;
     in->task.name = in->request->name;
     /* Clients send the source's configuration. A request without one inherits it. */

@@ -250,10 +250,30 @@ int volumes_attached(struct sql *sql, int64_t project, uint64_t member, const st
     return STATUS_OK;
 }
 
-bool volumes_may_follow(enum instance_type type, const struct settings *config)
+bool volume_is_dependent(const struct device_settings *device)
+{
+    return device != NULL && volume_flag(&device->options, "dependent");
+}
+
+bool volumes_any_dependent(const struct device_set *devices)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        if (volume_is_dependent(&devices->items[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool volumes_all_disks_follow(enum instance_type type, const struct settings *config)
 {
     return str_empty(settings_get(config, VOLUMES_FOLLOW)) ? type == INSTANCE_TYPE_MACHINE
                                                            : volume_flag(config, VOLUMES_FOLLOW);
+}
+
+bool volumes_may_follow(enum instance_type type, const struct spec *expanded)
+{
+    return volumes_all_disks_follow(type, &expanded->config) || volumes_any_dependent(&expanded->devices);
 }
 
 int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,
@@ -262,17 +282,16 @@ int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64
     *out = NULL;
     *count = 0;
     const bool all = volume_flag(&expanded->config, VOLUMES_FOLLOW);
-    if (!volumes_may_follow(INSTANCE_TYPE_MACHINE, &expanded->config)) {
-        return STATUS_OK;
-    }
+    const bool disks = volumes_all_disks_follow(INSTANCE_TYPE_MACHINE, &expanded->config);
     for (size_t i = 0; i < expanded->devices.count; i++) {
         const struct device_settings *device = &expanded->devices.items[i];
         struct volume *volume = NULL;
         bool follows = false;
         const bool is_disk = settings_get(&device->options, "path") == NULL; /* containers have none */
-        int status = (all || is_disk) && volume_of_device(device, arena) != NULL
-                         ? find_device_volume(sql, project, member, device, arena, &volume, err)
-                         : STATUS_OK;
+        int status =
+            (all || (disks && is_disk) || volume_is_dependent(device)) && volume_of_device(device, arena) != NULL
+                ? find_device_volume(sql, project, member, device, arena, &volume, err)
+                : STATUS_OK;
         if (status == STATUS_OK && volume != NULL && !volume->remote && !is_listed(*out, *count, volume->id)) {
             status = volume_attached_only_by(sql, volume, instance, arena, &follows, err);
         }

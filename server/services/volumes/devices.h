@@ -31,12 +31,17 @@ int volumes_attached(struct sql *sql, int64_t project, uint64_t member, const st
 int volume_attached_only_by(struct sql *sql, const struct volume *volume, int64_t instance, struct arena *arena,
                             bool *only, struct error *err);
 #define VOLUMES_FOLLOW "volumes.follow"
-/* False if no volume follows an instance with this expanded configuration. Pure. */
-bool volumes_may_follow(enum instance_type type, const struct settings *config);
+/* The option `dependent` makes the volume of one disk follow. These four are pure; `device` may be NULL. */
+bool volume_is_dependent(const struct device_settings *device);
+bool volumes_any_dependent(const struct device_set *devices);
+/* Whether the expanded configuration lets block volumes follow without that option. */
+bool volumes_all_disks_follow(enum instance_type type, const struct settings *config);
+/* False if no volume follows an instance with these settings. */
+bool volumes_may_follow(enum instance_type type, const struct spec *expanded);
 /* Lists the custom volumes that move and are replicated with an instance, each once. `expanded` is the instance's
  * expanded configuration and devices, and `member` is where it is now. The list has the volumes on that member that no
  * other instance attaches, and none from a pool that all members share. Without volumes.follow, it has only the disks
- * of a virtual machine. */
+ * of a virtual machine and the dependent ones. */
 int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,
                       struct arena *arena, struct volume **out, size_t *count, struct error *err);
 

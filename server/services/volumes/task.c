@@ -60,7 +60,7 @@ static int skip_present_snapshots(struct sql *sql, struct volume_task *task, str
     for (size_t i = 0; i < count; i++) {
         present[i] = (struct transfer_present){list[i].id, list[i].name, list[i].created_ns};
     }
-    transfer_skip_present(&task->transfer, present, count);
+    transfer_skip_present(&task->transfer, present, count, task->request->exclude_older);
     return STATUS_OK;
 }
 

@@ -103,15 +103,22 @@ static void only_stored_names_have_control_characters(void **state)
     assert_int_equal(snapshot_name_check_new(name, ERROR_IGNORED), STATUS_INVALID_ARGUMENT);
 }
 
+static int expiry_of(const char *expression, int64_t now_ns, int64_t *out, struct error *err)
+{
+    struct setting setting = {SNAPSHOT_EXPIRY_KEY, expression};
+    const struct settings config = {.items = &setting, .count = expression != NULL};
+    return snapshot_expiry(&config, SNAPSHOT_EXPIRY_KEY, now_ns, out, err);
+}
+
 static void ends_are_counted_from_now(void **state)
 {
     int64_t ends = -1;
     struct error err = ERROR_INIT;
-    assert_int_equal(snapshot_expiry(NULL, NOON, &ends, &err), STATUS_OK);
+    assert_int_equal(expiry_of(NULL, NOON, &ends, &err), STATUS_OK);
     assert_int_equal(ends, 0);
-    assert_int_equal(snapshot_expiry("2H", NOON, &ends, &err), STATUS_OK);
+    assert_int_equal(expiry_of("2H", NOON, &ends, &err), STATUS_OK);
     assert_int_equal(ends, NOON + 7200 * INT64_C(1000000000));
-    assert_int_equal(snapshot_expiry("2X", NOON, &ends, &err), STATUS_INVALID_ARGUMENT);
+    assert_int_equal(expiry_of("2X", NOON, &ends, &err), STATUS_INVALID_ARGUMENT);
 }
 
 /* Counts SQLite's instructions for adding, finding, completing, loading and deleting one snapshot. */

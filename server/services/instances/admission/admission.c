@@ -4,11 +4,11 @@
 
 #include "admission_audit.h"
 #include "by_type.h"
+#include "newer_settings.h"
 #include "nics.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/model/spelling.h"
-#include "server/model/volume_contents.h"
 #include "server/services/instances/policy/restricted.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/networks/addresses/proxy_ports.h"
@@ -58,61 +58,6 @@ static int check_own_values(const struct spec *before, const struct spec *after,
         return (int)err->code;
     }
     return device_set_check(&devices, false, err);
-}
-
-/* A member refuses to start a container that has a key which it does not know, also from a profile. */
-static int check_keys_known(struct sql *sql, const struct settings *before, const struct settings *after,
-                            struct error *err)
-{
-    static const struct {
-        const char *key;
-        int64_t level;
-    } newer[] = {{"backups.target", COVEY_API_BUCKETS},   {"backups.keep.daily", COVEY_API_0_3},
-                 {"backups.keep.monthly", COVEY_API_0_3}, {"backups.keep.weekly", COVEY_API_0_3},
-                 {"hardware.cd_bus", COVEY_API_0_3},      {"hardware.clock", COVEY_API_0_3},
-                 {"hardware.hyperv", COVEY_API_0_3},      {VOLUMES_FOLLOW, COVEY_API_BUCKETS},
-                 {"oci.environment", COVEY_API_0_3},      {"oci.streams", COVEY_API_0_3},
-                 {"security.csm", COVEY_API_MACHINES},    {"security.protection.state", COVEY_API_0_3},
-                 {KEEP_LAST_CONTENTS_KEY, COVEY_API_0_4}};
-    for (size_t i = 0; i < after->count; i++) {
-        const char *key = after->items[i].key;
-        if ((str_prefix(key, "oci.") || str_prefix(key, "healthcheck.") || str_prefix(key, "boot.autorestart.")) &&
-            settings_get(before, key) == NULL && volume_require_level(sql, COVEY_API_APPLICATIONS, err) != STATUS_OK) {
-            return error_prefix(err, "Cannot set %s yet", key);
-        }
-        if (str_prefix(key, "backups.rehearsal.") && settings_get(before, key) == NULL &&
-            volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK) {
-            return error_prefix(err, "Cannot set %s yet", key);
-        }
-    }
-    for (size_t i = 0; i < sizeof newer / sizeof *newer; i++) {
-        if (settings_get(after, newer[i].key) != NULL && settings_get(before, newer[i].key) == NULL &&
-            volume_require_level(sql, newer[i].level, err) != STATUS_OK) {
-            return error_prefix(err, "Cannot set %s yet", newer[i].key);
-        }
-    }
-    return STATUS_OK;
-}
-
-static bool is_new_option(const struct setting *option)
-{
-    return str_prefix(option->key, "initial.") || str_eq(option->key, "io.sector_size") ||
-           str_eq(option->key, "model") ||
-           (str_eq(option->key, "io.bus") && (str_eq(option->value, "sata") || str_eq(option->value, "usb")));
-}
-
-/* The same for the options of devices. */
-static int check_options_known(struct sql *sql, const struct device_set *devices, struct error *err)
-{
-    for (size_t i = 0; i < devices->count; i++) {
-        const struct settings *options = &devices->items[i].options;
-        for (size_t k = 0; k < options->count; k++) {
-            if (is_new_option(&options->items[k]) && volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK) {
-                return error_prefix(err, "Cannot set %s yet", options->items[k].key);
-            }
-        }
-    }
-    return STATUS_OK;
 }
 
 static const char *root_pool(const struct spec *expanded)
@@ -252,8 +197,8 @@ static int check_validity(struct sql *sql, const struct check *check, struct err
     const struct admission *admission = check->admission;
     const struct instance *next = admission->next;
     if (check_own_values(check->own, &next->own, false, check->arena, err) != STATUS_OK ||
-        check_options_known(sql, &next->own.devices, err) != STATUS_OK ||
-        check_keys_known(sql, &check->own->config, &next->own.config, err) != STATUS_OK ||
+        newer_settings_check_options(sql, &next->own.devices, err) != STATUS_OK ||
+        newer_settings_check_keys(sql, &check->own->config, &next->own.config, err) != STATUS_OK ||
         check_usable_sizes(admission->inherited != NULL ? admission->inherited : check->expanded, &next->own, err) !=
             STATUS_OK ||
         check_device_set(check, err) != STATUS_OK || check_type(sql, check, err) != STATUS_OK ||
@@ -506,8 +451,8 @@ int admission_check_profile(struct sql *sql, const struct profile_admission *pro
     }
     const struct device_set changed = devices_changed(&now->devices, &next->devices, arena);
     if (check_own_values(now, next, true, arena, err) != STATUS_OK ||
-        check_options_known(sql, &next->devices, err) != STATUS_OK ||
-        check_keys_known(sql, &now->config, &next->config, err) != STATUS_OK ||
+        newer_settings_check_options(sql, &next->devices, err) != STATUS_OK ||
+        newer_settings_check_keys(sql, &now->config, &next->config, err) != STATUS_OK ||
         (!config_restore_unconfirmed() && check_usable_sizes(now, next, err) != STATUS_OK) ||
         config_check_new(&now->config, &next->config, err) != STATUS_OK ||
         device_set_supported(&now->devices, &next->devices, err) != STATUS_OK ||

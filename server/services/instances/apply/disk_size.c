@@ -67,25 +67,25 @@ int disk_size_check(const struct instance *instance, uint64_t member, const Cove
 }
 
 struct limit_lookup {
-    int64_t project, limit;
+    const struct instance *instance;
+    bool limited;
 };
 
 static int read_limit(struct sql *sql, void *ud, struct error *err)
 {
     struct limit_lookup *in = ud;
-    return quota_limit(sql, in->project, QUOTA_DISK, &in->limit, err);
+    return quota_limits_pool(sql, in->instance->project_id, in->instance->pool_id, &in->limited, err);
 }
 
 int disk_size_check_start(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                           struct arena *arena, struct error *err)
 {
-    struct limit_lookup in = {instance->project_id, QUOTA_NONE};
+    struct limit_lookup in = {.instance = instance};
     if (instance->type != INSTANCE_TYPE_MACHINE || spec->automatic_start) {
         return STATUS_OK;
     }
     if (daemon_read(the_daemon, DB_LOCAL, read_limit, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return in.limit == QUOTA_NONE ? STATUS_OK
-                                  : disk_size_check(instance, instance->member, root_volume(spec, arena), arena, err);
+    return !in.limited ? STATUS_OK : disk_size_check(instance, instance->member, root_volume(spec, arena), arena, err);
 }

@@ -18,6 +18,7 @@ struct backup_source {
     int64_t created_ns;
     int64_t disk_bytes; /* of a machine; 0 if unknown */
     bool renamed;
+    const struct Covey__V1__ImportOverrides *overrides; /* optional */
     struct settings was; /* the whole configuration in the backup, with its volatile keys */
     Covey__V1__InstanceSnapshot **snapshots;
     size_t count;

@@ -250,6 +250,8 @@ int create_from_backup(struct rpc_call *call, const Covey__V1__CreateInstanceReq
     struct creation work = creation_of(call, request);
     work.source = &source_backup;
     work.backup = from;
+    work.overrides = from->overrides;
+    work.root_bytes = from->disk_bytes;
     work.place.target = from->member;
     work.place.uploaded = !from->targeted;
     if (check_request(request, err) != STATUS_OK || pick_name(&work, err) != STATUS_OK) {
@@ -273,9 +275,14 @@ int create_from_disks(struct rpc_call *call, const Covey__Internal__V1__RestoreI
     request.source = &source;
     request.project = upload->project;
     request.name = takes_name ? upload->foreign->name : upload->name;
-    request.type = (char *)instance_type_name(INSTANCE_TYPE_MACHINE);
+    request.type =
+        (char *)instance_type_name(upload->foreign->container ? INSTANCE_TYPE_CONTAINER : INSTANCE_TYPE_MACHINE);
+    request.architecture = upload->foreign->architecture;
+    request.description = upload->foreign->description;
     struct creation work = creation_of(call, &request);
     work.stored = &stored.base;
+    work.overrides = upload->overrides;
+    work.root_bytes = upload->foreign->drives[0]->disk->bytes;
     work.place.target = upload->member;
     work.place.uploaded = !upload->targeted;
     if (pick_name(&work, err) != STATUS_OK) {

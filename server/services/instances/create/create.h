@@ -12,8 +12,10 @@ struct creation {
     struct arena *arena;
     const Covey__V1__CreateInstanceRequest *request;
     const struct instance_source *source;
-    const struct backup_source *backup; /* NULL unless that is the source */
-    const ProtobufCMessage *stored;     /* optional: what the operation stores instead of the request */
+    const struct backup_source *backup;                 /* NULL unless that is the source */
+    const ProtobufCMessage *stored;                     /* optional: what the operation stores instead of the request */
+    const struct Covey__V1__ImportOverrides *overrides; /* optional; see import_overrides.h */
+    int64_t root_bytes;                                 /* with overrides: the size of a machine's disk; 0 if unknown */
     const char *project;
     char name[64];
     bool name_taken;

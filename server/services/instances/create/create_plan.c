@@ -2,6 +2,7 @@
 #include "backup_source.h"
 #include "create.h"
 #include "creation_epoch.h"
+#include "import_overrides.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/instance_sizes.h"
 #include "server/core/base/keys.h"
@@ -173,6 +174,11 @@ static bool is_copy(const struct creation *work)
     return work->source->has_original && !work->request->source->keep_identity;
 }
 
+static bool is_unchanged_backup(const struct creation *work)
+{
+    return work->backup != NULL && work->overrides == NULL;
+}
+
 static int admit_settings(struct sql *sql, struct creation *work, struct error *err)
 {
     struct instance next = {.project = work->project,
@@ -189,7 +195,7 @@ static int admit_settings(struct sql *sql, struct creation *work, struct error *
                                         .is_copy = is_copy(work),
                                         .snapshots = work->snapshot_count,
                                         .from_backup = work->backup != NULL,
-                                        .inherited = work->backup != NULL ? &next.expanded : work->inherited};
+                                        .inherited = is_unchanged_backup(work) ? &next.expanded : work->inherited};
     if (admission_check(sql, &admission, work->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -247,7 +253,8 @@ static int compose_settings(struct sql *sql, struct creation *work, struct error
     struct settings *config = &work->own.config;
     if (apply_request(sql, work, err) != STATUS_OK ||
         (source->adjust != NULL && source->adjust(sql, work, err) != STATUS_OK) ||
-        complete_hardware(sql, work, err) != STATUS_OK || admit_settings(sql, work, err) != STATUS_OK ||
+        import_overrides_apply(sql, work, err) != STATUS_OK || complete_hardware(sql, work, err) != STATUS_OK ||
+        admit_settings(sql, work, err) != STATUS_OK ||
         instance_find_pool(sql, &work->expanded.devices, &work->pool_id, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -263,6 +270,9 @@ static int compose_settings(struct sql *sql, struct creation *work, struct error
     }
     if (source->keep_volatile != NULL) {
         source->keep_volatile(sql, work);
+    }
+    if (import_overrides_apply_addresses(sql, work, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return instance_fill_volatile(sql, &work->own, &work->expanded.devices, work->arena, err);
 }
@@ -323,7 +333,7 @@ int creation_plan(struct sql *sql, struct creation *work, struct error *err)
         return (int)err->code;
     }
     /* The admission did not know the member yet, so it has left out that member's own forwards. */
-    const struct spec *inherited = work->backup != NULL ? &work->expanded : work->inherited;
+    const struct spec *inherited = is_unchanged_backup(work) ? &work->expanded : work->inherited;
     if (proxy_ports_check_devices(sql, work->place.member,
                                   work->admin && inherited != NULL ? &inherited->devices : NULL,
                                   &work->expanded.devices, work->arena, err) != STATUS_OK) {

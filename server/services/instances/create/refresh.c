@@ -116,7 +116,7 @@ static int transfer_and_switch(struct refresh *in, struct error *err)
         for (size_t i = 0; i < in->present_count; i++) {
             present[i] = (struct transfer_present){in->present[i].id, in->present[i].name, in->present[i].created_ns};
         }
-        transfer_skip_present(transfer, present, in->present_count);
+        transfer_skip_present(transfer, present, in->present_count, in->request->source->refresh_exclude_older);
     }
     if (transfer_write(transfer, "refresh", write_begin, in, err) != STATUS_OK) {
         return (int)err->code;

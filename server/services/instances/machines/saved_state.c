@@ -45,7 +45,7 @@ int saved_state_reserve(struct sql *sql, const struct instance *instance, int64_
 {
     if (sql_exec(sql, err, "DELETE FROM saved_states WHERE instance_id = ?1 AND coalesce(snapshot_id, 0) = ?2", "ii",
                  instance->id, snapshot) != STATUS_OK ||
-        quota_admit_state(sql, instance->project_id, bytes, err) != STATUS_OK) {
+        quota_admit_state(sql, instance->project_id, instance->pool_id, bytes, err) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_exec(sql, err,
@@ -72,7 +72,7 @@ int saved_state_check_quota(struct sql *sql, const struct instance *instance, st
             STATUS_OK) {
         return (int)err->code;
     }
-    return count > 0 ? quota_admit_state(sql, instance->project_id, 0, err) : STATUS_OK;
+    return count > 0 ? quota_admit_state(sql, instance->project_id, instance->pool_id, 0, err) : STATUS_OK;
 }
 
 int saved_state_forget(struct sql *sql, const struct instance *instance, struct error *err)

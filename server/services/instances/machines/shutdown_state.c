@@ -113,7 +113,7 @@ static int check_locally(struct sql *sql, void *ud, struct error *err)
     for (const struct unreserved_state *one = state; one != NULL; one = one->next) {
         bytes += one->project == state->project ? one->bytes : 0;
     }
-    if (quota_admit_state(sql, state->project, bytes, &in->refusal) == STATUS_OK) {
+    if (quota_admit_state(sql, state->project, instance->pool_id, bytes, &in->refusal) == STATUS_OK) {
         in->all->unreserved = state;
     }
     return STATUS_OK;

@@ -60,9 +60,8 @@ int cargo_lock(struct cargo *cargo, struct op *op, const struct instance *instan
 {
     struct search search = {cargo, instance->id};
     *cargo = (struct cargo){.op = op, .to = to};
-    if (to->abandoned ||
-        (to->more == NULL && to->project == NULL && !to->live &&
-         !volumes_may_follow(instance->type, &instance->expanded.config))) { /* most moves need no read */
+    if (to->abandoned || (to->more == NULL && to->project == NULL && !to->live &&
+                          !volumes_may_follow(instance->type, &instance->expanded))) { /* most moves need no read */
         return STATUS_OK;
     }
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_followers, &search, NULL, err) != STATUS_OK) {

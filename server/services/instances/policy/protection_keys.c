@@ -5,9 +5,10 @@
 #include <string.h>
 
 /* A final dot stands for all keys that begin so. */
-static const char *const protecting[] = {"backups.",         "protection.",        "replica.",
-                                         "snapshots.expiry", "snapshots.schedule", "snapshots.schedule.",
-                                         "volumes.follow"};
+static const char *const protecting[] = {
+    "backups.",         "protection.",       "replica.",           "security.protection.start",
+    "snapshots.expiry", "snapshots.expiry.", "snapshots.schedule", "snapshots.schedule.",
+    "volumes.follow"};
 
 static bool protects(const char *key)
 {

@@ -4,6 +4,7 @@
 #include "server/model/device_rules.h"
 #include "server/model/id_ranges.h"
 #include "server/model/machine_hardware.h"
+#include "server/model/swap_limit.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -141,6 +142,11 @@ static int check_setting(const struct restricted_subject *subject, const struct 
     if ((low_level && is_low_level(key)) || (subject->profile && is_low_level_of_machines(key) &&
                                              !rule_is(subject, "restricted.virtual-machines.lowlevel", "allow"))) {
         return forbid_low_level(subject, key, err);
+    }
+    struct swap_limit swap;
+    if (low_level && str_eq(key, "limits.memory.swap") && swap_limit_parse(setting->value, &swap) == 0 &&
+        swap.bytes > 0) { /* the project's limits.memory does not count it */
+        return forbid_setting(subject, setting, "A swap size needs restricted.containers.lowlevel=allow", err);
     }
     if (on && strcmp(key, "security.privileged") == 0 &&
         !rule_is(subject, "restricted.containers.privilege", "allow")) {

@@ -6,6 +6,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/keys.h"
+#include "server/services/instances/policy/start_protection.h"
 #include <inttypes.h>
 #include <unistd.h>
 
@@ -168,7 +169,8 @@ bool automatic_start_is_due(const struct instance *instance)
     const struct power *power = &instance->power;
     return instance->member_state == MEMBER_CREATED && power_should_run(power->state) &&
            power->state != POWER_STARTING && power->generation > 0 && str_empty(power->error) &&
-           config_flag(&instance->expanded.config, "boot.autostart", true) != 0;
+           config_flag(&instance->expanded.config, "boot.autostart", true) != 0 &&
+           !start_protection_is_on(&instance->expanded.config);
 }
 
 static int refuse_unfinished(struct sql *sql, void *resources, struct error *err)

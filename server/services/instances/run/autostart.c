@@ -11,6 +11,8 @@
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/timestamp.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/key_table.h"
+#include "server/services/instances/policy/start_protection.h"
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -114,7 +116,8 @@ static bool choose(struct daemon *daemon, const Covey__Internal__V1__ListPowerSt
 {
     const Covey__V1__Instance *instance = out->instance;
     struct start_condition *condition = &out->condition;
-    if (instance->status_code != CODE_STOPPED || instance->n_profiles + instance->n_config == 0) {
+    if (instance->status_code != CODE_STOPPED || instance->n_profiles + instance->n_config == 0 ||
+        key_bool(&instance_keys, START_PROTECTION_KEY, config_of(instance, START_PROTECTION_KEY))) {
         return false;
     }
     *condition = (struct start_condition){.member = daemon_id(daemon)};

@@ -13,6 +13,7 @@
 #include "server/core/warnings/warnings.h"
 #include "server/model/project_name.h"
 #include "server/services/instances/instance.h"
+#include "server/services/instances/policy/start_protection.h"
 #include <pthread.h>
 #include <stdlib.h>
 
@@ -125,6 +126,9 @@ static const char *find_cause(const struct instance *instance, const struct mism
     if (one->code == CODE_ERROR) {
         return "The instance should run, but its monitor process, which covey starts with each instance, does not "
                "answer";
+    }
+    if (start_protection_is_on(&instance->expanded.config)) {
+        return "The instance was running, but " START_PROTECTION_KEY " keeps it from being started again";
     }
     return is_due || config_flag(&instance->expanded.config, "boot.autostart", true) != 0
                ? "The instance should run, but has not been started again. It was stopped by a restart of its host, by "

@@ -13,6 +13,7 @@
 #include "server/core/base/background_task.h"
 #include "server/model/oci_rules.h"
 #include "server/services/instances/machines/state_files.h"
+#include "server/services/instances/policy/start_protection.h"
 #include "server/services/instances/read/pass_instance.h"
 #include <inttypes.h>
 
@@ -42,6 +43,9 @@ static bool has_failed(const struct power_report *host)
 static bool restarts_automatically(const struct instance *instance, const struct power_report *host)
 {
     const struct settings *config = &instance->expanded.config;
+    if (start_protection_is_on(config)) {
+        return false;
+    }
     if (host->interrupted_stop) {
         return true;
     }
@@ -57,7 +61,8 @@ static bool is_application(const struct instance *instance)
 bool instance_restarts_itself(const struct instance *instance)
 {
     return is_application(instance) && power_should_run(instance->power.state) &&
-           config_flag(&instance->expanded.config, "boot.autorestart", false) != 0;
+           config_flag(&instance->expanded.config, "boot.autorestart", false) != 0 &&
+           !start_protection_is_on(&instance->expanded.config);
 }
 
 /* A user's start that fails leaves another state, and is not repeated. */

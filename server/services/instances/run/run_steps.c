@@ -11,6 +11,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/levels.h"
 #include "server/core/base/view.h"
+#include "server/core/operations/warn.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/apply/disk_size.h"
@@ -22,6 +23,7 @@
 #include "server/services/instances/move/live_rows.h"
 #include "server/services/instances/move/shared_root.h"
 #include "server/services/instances/move/started_keys.h"
+#include "server/services/instances/policy/start_protection.h"
 #include "server/services/volumes/attach.h"
 #include <inttypes.h>
 #include <string.h>
@@ -200,6 +202,9 @@ int instance_start_accepted(struct op *op, const struct instance *instance, Cove
 {
     struct start_record in = {.instance = instance, .by_operation = op != NULL};
     AUTO(volumes_attach_end) struct volume_attachment volumes = {0};
+    if (start_protection_check(&instance->expanded.config, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (runtimes_can_move_live(instance->type)) { /* its host refuses a start until it has the outcome of a move */
         live_settle_earlier(instance->id);
     }
@@ -411,6 +416,31 @@ static void cancel_refused_start(const struct instance *instance, const struct e
     }
 }
 
+/* For an instance with the protection, instead of an automatic start. Records a stop like a user's, unless the instance
+ * still runs. */
+static int keep_stopped(struct op *op, struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                        struct arena *arena, struct error *err)
+{
+    struct power_change stop = {.instance = instance->id, .event = POWER_STOP};
+    struct power_report host = {0};
+    const int status = power_ask_host(instance->member, spec, arena, &host, err);
+    if (status != STATUS_OK || host.alive) {
+        return status;
+    }
+    if (power_write(&stop, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct power_change done = {.event = POWER_STOP_DONE, .generation = stop.generation};
+    if (instance_record_stop(NULL, instance, &done, false, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (op != NULL) {
+        op_warn(op, "Instance %s stays stopped, because it has " START_PROTECTION_KEY ".", instance->name);
+    }
+    instance->power.state = POWER_STOPPED;
+    return error_set(err, STATUS_ABORTED, "The instance stays stopped, because it has " START_PROTECTION_KEY);
+}
+
 int instance_request_start(struct op *op, enum power_event request, struct instance *instance,
                            Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err)
 {
@@ -418,6 +448,10 @@ int instance_request_start(struct op *op, enum power_event request, struct insta
         .instance = instance->id,
         .event = request,
         .due_from = request == POWER_AUTOSTART && !str_empty(spec->operation) ? spec->operation : NULL};
+    if (start_protection_is_on(&instance->expanded.config)) {
+        return request == POWER_AUTOSTART ? keep_stopped(op, instance, spec, arena, err)
+                                          : start_protection_check(&instance->expanded.config, err);
+    }
     if (instance->power.stored && power_write(&change, err) != STATUS_OK) {
         return (int)err->code;
     }

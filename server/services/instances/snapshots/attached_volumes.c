@@ -78,14 +78,25 @@ static json_t *read_included_devices(const struct snapshot *snapshot, struct spe
     return value != NULL ? json_loads(value, 0, NULL) : NULL;
 }
 
-int attached_volumes_check_state_alone(const struct snapshot *snapshot, struct arena *arena, struct error *err)
+/* Whether a device of a snapshot is restored and deleted with it unasked. Removing the option ends that. */
+static bool stays_dependent(const struct device_settings *was, const struct instance *now)
+{
+    const struct device_settings *device = devices_find(&now->expanded.devices, was->name);
+    return volume_is_dependent(was) && volume_is_dependent(device) &&
+           str_eq(settings_get(&was->options, "pool"), settings_get(&device->options, "pool")) &&
+           str_eq(settings_get(&was->options, "source"), settings_get(&device->options, "source"));
+}
+
+int attached_volumes_check_state_alone(const struct instance *instance, const struct snapshot *snapshot,
+                                       struct arena *arena, struct error *err)
 {
     struct spec was = {0};
     json_t *devices = read_included_devices(snapshot, &was, arena);
     const char *writable = NULL;
     for (size_t i = 0; i < was.devices.count && writable == NULL; i++) {
         const struct device_settings *device = &was.devices.items[i];
-        if (json_object_get(devices, device->name) != NULL && !config_flag(&device->options, "readonly", false)) {
+        if (json_object_get(devices, device->name) != NULL && !config_flag(&device->options, "readonly", false) &&
+            !stays_dependent(device, instance)) {
             writable = device->name;
         }
     }
@@ -136,14 +147,20 @@ static int insert_for_device(struct sql *sql, const struct snapshot_target *targ
     return STATUS_OK;
 }
 
-int attached_volumes_insert(struct sql *sql, const struct snapshot_target *target, const char *operation,
-                            const char **value, struct error *err)
+int attached_volumes_insert(struct sql *sql, const struct snapshot_target *target, enum attached_volumes which,
+                            const char *operation, const char **value, struct error *err)
 {
     const struct device_set *all = &instance_of(target)->expanded.devices;
+    *value = NULL;
+    if (which == ATTACHED_DEPENDENT && !volumes_any_dependent(all)) {
+        return STATUS_OK;
+    }
     json_t *taken = json_object(), *devices = json_object();
     int status = check_level(sql, NULL, err);
     for (size_t i = 0; i < all->count && status == STATUS_OK; i++) {
-        status = insert_for_device(sql, target, &all->items[i], operation, taken, devices, err);
+        if (which == ATTACHED_EXCLUSIVE || volume_is_dependent(&all->items[i])) {
+            status = insert_for_device(sql, target, &all->items[i], operation, taken, devices, err);
+        }
     }
     char *text = json_dumps(devices, JSON_COMPACT | JSON_SORT_KEYS);
     if (text == NULL) {
@@ -269,8 +286,8 @@ static const char *find_unrecorded(const struct snapshot *snapshot, json_t *incl
 }
 
 /* The recorded devices follow the renames of volumes. */
-int attached_volumes_find(struct sql *sql, const struct snapshot_target *target, const char *operation,
-                          struct snapshot_companions *out, struct error *err)
+static int find_companions(struct sql *sql, const struct snapshot_target *target, enum attached_volumes which,
+                           const char *operation, struct snapshot_companions *out, struct error *err)
 {
     const struct snapshot_filter filter = {
         .id = target->row.id, .instance = target->object.id, .name = target->row.name, .operation = operation};
@@ -284,9 +301,12 @@ int attached_volumes_find(struct sql *sql, const struct snapshot_target *target,
     }
     json_t *devices = read_included_devices(snapshot, &was, target->arena);
     out->were_taken = json_is_object(devices);
-    out->missing = find_unrecorded(snapshot, devices, &was.devices, target->arena);
+    if (which == ATTACHED_EXCLUSIVE) {
+        out->missing = find_unrecorded(snapshot, devices, &was.devices, target->arena);
+    }
     for (size_t i = 0; i < was.devices.count && status == STATUS_OK; i++) {
-        if (json_object_get(devices, was.devices.items[i].name) != NULL) {
+        if (json_object_get(devices, was.devices.items[i].name) != NULL &&
+            (which == ATTACHED_EXCLUSIVE || stays_dependent(&was.devices.items[i], instance_of(target)))) {
             status = add_companion(sql, target, &was.devices.items[i], snapshot, operation, out, err);
         }
     }
@@ -294,15 +314,30 @@ int attached_volumes_find(struct sql *sql, const struct snapshot_target *target,
     return status;
 }
 
+int attached_volumes_find(struct sql *sql, const struct snapshot_target *target, const char *operation,
+                          struct snapshot_companions *out, struct error *err)
+{
+    return find_companions(sql, target, ATTACHED_EXCLUSIVE, operation, out, err);
+}
+
+int attached_volumes_find_dependent(struct sql *sql, const struct snapshot_target *target,
+                                    struct snapshot_companions *out, struct error *err)
+{
+    *out = (struct snapshot_companions){0};
+    return volumes_any_dependent(&instance_of(target)->expanded.devices)
+               ? find_companions(sql, target, ATTACHED_DEPENDENT, "", out, err)
+               : STATUS_OK;
+}
+
 /* ---- restoring ---- */
 
-int attached_volumes_find_restorable(struct sql *sql, const struct snapshot_target *target,
+int attached_volumes_find_restorable(struct sql *sql, const struct snapshot_target *target, enum attached_volumes which,
                                      struct snapshot_companions *out, struct error *err)
 {
-    if (attached_volumes_find(sql, target, "", out, err) != STATUS_OK) {
+    if (find_companions(sql, target, which, "", out, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!out->were_taken) {
+    if (!out->were_taken && which == ATTACHED_EXCLUSIVE) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Snapshot \"%s\" was taken without custom volumes: restore only its root disk",
                          target->row.name);
@@ -311,7 +346,8 @@ int attached_volumes_find_restorable(struct sql *sql, const struct snapshot_targ
         error_set(err, STATUS_FAILED_PRECONDITION,
                   "Storage volume \"%s\" has no snapshot that belongs to \"%s\" on this member any more", out->missing,
                   target->row.name);
-        return error_hint(err, "restore the root disk without --disk-volumes, and each volume separately");
+        return error_hint(err, "restore the root disk without %s, and each volume separately",
+                          which == ATTACHED_EXCLUSIVE ? "--disk-volumes" : "the option \"dependent\" on that disk");
     }
     for (size_t i = 0; i < out->count; i++) {
         const struct volume *volume = out->items[i].object.record;

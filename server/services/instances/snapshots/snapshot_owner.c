@@ -7,6 +7,7 @@
 #include "server/services/instances/machines/state_files.h"
 #include "server/services/instances/read/scheduled.h"
 #include "server/services/instances/read/snapshots.h"
+#include "snapshot_restore.h"
 
 #include "proto/rpc/omitted.h"
 #include "server/cluster/agents.h"
@@ -15,6 +16,7 @@
 #include "server/core/base/restrictions.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/schedule.h"
+#include "server/services/volumes/devices.h"
 #include "server/services/volumes/volumes.h"
 
 /* ---- hooks ---- */
@@ -96,7 +98,7 @@ static int check_create(struct sql *sql, const struct snapshot_object *object, s
                    : STATUS_OK;
 }
 
-static Covey__V1__InstanceSnapshot *describe_instance(const struct instance *instance, struct arena *arena)
+Covey__V1__InstanceSnapshot *snapshot_describe_instance(const struct instance *instance, struct arena *arena)
 {
     Covey__V1__InstanceSnapshot *out = arena_alloc(arena, sizeof *out);
     covey__v1__instance_snapshot__init(out);
@@ -155,9 +157,10 @@ static int insert_snapshot(struct sql *sql, const struct snapshot_request *reque
                                       .volume = target->row.volume,
                                       .created_ns = target->row.created_ns,
                                       .expires_ns = target->row.expires_ns,
-                                      .was = describe_instance(instance_of(&target->object), target->arena)};
+                                      .was = snapshot_describe_instance(instance_of(&target->object), target->arena)};
     const char *volumes = NULL;
-    if (request->with_companions && attached_volumes_insert(sql, target, operation, &volumes, err) != STATUS_OK) {
+    const enum attached_volumes which = request->with_companions ? ATTACHED_EXCLUSIVE : ATTACHED_DEPENDENT;
+    if (attached_volumes_insert(sql, target, which, operation, &volumes, err) != STATUS_OK) {
         return (int)err->code;
     }
     set_key(snapshot.was, ATTACHED_VOLUMES_KEY, volumes, target->arena);
@@ -389,6 +392,7 @@ const struct snapshot_owner instance_snapshot_owner = {
     .url = url_of,
     .store_consistency = store_consistency,
     .find_companions = attached_volumes_find,
+    .find_dependents = attached_volumes_find_dependent,
     .check_mounted = volume_check_pool_mounted,
     .take = take_snapshot,
     .link = link_snapshot,
@@ -400,9 +404,13 @@ static int prepare_stateful(struct snapshot_request *change, struct arena *arena
 {
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    if (instance_find(change->project, change->object, arena, &instance, &spec, err) != STATUS_OK ||
-        saved_state_check(instance, change->with_companions ? attached_volumes_omit(spec, NULL, arena) : spec, true,
-                          arena, err) != STATUS_OK ||
+    if (instance_find(change->project, change->object, arena, &instance, &spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* take_snapshot() checks again with the volumes that are really included. */
+    const bool has_volumes = change->with_companions || volumes_any_dependent(&instance->expanded.devices);
+    if (saved_state_check(instance, has_volumes ? attached_volumes_omit(spec, NULL, arena) : spec, true, arena, err) !=
+            STATUS_OK ||
         instance_reachable(instance, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -21,12 +21,18 @@
 #include "server/core/operations/warn.h"
 #include "server/model/device_rules.h"
 #include "server/model/machine_hardware.h"
+#include "server/services/instances/policy/start_protection.h"
+#include "server/services/volumes/admission.h"
+#include "server/services/volumes/devices.h"
 #include "server/services/volumes/volumes.h"
 #include <inttypes.h>
 #include <string.h>
 
-enum { ARG_INSTANCE, ARG_SNAPSHOT, ARG_RAN, ARG_VOLUMES, ARG_COUNT }; /* ARG_VOLUMES is absent without them */
-#define RUNS_FROM_STATE "state"                                       /* as ARG_RAN, instead of 0 or 1 */
+/* Empty arguments at the end are left out, because earlier versions count them. */
+enum { ARG_INSTANCE, ARG_SNAPSHOT, ARG_RAN, ARG_VOLUMES, ARG_DISK_ONLY, ARG_COUNT };
+#define RUNS_FROM_STATE "state"       /* as ARG_RAN, instead of 0 or 1 */
+#define DEPENDENT_VOLUMES "dependent" /* as ARG_VOLUMES, instead of "volumes" for all */
+#define OWNERS_KEY "volatile.last_state.idmap"
 
 struct restored { /* the instance after the restore */
     struct spec own, expanded;
@@ -73,7 +79,6 @@ static int keep_protection(struct sql *sql, const struct instance *now, struct r
 static int compose_restored(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
                             bool admin, struct arena *arena, struct restored *out, struct error *err)
 {
-    static const char owners[] = "volatile.last_state.idmap";
     struct settings *config = &out->own.config;
     *out = (struct restored){0};
     if (choose_profiles(sql, now, was, out, err) != STATUS_OK) {
@@ -81,7 +86,7 @@ static int compose_restored(struct sql *sql, const struct instance *now, const C
     }
     settings_from_map(config, was->config, was->n_config, arena);
     devices_from_map(&out->own.devices, was->devices, was->n_devices, arena);
-    const char *former = settings_get(config, owners);
+    const char *former = settings_get(config, OWNERS_KEY);
     settings_set(config, "volatile.last_state.power", "STOPPED", arena);
     settings_set(config, ATTACHED_VOLUMES_KEY, NULL, arena);
     /* The instance stays where it is, and keeps the member to which it returns. */
@@ -114,17 +119,34 @@ static int compose_restored(struct sql *sql, const struct instance *now, const C
     }
     out->own = then.own;
     out->expanded = then.expanded;
-    settings_set(config, owners, former, arena);
+    settings_set(config, OWNERS_KEY, former, arena);
     settings_set(config, MACHINE_RUN_KEY, NULL, arena); /* only a stateful restore uses state that the snapshot has */
     settings_set(config, MACHINE_GENERATION_KEY, NULL, arena);
     return STATUS_OK;
+}
+
+/* The settings to restore. With `disk_only` they are the present ones, with the ID map of the snapshot's files. */
+static const Covey__V1__InstanceSnapshot *choose_settings(const struct instance *now, const struct snapshot *snapshot,
+                                                          bool disk_only, struct arena *arena)
+{
+    if (!disk_only) {
+        return snapshot->was;
+    }
+    struct instance kept = *now;
+    struct settings was = {0};
+    kept.own.config = (struct settings){0};
+    settings_overlay(&kept.own.config, &now->own.config, arena);
+    settings_from_map(&was, snapshot->was->config, snapshot->was->n_config, arena);
+    settings_set(&kept.own.config, OWNERS_KEY, settings_get(&was, OWNERS_KEY), arena);
+    return snapshot_describe_instance(&kept, arena);
 }
 
 struct restoring {
     struct op *op;
     int64_t instance_id, snapshot_id;
     bool ran; /* when the request arrived; a later run may find the instance stopped */
-    bool stateful, with_volumes;
+    bool stateful, disk_only, with_volumes;
+    enum attached_volumes which; /* with_volumes */
     struct snapshot_companions volumes;
     bool is_mixed; /* some volumes may be restored while the root is not */
     struct snapshot_target target;
@@ -151,10 +173,13 @@ static int read_allowed(struct sql *sql, void *ud, struct error *err)
 {
     struct restoring *in = ud;
     if (read_restoring(sql, in, err) != STATUS_OK ||
-        (in->with_volumes && attached_volumes_find_restorable(sql, &in->target, &in->volumes, err) != STATUS_OK)) {
+        (in->with_volumes &&
+         attached_volumes_find_restorable(sql, &in->target, in->which, &in->volumes, err) != STATUS_OK)) {
         return err->code;
     }
-    return compose_restored(sql, in->instance, in->snapshot->was, true, op_arena(in->op), &in->next, err);
+    struct arena *arena = op_arena(in->op);
+    return compose_restored(sql, in->instance, choose_settings(in->instance, in->snapshot, in->disk_only, arena), true,
+                            arena, &in->next, err);
 }
 
 int instance_restore_settings(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
@@ -180,7 +205,8 @@ static int write_restored(struct sql *sql, void *ud, struct buf *result, struct 
     struct arena *arena = op_arena(in->op);
     struct instance *now = NULL;
     if (instance_load_id(sql, in->instance_id, arena, &now, err) != STATUS_OK ||
-        instance_restore_settings(sql, now, in->snapshot->was, arena, &in->next.kept, err) != STATUS_OK) {
+        instance_restore_settings(sql, now, choose_settings(now, in->snapshot, in->disk_only, arena), arena,
+                                  &in->next.kept, err) != STATUS_OK) {
         return err->code;
     }
     for (size_t i = 0; i < in->volumes.count; i++) {
@@ -363,7 +389,10 @@ static int restore_run(struct op *op, struct error *err)
     }
     in.ran = strcmp(args->values[ARG_RAN], "1") == 0;
     in.stateful = strcmp(args->values[ARG_RAN], RUNS_FROM_STATE) == 0;
-    in.with_volumes = args->n_values == ARG_COUNT;
+    in.with_volumes = args->n_values > ARG_VOLUMES && !str_empty(args->values[ARG_VOLUMES]);
+    in.which = in.with_volumes && str_eq(args->values[ARG_VOLUMES], DEPENDENT_VOLUMES) ? ATTACHED_DEPENDENT
+                                                                                       : ATTACHED_EXCLUSIVE;
+    in.disk_only = args->n_values > ARG_DISK_ONLY;
     in.is_mixed = in.with_volumes && op_taken_up(op);
     crash_point("restore:unlocked");
     AUTO(job_end) struct job *job = NULL;
@@ -390,21 +419,49 @@ const struct op_kind snapshot_restore_kind = {
 struct restore_request {
     struct arena *arena;
     const char *project, *instance, *snapshot, *if_match;
-    bool admin, stateful, with_volumes;
+    bool admin, stateful, disk_only, with_volumes;
+    bool has_dependents; /* set by the check */
     struct instance *found;
     Covey__Internal__V1__InstanceSpec *spec;
     struct snapshot *found_snapshot;
 };
 
-static int check_volumes(struct sql *sql, const struct restore_request *in, struct error *err)
+static int check_volumes(struct sql *sql, struct restore_request *in, struct error *err)
 {
     const struct snapshot_request request = {.project = in->project, .object = in->instance, .name = in->snapshot};
     struct snapshot_target target = {.arena = in->arena};
-    struct snapshot_companions unused;
-    if (snapshot_target_find(&instance_snapshot_owner, sql, &request, &target, err) != STATUS_OK) {
+    const enum attached_volumes which = in->with_volumes ? ATTACHED_EXCLUSIVE : ATTACHED_DEPENDENT;
+    struct snapshot_companions found;
+    if (!in->with_volumes && !volumes_any_dependent(&in->found->expanded.devices)) {
+        return STATUS_OK;
+    }
+    if (snapshot_target_find(&instance_snapshot_owner, sql, &request, &target, err) != STATUS_OK ||
+        attached_volumes_find_restorable(sql, &target, which, &found, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return attached_volumes_find_restorable(sql, &target, &unused, err);
+    in->has_dependents = !in->with_volumes && found.count > 0;
+    return STATUS_OK;
+}
+
+static int check_stateful(struct sql *sql, const struct restore_request *in, struct error *err)
+{
+    if (in->disk_only) {
+        return error_invalid(err, "disk_only", "disk_only: a stateful restore needs the snapshot's configuration");
+    }
+    if (snapshot_run(in->found_snapshot) == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Snapshot \"%s\" is not stateful: restore it without \"stateful\"", in->snapshot);
+    }
+    if (start_protection_check(&in->found->expanded.config, err) != STATUS_OK ||
+        saved_state_check_identity(sql, in->found, in->found_snapshot->was, err) != STATUS_OK ||
+        (!in->with_volumes &&
+         attached_volumes_check_state_alone(in->found, in->found_snapshot, in->arena, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (in->found->member_state == MEMBER_EVACUATED) {
+        return error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
+    }
+    return STATUS_OK;
 }
 
 static int check_request(struct sql *sql, void *ud, struct error *err)
@@ -419,22 +476,13 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
     if (!str_empty(in->if_match) && etag_check(in->if_match, instance_etag(in->found, in->arena), err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (in->stateful && snapshot_run(in->found_snapshot) == NULL) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Snapshot \"%s\" is not stateful: restore it without \"stateful\"", in->snapshot);
+    if (in->disk_only && volume_require_level(sql, COVEY_API_0_4, err) != STATUS_OK) { /* for the next leader */
+        return error_prefix(err, "Cannot restore only the disk yet");
     }
-    if (in->stateful && saved_state_check_identity(sql, in->found, in->found_snapshot->was, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (in->stateful && !in->with_volumes &&
-        attached_volumes_check_state_alone(in->found_snapshot, in->arena, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (in->stateful && in->found->member_state == MEMBER_EVACUATED) {
-        return error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
-    }
-    if (compose_restored(sql, in->found, in->found_snapshot->was, in->admin, in->arena, &next, err) != STATUS_OK ||
-        (in->with_volumes && check_volumes(sql, in, err) != STATUS_OK)) {
+    const Covey__V1__InstanceSnapshot *was = choose_settings(in->found, in->found_snapshot, in->disk_only, in->arena);
+    if ((in->stateful && check_stateful(sql, in, err) != STATUS_OK) ||
+        compose_restored(sql, in->found, was, in->admin, in->arena, &next, err) != STATUS_OK ||
+        check_volumes(sql, in, err) != STATUS_OK) {
         return err->code;
     }
     return instance_reachable(in->found, err);
@@ -449,22 +497,27 @@ int instance_restore(struct rpc_call *call, const Covey__V1__UpdateInstanceReque
     in.admin = !rpc_caller(call)->restricted;
     in.snapshot = slash != NULL ? slash + 1 : request->restore;
     in.stateful = request->stateful;
+    in.disk_only = request->disk_only;
     in.if_match = request->if_match;
     if (attached_volumes_read_mode("restore_disk_volumes_mode", request->restore_disk_volumes_mode, &in.with_volumes,
                                    err) != STATUS_OK) {
         return (int)err->code;
     }
     const int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_request, &in, NULL, err);
-    char *values[ARG_COUNT] = {"", "", "0", "volumes"};
+    char *values[ARG_COUNT] = {"", "", "0", in.with_volumes ? "volumes" : "", in.disk_only ? "disk" : ""};
     if (checks == STATUS_OK) {
         values[ARG_INSTANCE] = arena_printf(in.arena, "%" PRId64, in.found->id);
         values[ARG_SNAPSHOT] = arena_printf(in.arena, "%" PRId64, in.found_snapshot->id);
         values[ARG_RAN] = code_alive(instance_live_status(in.found, in.spec, in.arena)) ? "1" : "0";
         values[ARG_RAN] = in.stateful ? RUNS_FROM_STATE : values[ARG_RAN];
+        values[ARG_VOLUMES] = in.has_dependents ? DEPENDENT_VOLUMES : values[ARG_VOLUMES];
     }
     Covey__V1__StringList args = COVEY__V1__STRING_LIST__INIT;
     args.values = values;
-    args.n_values = in.with_volumes ? ARG_COUNT : ARG_VOLUMES;
+    args.n_values = ARG_COUNT;
+    while (str_empty(values[args.n_values - 1])) {
+        args.n_values--;
+    }
     struct op_spec op = {.kind = &snapshot_restore_kind,
                          .project = in.project,
                          .member = in.found != NULL ? in.found->member : 0,

@@ -10,4 +10,7 @@
 int instance_restore_settings(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
                               struct arena *arena, const char **kept, struct error *err);
 
+/* Returns the instance's present settings as a snapshot stores them (snapshot_owner.c). Pure. */
+Covey__V1__InstanceSnapshot *snapshot_describe_instance(const struct instance *instance, struct arena *arena);
+
 #endif

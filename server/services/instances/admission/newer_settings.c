@@ -1,0 +1,97 @@
+/* See newer_settings.h. */
+#include "newer_settings.h"
+
+#include "server/core/base/daemon.h"
+#include "server/model/volume_contents.h"
+#include "server/services/volumes/admission.h"
+#include "server/services/volumes/devices.h"
+#include <string.h>
+
+struct newer_setting {
+    const char *name; /* a final dot stands for all names that begin so */
+    int64_t level;
+    bool (*is_new)(const char *value); /* NULL if every value is */
+};
+
+static bool is_no_boolean(const char *value)
+{
+    bool flag = false;
+    return parse_bool(value, &flag) != 0;
+}
+
+static bool is_new_bus(const char *value)
+{
+    return str_eq(value, "sata") || str_eq(value, "usb");
+}
+
+static const struct newer_setting keys[] = {
+    {"backups.keep.daily", COVEY_API_0_3},
+    {"backups.keep.monthly", COVEY_API_0_3},
+    {"backups.keep.weekly", COVEY_API_0_3},
+    {"backups.rehearsal.", COVEY_API_0_3},
+    {"backups.target", COVEY_API_BUCKETS},
+    {"boot.autorestart.", COVEY_API_APPLICATIONS},
+    {"boot.autostart", COVEY_API_0_4, is_no_boolean},
+    {"hardware.cd_bus", COVEY_API_0_3},
+    {"hardware.clock", COVEY_API_0_3},
+    {"hardware.hyperv", COVEY_API_0_3},
+    {"healthcheck.", COVEY_API_APPLICATIONS},
+    {"limits.memory.swap", COVEY_API_0_4, is_no_boolean},
+    {"oci.", COVEY_API_APPLICATIONS},
+    {"oci.environment", COVEY_API_0_3},
+    {"oci.streams", COVEY_API_0_3},
+    {"placement.group", COVEY_API_0_4},
+    {KEEP_LAST_CONTENTS_KEY, COVEY_API_0_4},
+    {"security.csm", COVEY_API_MACHINES},
+    {"security.protection.start", COVEY_API_0_4},
+    {"security.protection.state", COVEY_API_0_3},
+    {"snapshots.expiry.manual", COVEY_API_0_4},
+    {VOLUMES_FOLLOW, COVEY_API_BUCKETS},
+};
+
+static const struct newer_setting options[] = {
+    {"attached", COVEY_API_0_4}, {"connected", COVEY_API_0_4},          {"dependent", COVEY_API_0_4},
+    {"initial.", COVEY_API_0_3}, {"io.bus", COVEY_API_0_3, is_new_bus}, {"io.sector_size", COVEY_API_0_3},
+    {"model", COVEY_API_0_3},
+};
+
+static bool needs_level(const struct newer_setting *row, const char *name, const char *value)
+{
+    const bool is_prefix = row->name[strlen(row->name) - 1] == '.';
+    return value != NULL && (is_prefix ? str_prefix(name, row->name) : str_eq(name, row->name)) &&
+           (row->is_new == NULL || row->is_new(value));
+}
+
+static int check_settings(struct sql *sql, const struct newer_setting *rows, size_t count,
+                          const struct settings *before, const struct settings *after, struct error *err)
+{
+    for (size_t i = 0; i < after->count; i++) {
+        const struct setting *one = &after->items[i];
+        for (size_t k = 0; k < count; k++) {
+            if (needs_level(&rows[k], one->key, one->value) &&
+                !needs_level(&rows[k], one->key, settings_get(before, one->key)) &&
+                volume_require_level(sql, rows[k].level, err) != STATUS_OK) {
+                return error_prefix(err, "Cannot set %s yet", one->key);
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
+int newer_settings_check_keys(struct sql *sql, const struct settings *before, const struct settings *after,
+                              struct error *err)
+{
+    return check_settings(sql, keys, sizeof keys / sizeof *keys, before, after, err);
+}
+
+int newer_settings_check_options(struct sql *sql, const struct device_set *devices, struct error *err)
+{
+    static const struct settings none;
+    for (size_t i = 0; i < devices->count; i++) {
+        if (check_settings(sql, options, sizeof options / sizeof *options, &none, &devices->items[i].options, err) !=
+            STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
