@@ -4,6 +4,7 @@
  * server can create them. Fan networks need a patched kernel and are not offered. Main thread. */
 #include "dialogue.h"
 #include "client/cli/admin/preseed.h"
+#include "client/cli/core/extensions.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 
@@ -23,18 +24,6 @@ json_t *preseed_default_profile(json_t *preseed)
     if (!json_array_size(profiles))
         json_array_append_new(profiles, json_pack("{s:s,s:{},s:{}}", "name", "default", "config", "devices"));
     return json_array_get(profiles, 0);
-}
-
-static bool has_extension(const json_t *server, const char *name)
-{
-    size_t index;
-    const json_t *item;
-    json_array_foreach(json_object_get(server, "api_extensions"), index, item)
-    {
-        if (strcmp(json_string_value(item), name) == 0)
-            return true;
-    }
-    return false;
 }
 
 /* Stores the answer as `key`, unless it is the default. */
@@ -79,7 +68,7 @@ static int ask_standalone(struct cli *cli, const json_t *server, json_t *preseed
     json_t *config = json_object_get(preseed, "config");
     ASK(ask_pool(cli, server, POOL_ANY, preseed, err));
     ASK(ask_maas(cli, config, err));
-    if (has_extension(server, "network"))
+    if (cli_has_extension(server, "network"))
         ASK(ask_bridge(cli, preseed, &bridge, err));
     if (!bridge)
         ASK(ask_nic(cli, preseed, err));

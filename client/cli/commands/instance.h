@@ -28,6 +28,8 @@ int copy_instance(struct cli *cli, struct covey_client *from, const char *source
 /* Adds the instance's devices that --device and --storage change to `devices`. */
 int override_devices(struct cli *cli, struct covey_client *from, const char *source, json_t *devices,
                      struct error *err);
+/* Adds --config and --device to an import's request as its field "overrides". */
+int add_import_overrides(struct cli *cli, struct covey_client *client, json_t *request, struct error *err);
 /* Builds the NIC that attaches to a managed network or to a host interface. `name` is the interface's name in the
  * instance; if it is NULL, the server chooses one. */
 int network_nic(struct cli *cli, struct covey_client *client, const char *network, const char *name, json_t **device,

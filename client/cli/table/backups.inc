@@ -80,7 +80,7 @@
  .description = "The file is for \"covey import\", \"covey storage volume import\" or \"covey admin cluster restore\". "
                 "The file - is standard output.",
  .examples = "covey backup export offsite KEY cluster.backup"},
-{"backup import", "", "[<remote>:]<backup-target> <backup> [<name>]", 2, 3, "storage,target",
+{"backup import", "", "[<remote>:]<backup-target> <backup> [<name>]", 2, 3, "storage,target,config,device",
  "Create an instance or a volume from a backup in a target", run_backup_import,
  .description = "The result goes into the current project, and an instance attaches the same volumes as its original. "
                 "Its profiles, networks and volumes must exist. \"covey backup restore\" also restores the volumes.",

@@ -141,21 +141,22 @@
  .description = "The backup contains the configuration, the root file system and the snapshots. The default file is "
                 "backup.tar.gz, and - writes to standard output.",
  .examples = "covey export web web.tar.zst --compression zstd"},
-{"import", "", "[<remote>:] <file> [<name>]", 1, 3, "storage,target",
+{"import", "", "[<remote>:] <file> [<name>]", 1, 3, "storage,target,config,device",
  "Create an instance from a backup, a disk or an OVA", run_import,
  .description = "Accepts backups of covey, LXD and Incus. The profiles and networks that the instance uses must "
                 "exist. A raw, qcow2, VMDK, VHDX or VDI disk, or an OVA, becomes a stopped virtual machine with the "
                 "profile default. Further disks of an OVA become custom volumes.",
  .examples = "covey import web.tar.zst web2 --storage fast\n"
+             "covey import web.tar.zst test -c limits.cpu=1 -d eth0,network=lab\n"
              "covey import appliance.ova mail"},
 {"copy", "cp", "[<remote>:]<instance>[/<snapshot>] [[<remote>:]<name>]", 1, 2,
  "allow-inconsistent,target,instance-only,config,device,profile,no-profiles,ephemeral,storage,refresh,"
- "target-project,image-mode,stateless-start",
+ "refresh-exclude-older,target-project,image-mode,stateless-start",
  "Copy an instance or a snapshot to a new instance", run_copy,
  .description = "The copy gets new MAC addresses. With --refresh, an existing copy is updated incrementally.",
  .examples = "covey copy web/snap0 test\n"
              "covey copy web other:web --refresh"},
-{"snapshot", "", "[<remote>:]<instance> [<name>]", 1, 3, "stateful,disk-volumes,no-expiry,reuse,format",
+{"snapshot", "", "[<remote>:]<instance> [<name>]", 1, 3, "stateful,diskonly,disk-volumes,no-expiry,reuse,format",
  "Create, list, restore and delete the snapshots of an instance", run_snapshot,
  .description = "A snapshot keeps the present state of an instance in its storage pool, so that you can undo a change. "
                 "Without a name, the snapshot is named according to the instance's snapshots.pattern key.\n"
@@ -173,7 +174,7 @@
  .description = "The key=value pairs become properties of the image. With --force, a running instance is stopped "
                 "while the image is created, and started again afterwards.",
  .examples = "covey publish web/snap0 --alias web-base description=\"Web server\""},
-{"restore", "", "[<remote>:]<instance> <snapshot>", 2, 2, "stateful,disk-volumes",
+{"restore", "", "[<remote>:]<instance> <snapshot>", 2, 2, "stateful,diskonly,disk-volumes",
  "The same as \"snapshot restore\"", run_restore,
  .description = "Restores an instance from a snapshot. Changes that were made after the snapshot are lost.",
  .examples = "covey restore web before-upgrade"},

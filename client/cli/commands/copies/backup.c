@@ -2,6 +2,7 @@
 #include "client/cli/commands/copies/backup.h"
 
 #include "client/cli/commands/commands.h"
+#include "client/cli/commands/instance.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/file_transfer.h"
 #include "client/cli/core/remote.h"
@@ -187,6 +188,17 @@ static int send_file(struct cli *cli, struct covey_stream *stream, int fd, const
                          is_volume ? &volume.data : &instance.data, fd, path, "Importing", err);
 }
 
+static int set_field(ProtobufCMessage *message, const char *name, const json_t *value, struct arena *arena,
+                     struct error *err)
+{
+    if (!str_eq(name, "overrides")) {
+        return codec_set_text(message, name, json_string_value(value), arena, err);
+    }
+    ProtobufCMessage *overrides = codec_from_json(&covey__v1__import_overrides__descriptor, value, arena, err);
+    ((Covey__V1__ImportInstanceRequest *)message)->overrides = (Covey__V1__ImportOverrides *)overrides;
+    return overrides != NULL ? STATUS_OK : (int)err->code;
+}
+
 /* Sets the fields by name, because some of them are REST headers and have no JSON form. */
 static int send_header(struct covey_stream *stream, const json_t *header, struct error *err)
 {
@@ -199,7 +211,7 @@ static int send_header(struct covey_stream *stream, const json_t *header, struct
     protobuf_c_message_init(descriptor, message);
     json_object_foreach((json_t *)(uintptr_t)header, name, value)
     {
-        if (codec_set_text(message, name, json_string_value(value), &arena, err) != STATUS_OK) {
+        if (set_field(message, name, value, &arena, err) != STATUS_OK) {
             arena_clear(&arena);
             return (int)err->code;
         }
@@ -269,6 +281,10 @@ int run_import(struct cli *cli, struct error *err)
     }
     json_t *header = json_pack("{s:s, s:s}", "name", cli->argc > first + 1 ? cli->argv[first + 1] : "", "pool",
                                pool != NULL ? pool : "");
+    if (add_import_overrides(cli, client, header, err) != STATUS_OK) {
+        json_decref(header);
+        return (int)err->code;
+    }
     return import_backup(cli, client, &of_instances, header, cli->argv[first], err);
 }
 

@@ -3,6 +3,7 @@
 
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/copies/backup.h"
+#include "client/cli/commands/instance.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/file_transfer.h"
 #include "client/cli/core/output.h"
@@ -241,7 +242,8 @@ int run_backup_import(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     json_t *request = begin_request(cli, BACKUP_OR_NEWEST, &client, err), *operation = NULL;
-    if (request == NULL) {
+    if (request == NULL || add_import_overrides(cli, client, request, err) != STATUS_OK) {
+        json_decref(request);
         return (int)err->code;
     }
     const char *project = cli_project(cli, client);

@@ -3,6 +3,7 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/extensions.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 
@@ -27,20 +28,12 @@ static int add_disk_volumes(struct cli *cli, struct covey_client *client, json_t
                             struct error *err)
 {
     const char *mode = cli_flag(cli, "disk-volumes");
-    json_t *server = NULL;
-    bool known = false;
     if (mode == NULL || str_eq(mode, "root")) {
         return STATUS_OK;
     }
-    int status = cli_call(cli, client, "Server/GetServer", json_object(), &server, err);
-    const json_t *extensions = json_object_get(server, "api_extensions");
-    for (size_t i = 0; i < json_array_size(extensions); i++) {
-        known = known || str_eq(json_string_value(json_array_get(extensions, i)), "instance_snapshots_multi_volume");
-    }
-    json_decref(server);
-    if (status == STATUS_OK && !known) {
-        status = error_set(err, STATUS_UNIMPLEMENTED, "--disk-volumes: the server cannot include custom volumes");
-    } else if (status == STATUS_OK && json_object_set_new(request, field, json_string(mode)) < 0) {
+    int status = cli_require_extension(cli, client, "instance_snapshots_multi_volume",
+                                       "--disk-volumes: the server cannot include custom volumes", err);
+    if (status == STATUS_OK && json_object_set_new(request, field, json_string(mode)) < 0) {
         status = error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
     }
     if (status != STATUS_OK) {
@@ -63,6 +56,9 @@ static int create_snapshot(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     char *name = NULL;
+    if (cli_switch(cli, "diskonly")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--diskonly applies only to \"snapshot restore\"");
+    }
     if (cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -95,8 +91,15 @@ int run_restore(struct cli *cli, struct error *err)
     if (cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
         return (int)err->code;
     }
-    json_t *request =
-        json_pack("{s:s, s:s, s:b}", "name", name, "restore", cli->argv[1], "stateful", cli_switch(cli, "stateful"));
+    if (cli_switch(cli, "diskonly") &&
+        cli_require_extension(cli, client, "instance_snapshot_disk_only_restore",
+                              "--diskonly: the server can restore a snapshot only with its configuration",
+                              err) != STATUS_OK) {
+        free(name);
+        return (int)err->code;
+    }
+    json_t *request = json_pack("{s:s, s:s, s:b, s:b}", "name", name, "restore", cli->argv[1], "stateful",
+                                cli_switch(cli, "stateful"), "disk_only", cli_switch(cli, "diskonly"));
     free(name);
     if (add_disk_volumes(cli, client, request, "restore_disk_volumes_mode", err) != STATUS_OK) {
         return (int)err->code;

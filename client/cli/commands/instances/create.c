@@ -6,6 +6,7 @@
 #include "client/cli/commands/instances/logs.h"
 #include "client/cli/commands/instances/transfer.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/extensions.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/unknown_keys.h"
 #include "proto/core/hint.h"
@@ -365,6 +366,25 @@ int override_devices(struct cli *cli, struct covey_client *from, const char *sou
     return status;
 }
 
+int add_import_overrides(struct cli *cli, struct covey_client *client, json_t *request, struct error *err)
+{
+    const char *values[CLI_FLAGS_MAX];
+    if (!cli_flag(cli, "config") && !cli_flag(cli, "device"))
+        return STATUS_OK;
+    size_t count = cli_flag_list(cli, "config", values, CLI_FLAGS_MAX);
+    json_t *config = cli_pairs((char **)values, (int)count, err);
+    if (!config)
+        return (int)err->code;
+    json_t *devices = json_object();
+    json_object_set_new(request, "overrides", json_pack("{s:o,s:o}", "config", config, "devices", devices));
+    count = cli_flag_list(cli, "device", values, CLI_FLAGS_MAX);
+    for (size_t i = 0; i < count; i++)
+        if (add_device(devices, values[i], err) != STATUS_OK)
+            return (int)err->code;
+    return cli_require_extension(cli, client, "backup_override_config",
+                                 "--config and --device: the server cannot change the settings of an import", err);
+}
+
 /* Copies an instance within the server that has it, and waits for the copy. */
 static int copy_within_server(struct cli *cli, struct covey_client *client, const char *source, json_t *request,
                               json_t **operation, struct error *err)
@@ -373,9 +393,10 @@ static int copy_within_server(struct cli *cli, struct covey_client *client, cons
     const char *project = *chosen ? chosen : "default";
     const char *target = cli_flag(cli, "target");
     json_object_set_new(request, "source",
-                        json_pack("{s:s,s:s,s:s,s:b,s:b,s:b}", "type", "copy", "source", source, "project", project,
+                        json_pack("{s:s,s:s,s:s,s:b,s:b,s:b,s:b}", "type", "copy", "source", source, "project", project,
                                   "instance_only", cli_switch(cli, "instance-only"), "refresh",
-                                  cli_switch(cli, "refresh"), "allow_inconsistent",
+                                  cli_switch(cli, "refresh"), "refresh_exclude_older",
+                                  cli_switch(cli, "refresh-exclude-older"), "allow_inconsistent",
                                   cli_switch(cli, "allow-inconsistent")));
     json_object_set_new(request, "project", json_string(wanted ? wanted : project));
     json_object_set_new(request, "target", json_string(target ? target : ""));
@@ -388,7 +409,7 @@ int copy_instance(struct cli *cli, struct covey_client *from, const char *source
                   const char *name, struct error *err)
 {
     json_t *request = NULL, *operation = NULL;
-    if (transfer_check_mode(cli, err) != STATUS_OK)
+    if (transfer_check_mode(cli, err) != STATUS_OK || cli_check_exclude_older(cli, to, err) != STATUS_OK)
         return (int)err->code;
     if (from != to && cli_flag(cli, "target-project")) {
         cli->other_project.client = to;

@@ -46,8 +46,9 @@ static int start_receiving(struct cli *cli, const struct transfer_side *side, js
 {
     json_t *request = json_deep_copy(side->ud);
     json_object_set_new(request, "source",
-                        json_pack("{s:s, s:b, s:b}", "type", "migration", "instance_only",
-                                  cli_switch(cli, "instance-only"), "refresh", cli_switch(cli, "refresh")));
+                        json_pack("{s:s, s:b, s:b, s:b}", "type", "migration", "instance_only",
+                                  cli_switch(cli, "instance-only"), "refresh", cli_switch(cli, "refresh"),
+                                  "refresh_exclude_older", cli_switch(cli, "refresh-exclude-older")));
     transfer_set_source(request, peer);
     return cli_call(cli, side->client, "Instances/CreateInstance", request, operation, err);
 }
