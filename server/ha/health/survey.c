@@ -257,6 +257,48 @@ int survey_take_pools(struct survey *out, int64_t timeout_ms, struct arena *aren
     return STATUS_OK;
 }
 
+static bool is_among(uint64_t member, const uint64_t *members, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (members[i] == member) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int survey_take_all_pools(struct survey *out, int64_t timeout_ms, const uint64_t *silent, size_t silent_count,
+                          struct arena *arena, struct error *err)
+{
+    struct reading reading = {.survey = out};
+    *out = (struct survey){.arena = arena};
+    if (daemon_read(the_daemon, DB_LOCAL, read_pools, &reading, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const size_t count = out->pool_count;
+    struct pool_usage **asked = arena_alloc(arena, (count + 1) * sizeof(void *));
+    size_t asked_count = 0;
+    out->pool_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (!member_online(the_daemon, out->pools[i].member_id)) {
+            continue;
+        }
+        struct pool_usage *pool = &out->pools[out->pool_count++];
+        *pool = out->pools[i];
+        if (is_among(pool->member_id, silent, silent_count)) {
+            pool->failure = "The member has not answered";
+        } else {
+            reading.questions[asked_count] = reading.questions[i];
+            asked[asked_count++] = pool;
+        }
+    }
+    agent_get_pool_resources_each(to_agents(arena, timeout_ms), reading.questions, asked_count);
+    for (size_t i = 0; i < asked_count; i++) {
+        take_answer(asked[i], &reading.questions[i], arena);
+    }
+    return STATUS_OK;
+}
+
 static void add_certificate(struct certificate_expiry **list, size_t *count, const char *kind, const char *name,
                             const char *pem, struct arena *arena)
 {

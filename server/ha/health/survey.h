@@ -53,6 +53,10 @@ struct survey {
 int survey_take(struct survey *out, bool obstacles, struct arena *arena, struct error *err);
 /* The same for only the pools, with another time limit. */
 int survey_take_pools(struct survey *out, int64_t timeout_ms, struct arena *arena, struct error *err);
+/* The same, but it asks none of the `silent` members, and leaves out only the pools of offline members. Every other
+ * pool without an answer has a `failure`. */
+int survey_take_all_pools(struct survey *out, int64_t timeout_ms, const uint64_t *silent, size_t silent_count,
+                          struct arena *arena, struct error *err);
 /* Lists this member's certificates and, with `trusted`, those of the trust store, named by short fingerprint. */
 size_t survey_certificates(bool trusted, struct certificate_expiry **out, struct arena *arena);
 

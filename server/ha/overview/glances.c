@@ -3,6 +3,7 @@
 
 #include "server/agent/registry/statuses.h"
 #include "server/cluster/cluster.h"
+#include "server/core/base/state.h"
 #include "server/ha/health/problems.h"
 
 #include <stdlib.h>
@@ -12,7 +13,9 @@
 enum {
     GLANCE_MS = 800,
     ELECTION_MS = 1400, /* by then the voters have given up a silent leader; one that they still name is asked again */
-    SEARCH_MS = 3000,   /* for a leader that this member does not hear from */
+    QUORUM_MS = 1500,   /* in a hurry, most voters must have answered by then */
+    SECOND_GLANCE_MS_MIN = 300,
+    SEARCH_MS = 3000, /* for a leader that this member does not hear from */
     SEARCH_PAUSE_MS = 100,
     LEADER_MS = 10000,
     MEMINFO_BYTES_MAX = 64 << 10,
@@ -58,6 +61,9 @@ static Covey__Internal__V1__MemberGlance *describe_self(struct arena *arena)
     covey__internal__v1__member_glance__init(glance);
     problems_collect(&problems, false, ERROR_IGNORED); /* only the leader's part can fail */
     glance->leader = daemon_leader_id(the_daemon);
+    if (glance->leader != 0 && glance->leader != daemon_id(the_daemon)) {
+        glance->leader_silent_ms = time_mono_ms() - state_heard_ms(glance->leader);
+    }
     glance->host = measure_host(arena);
     glance->problems = problems.list;
     glance->n_problems = problems.count;
@@ -88,6 +94,7 @@ static int call_member(uint64_t member, const char *method, const ProtobufCMessa
 
 struct question {
     struct glance *member;
+    int64_t timeout_ms;
     struct arena arena; /* holds the answer */
     ProtobufCMessage *answer;
     struct error err;
@@ -99,20 +106,21 @@ static void ask_member(void *ud, size_t index, struct arena *unused)
     struct question *question = (struct question *)ud + index;
     if (question->member->id == daemon_id(the_daemon)) {
         question->answer = &describe_self(&question->arena)->base;
-    } else if (call_member(question->member->id, "GlanceAtMember", &request.base, &question->answer, GLANCE_MS,
-                           &question->arena, &question->err) != STATUS_OK) {
+    } else if (call_member(question->member->id, "GlanceAtMember", &request.base, &question->answer,
+                           question->timeout_ms, &question->arena, &question->err) != STATUS_OK) {
         question->answer = NULL;
     }
 }
 
 /* Asks those that have not failed yet. */
-static void ask_members(struct glances *glances)
+static void ask_members(struct glances *glances, int64_t timeout_ms)
 {
     struct question *questions = xcalloc(glances->count + 1, sizeof *questions);
     size_t count = 0;
     for (size_t i = 0; i < glances->count; i++) {
         if (glances->list[i].failure == NULL) {
             questions[count].member = &glances->list[i];
+            questions[count].timeout_ms = timeout_ms;
             arena_init(&questions[count++].arena);
         }
     }
@@ -135,9 +143,9 @@ static int compare_names(const void *a, const void *b)
     return strcmp(((const struct glance *)a)->name, ((const struct glance *)b)->name);
 }
 
-struct glances glances__take(struct arena *arena)
+struct glances glances__take(bool hurries, struct arena *arena)
 {
-    struct glances glances = {.arena = arena, .began_ms = time_mono_ms()};
+    struct glances glances = {.arena = arena, .began_ms = time_mono_ms(), .hurries = hurries};
     const bool is_view_fresh = daemon_leader_id(the_daemon) != 0 || attach_known_leader() != 0;
     const struct view *view = view_get();
     glances.list = arena_alloc(arena, (view->message->n_members + 1) * sizeof *glances.list);
@@ -151,12 +159,13 @@ struct glances glances__take(struct arena *arena)
                                                             .voter = member->raft_role == ROLE_VOTER,
                                                             .evacuated = member->state == MEMBER_EVACUATED,
                                                             .online = member->online,
+                                                            .asked = is_asked,
                                                             .failure = is_asked ? NULL : "It is offline"};
         }
     }
     view_unref(view);
     qsort(glances.list, glances.count, sizeof *glances.list, compare_names);
-    ask_members(&glances);
+    ask_members(&glances, GLANCE_MS);
     return glances;
 }
 
@@ -181,31 +190,59 @@ static struct glance *find_member(const struct glances *glances, uint64_t id)
     return NULL;
 }
 
-/* A member's word about itself goes before that of the others. Members of earlier versions name no leader. */
+/* A member's word about itself goes before that of the others. Members of earlier versions name no leader.
+ *
+ * A stand-by, and this member's stream of reports, give up a frozen leader later than the voters do. In a hurry, their
+ * word is no reason to wait for that leader once more. */
 static struct glance *find_named_leader(const struct glances *glances)
 {
     struct glance *named = NULL;
+    bool has_voter_answered = false;
     for (size_t i = 0; i < glances->count; i++) {
         struct glance *member = &glances->list[i];
-        const uint64_t leader = member->answer != NULL ? member->answer->leader : 0;
-        if (leader == member->id) {
+        if (member->answer == NULL) {
+            continue;
+        }
+        if (member->answer->leader == member->id) {
             return member;
         }
-        named = named == NULL && leader != 0 ? find_member(glances, leader) : named;
+        has_voter_answered = has_voter_answered || member->voter;
+        if (named == NULL && (!glances->hurries || member->answer->leader_silent_ms < ELECTION_MS)) {
+            named = find_member(glances, member->answer->leader);
+        }
     }
-    return named != NULL ? named : find_member(glances, attach_known_leader());
+    if (named != NULL) {
+        return named;
+    }
+    struct glance *known = find_member(glances, attach_known_leader());
+    return known != NULL && glances->hurries && has_voter_answered && !known->answers ? NULL : known;
 }
 
-int glances__call_leader(struct glances *glances, const char *method, const ProtobufCMessage *request,
-                         ProtobufCMessage **response, struct error *err)
+/* One late answer is no evidence of a lost quorum, because a busy host can cause it. */
+static void ask_voters_again(struct glances *glances, int64_t elapsed_ms)
 {
-    for (;;) {
+    const int64_t left_ms = QUORUM_MS - elapsed_ms;
+    for (size_t i = 0; i < glances->count; i++) {
+        struct glance *member = &glances->list[i];
+        member->failure = member->voter && member->asked ? NULL : member->failure;
+    }
+    ask_members(glances, left_ms > SECOND_GLANCE_MS_MIN ? left_ms : SECOND_GLANCE_MS_MIN);
+}
+
+int glances__call_leader(struct glances *glances, const struct leader_question *question, ProtobufCMessage **response,
+                         struct error *err)
+{
+    for (bool may_ask_again = glances->hurries;;) {
         struct glance *leader = find_named_leader(glances);
         struct error why = ERROR_INIT;
         size_t voters = 0, answering = 0;
         if (leader != NULL && leader->answers) {
             glances->leader = leader;
-            const int status = call_member(leader->id, method, request, response, LEADER_MS, glances->arena, &why);
+            if (question->update != NULL) {
+                question->update(question->request, glances);
+            }
+            const int status =
+                call_member(leader->id, question->method, question->request, response, LEADER_MS, glances->arena, &why);
             if (status == STATUS_OK) {
                 return STATUS_OK;
             }
@@ -216,9 +253,15 @@ int glances__call_leader(struct glances *glances, const char *method, const Prot
         }
         glances__count_voters(glances, &voters, &answering);
         const int64_t elapsed_ms = time_mono_ms() - glances->began_ms;
+        const bool lacks_quorum = leader == NULL && 2 * answering <= voters;
+        if (lacks_quorum && may_ask_again) {
+            may_ask_again = false;
+            ask_voters_again(glances, elapsed_ms);
+            continue;
+        }
         /* A late answer is no evidence of a lost quorum while a member still follows a leader. */
         const int64_t limit_ms = daemon_leader_id(the_daemon) != 0 ? LEADER_MS : SEARCH_MS;
-        if (elapsed_ms >= limit_ms || (leader == NULL && 2 * answering <= voters)) {
+        if (elapsed_ms >= limit_ms || lacks_quorum) {
             glances->leader = NULL;
             return error_set(err, STATUS_UNAVAILABLE, "No leader with a quorum answers");
         }
@@ -226,6 +269,6 @@ int glances__call_leader(struct glances *glances, const char *method, const Prot
             leader->failure = NULL;
         }
         usleep(SEARCH_PAUSE_MS * 1000);
-        ask_members(glances);
+        ask_members(glances, GLANCE_MS);
     }
 }

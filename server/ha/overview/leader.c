@@ -164,26 +164,43 @@ static int read_addresses(struct sql *sql, Covey__V1__ClusterStatus *status, str
 
 /* ---- the rest ---- */
 
-static int add_pools(Covey__V1__ClusterStatus *status, int64_t timeout_ms, struct arena *arena, struct error *err)
+static void add_pool(Covey__V1__ClusterStatus *status, const struct pool_usage *pool, struct arena *arena)
+{
+    char *location = (char *)(pool->shared ? "" : pool->member);
+    if (pool->failure != NULL) {
+        Covey__V1__UncheckedPool *unchecked = arena_alloc(arena, sizeof *unchecked);
+        covey__v1__unchecked_pool__init(unchecked);
+        unchecked->name = (char *)pool->pool;
+        unchecked->location = location;
+        unchecked->reason = (char *)(pool->timed_out ? "Its storage has not answered in time" : pool->failure);
+        status->unchecked_pools[status->n_unchecked_pools++] = unchecked;
+        return;
+    }
+    Covey__V1__PoolOverview *one = status->pools[status->n_pools++] = arena_alloc(arena, sizeof *one);
+    covey__v1__pool_overview__init(one);
+    one->name = (char *)pool->pool;
+    one->location = location;
+    one->used_bytes = pool->used;
+    one->total_bytes = pool->used + pool->available;
+}
+
+static int add_pools(Covey__V1__ClusterStatus *status, const Covey__Internal__V1__SurveyClusterRequest *request,
+                     struct arena *arena, struct error *err)
 {
     struct survey survey;
-    if (survey_take_pools(&survey, timeout_ms, arena, err) != STATUS_OK) {
+    if (survey_take_all_pools(&survey, request->pools_ms, request->silent, request->n_silent, arena, err) !=
+        STATUS_OK) {
         return (int)err->code;
     }
     status->pools = arena_alloc(arena, (survey.pool_count + 1) * sizeof(void *));
-    for (size_t i = 0; i < survey.pool_count; i++) {
-        const struct pool_usage *pool = &survey.pools[i];
-        const bool is_listed =
-            pool->shared && status->n_pools > 0 && str_eq(status->pools[status->n_pools - 1]->name, pool->pool);
-        if (pool->failure != NULL || is_listed) {
-            continue;
+    status->unchecked_pools = arena_alloc(arena, (survey.pool_count + 1) * sizeof(void *));
+    for (size_t next = 0; next < survey.pool_count;) {
+        const struct pool_usage *pool = &survey.pools[next++];
+        /* A shared pool is listed once, with the answer of any member that has one. */
+        for (; pool->shared && next < survey.pool_count && str_eq(survey.pools[next].pool, pool->pool); next++) {
+            pool = pool->failure != NULL && survey.pools[next].failure == NULL ? &survey.pools[next] : pool;
         }
-        Covey__V1__PoolOverview *one = status->pools[status->n_pools++] = arena_alloc(arena, sizeof *one);
-        covey__v1__pool_overview__init(one);
-        one->name = (char *)pool->pool;
-        one->location = (char *)(pool->shared ? "" : pool->member);
-        one->used_bytes = pool->used;
-        one->total_bytes = pool->used + pool->available;
+        add_pool(status, pool, arena);
     }
     return STATUS_OK;
 }
@@ -252,7 +269,7 @@ int leader__survey(struct rpc_call *call, const Covey__Internal__V1__SurveyClust
     covey__internal__v1__cluster_survey__init(reading.survey);
     covey__v1__cluster_status__init(status);
     reading.survey->status = status;
-    if (read_as_leader(&reading, err) != STATUS_OK || add_pools(status, request->pools_ms, arena, err) != STATUS_OK) {
+    if (read_as_leader(&reading, err) != STATUS_OK || add_pools(status, request, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     const Covey__V1__IncidentReport *report = incidents_make(&reading.scene);

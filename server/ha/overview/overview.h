@@ -15,6 +15,7 @@ struct glance {
     const char *name, *address;
     bool voter, evacuated;
     bool online;  /* in this member's view */
+    bool asked;   /* false if it counted as offline from the start */
     bool answers; /* otherwise `failure` says why not */
     const char *failure;
     const Covey__Internal__V1__MemberGlance *answer; /* NULL also from a member of an earlier version */
@@ -26,14 +27,21 @@ struct glances {
     size_t count;
     const struct glance *leader; /* the last one that glances__call_leader() has called, or NULL */
     int64_t began_ms;
+    bool hurries; /* the caller should answer within two seconds */
+};
+
+struct leader_question {
+    const char *method; /* of OVERVIEW_PARTS */
+    ProtobufCMessage *request;
+    void (*update)(ProtobufCMessage *request, const struct glances *glances); /* runs before each attempt, or NULL */
 };
 
 /* Asks the members. Blocks for almost a second if one is silent that does not count as offline. */
-struct glances glances__take(struct arena *arena);
-/* Calls a method of OVERVIEW_PARTS on the leader. Waits for an election only while most voters answer, and fails with
- * UNAVAILABLE without a leader, or with UNIMPLEMENTED if the leader runs an earlier version. */
-int glances__call_leader(struct glances *glances, const char *method, const ProtobufCMessage *request,
-                         ProtobufCMessage **response, struct error *err);
+struct glances glances__take(bool hurries, struct arena *arena);
+/* Calls the leader. Waits for an election only while most voters answer, and fails with UNAVAILABLE without a leader,
+ * or with UNIMPLEMENTED if the leader runs an earlier version. */
+int glances__call_leader(struct glances *glances, const struct leader_question *question, ProtobufCMessage **response,
+                         struct error *err);
 void glances__count_voters(const struct glances *glances, size_t *voters, size_t *answering);
 Internal_OverviewParts_GlanceAtMember glances__answer;
 

@@ -12,8 +12,8 @@
 #include <string.h>
 
 enum {
-    POOLS_MS = 1500,        /* pools that have not answered by then are left out */
-    POOLS_HURRIED_MS = 250, /* the same if a silent member has taken most of the time, and would take the rest */
+    POOLS_MS = 1500,    /* pools that have not answered by then are shown as not checked */
+    POOLS_MS_MIN = 250, /* what is left for them after a long wait for a silent member */
     NAME_BYTES_MAX = 256,
 };
 
@@ -48,8 +48,9 @@ static int get_incident_report(struct rpc_call *call, const Covey__V1__GetIncide
     found.problems = problems.list;
     found.n_problems = problems.count;
     if (problems.count > 0) {
-        struct glances glances = glances__take(problems.arena);
-        if (glances__call_leader(&glances, "ExplainProblems", &found.base, &report, ERROR_IGNORED) == STATUS_OK) {
+        struct glances glances = glances__take(false, problems.arena);
+        const struct leader_question question = {.method = "ExplainProblems", .request = &found.base};
+        if (glances__call_leader(&glances, &question, &report, ERROR_IGNORED) == STATUS_OK) {
             *response = (Covey__V1__IncidentReport *)report;
             return STATUS_OK;
         }
@@ -205,6 +206,9 @@ static void restrict_status(Covey__V1__ClusterStatus *status, const struct calle
 {
     const size_t count = status->n_addresses;
     status->n_incidents = status->n_planned = status->n_receivers = status->n_addresses = 0;
+    for (size_t i = 0; i < status->n_unchecked_pools; i++) {
+        status->unchecked_pools[i]->reason = "It has not reported its space"; /* an error can name the host's paths */
+    }
     for (size_t i = 0; i < count; i++) {
         if (rpc_sees(caller, status->addresses[i]->project)) {
             status->addresses[status->n_addresses++] = status->addresses[i];
@@ -224,18 +228,44 @@ static struct name_list list_late(const struct glances *glances)
     return late;
 }
 
+/* The wait for a silent member is not repeated for its pools, and counts against the time for the other pools. */
+static void update_survey_request(ProtobufCMessage *message, const struct glances *glances)
+{
+    Covey__Internal__V1__SurveyClusterRequest *request = (Covey__Internal__V1__SurveyClusterRequest *)message;
+    request->silent = arena_alloc(glances->arena, (glances->count + 1) * sizeof *request->silent);
+    request->n_silent = 0;
+    for (size_t i = 0; i < glances->count; i++) {
+        if (!glances->list[i].answers) {
+            request->silent[request->n_silent++] = glances->list[i].id;
+        }
+    }
+    const int64_t left_ms = POOLS_MS - (request->n_silent > 0 ? time_mono_ms() - glances->began_ms : 0);
+    request->pools_ms = left_ms > POOLS_MS_MIN ? left_ms : POOLS_MS_MIN;
+}
+
+/* Why a status with the leader's survey is incomplete, or "". */
+static const char *describe_gaps(const Covey__V1__ClusterStatus *status, const struct glances *glances)
+{
+    const struct name_list late = list_late(glances);
+    if (late.count > 0) {
+        return arena_printf(glances->arena, "No answer has come from %s, so the numbers may be incomplete.",
+                            name_list_join(&late, glances->arena));
+    }
+    return status->n_unchecked_pools > 0 ? "Not all storage pools could be checked." : "";
+}
+
 static int get_cluster_status(struct rpc_call *call, const Covey__V1__GetClusterStatusRequest *request,
                               Covey__V1__ClusterStatus **response, struct error *err, void *ud)
 {
     struct arena *arena = rpc_arena(call);
     const struct caller *caller = rpc_caller(call);
     const bool restricted = !rpc_views_server(caller);
-    struct glances glances = glances__take(arena);
-    Covey__Internal__V1__SurveyClusterRequest question = COVEY__INTERNAL__V1__SURVEY_CLUSTER_REQUEST__INIT;
+    struct glances glances = glances__take(true, arena);
+    Covey__Internal__V1__SurveyClusterRequest wanted = COVEY__INTERNAL__V1__SURVEY_CLUSTER_REQUEST__INIT;
+    const struct leader_question question = {"SurveyCluster", &wanted.base, update_survey_request};
     ProtobufCMessage *answer = NULL;
     struct error why = ERROR_INIT;
-    question.pools_ms = list_late(&glances).count > 0 ? POOLS_HURRIED_MS : POOLS_MS;
-    const int asked = glances__call_leader(&glances, "SurveyCluster", &question.base, &answer, &why);
+    const int asked = glances__call_leader(&glances, &question, &answer, &why);
     const ClusterSurvey *survey = asked == STATUS_OK ? (const ClusterSurvey *)answer : NULL;
     Covey__V1__ClusterStatus *status = survey != NULL ? survey->status : arena_alloc(arena, sizeof *status);
     if (asked == STATUS_INTERNAL) {
@@ -259,12 +289,8 @@ static int get_cluster_status(struct rpc_call *call, const Covey__V1__GetCluster
     }
     complete_members(status, &glances, survey != NULL);
     if (survey != NULL) {
-        const struct name_list late = list_late(&glances);
         count_instances(status, survey, caller, arena);
-        if (late.count > 0) {
-            status->incomplete = arena_printf(arena, "No answer has come from %s, so the numbers may be incomplete.",
-                                              name_list_join(&late, arena));
-        }
+        status->incomplete = (char *)describe_gaps(status, &glances);
     }
     if (restricted) {
         restrict_status(status, caller);

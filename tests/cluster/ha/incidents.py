@@ -1,6 +1,7 @@
 """`covey status`, the doctor and the alerts show one incident for one cause, and none for a planned reboot."""
 import json
 import os
+import shutil
 import signal
 
 import grants
@@ -195,6 +196,54 @@ def incident_of_a_full_loop_file_ends_by_its_advice():
                  f" && sync -f {pool}")
     printed(member, "doctor")
     follow_fix(member, ends="pool", about="pool small is", **{"size=SIZE": "size=600MiB"})
+
+
+@test(120)
+def incident_of_an_oversized_pool_is_foretold():
+    needs_covey("LXD does not warn")
+    member = Cluster(1)[1]
+    size = (shutil.disk_usage(member.dir).total >> 30) + 1
+    said = member.covey("storage", "create", "huge", "btrfs", f"size={size}GiB").stderr
+    assert f"a size of {size}.0 GiB, but the host's disk has only" in said, said
+    member.covey("storage", "delete", "huge")
+    assert not member.covey("storage", "create", "small", "btrfs", "size=300MiB").stderr
+
+
+def unchecked(shown):
+    return [(one["name"], one["location"]) for one in shown["unchecked_pools"]]
+
+
+@test(300)
+def status_names_the_pools_that_it_could_not_check():
+    needs_covey("LXD has no status")
+    cluster = Cluster(3, config={"cluster.offline_threshold": "600"})
+    wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, SECONDS, "three voters")
+    asked, broken, frozen = cluster
+    source = f"{broken.dir}.disk"
+    os.mkdir(source)
+    for one in cluster:
+        asked.covey("storage", "create", "extra", "dir", *[f"source={source}"] * (one is broken), "--target", one.name)
+    asked.covey("storage", "create", "extra", "dir")
+    await_status(asked, "all pools", lambda shown: len(shown["pools"]) == 6 and not unchecked(shown)
+                 and not shown["incomplete"])
+
+    broken.stop()
+    os.rename(source, f"{source}.away")
+    broken.start()
+    await_status(asked, "the failed pool", lambda shown: unchecked(shown) == [("extra", broken.name)]
+                 and source in shown["unchecked_pools"][0]["reason"] and "storage pools" in shown["incomplete"])
+    wait_until(lambda: f"Not checked: pool extra on {broken.name}: " in printed(asked, "status"), SECONDS, "the text")
+
+    frozen.pause()
+    try:
+        await_status(asked, "the pools of the silent member", lambda shown: len(shown["pools"]) == 3 and unchecked(
+            shown) == [("default", frozen.name), ("extra", broken.name), ("extra", frozen.name)])
+        broken.pause()
+        shown = await_status(asked, "the lost quorum", lambda shown: shown["health"] == "no-leader")
+        assert list(states(shown).values()) == ["online", "silent", "silent"], shown
+    finally:
+        broken.resume()
+        frozen.resume()
 
 
 @test(120)

@@ -166,6 +166,23 @@ static void print_pools(const json_t *pools)
     }
 }
 
+static void print_unchecked_pools(const json_t *status)
+{
+    const json_t *pools = json_object_get(status, "unchecked_pools");
+    const size_t count = json_array_size(pools);
+    for (size_t i = 0; i < count && i < LINES_SHOWN; i++) {
+        const json_t *one = json_array_get(pools, i);
+        const char *location = is_set(status, "clustered") ? json_text(one, "location") : "";
+        print_label(i == 0 ? "Not checked:" : "");
+        printf("pool %s%s%s: %s\n", json_text(one, "name"), *location != '\0' ? " on " : "", location,
+               json_text(one, "reason"));
+    }
+    if (count > LINES_SHOWN) {
+        print_label("");
+        printf("and %zu more pools\n", count - LINES_SHOWN);
+    }
+}
+
 /* ---- instances, addresses and alerts ---- */
 
 /* The list has texts, or the names of instances. */
@@ -260,6 +277,7 @@ static void print_status(const json_t *status)
     print_incidents(status);
     print_members(status);
     print_pools(json_object_get(status, "pools"));
+    print_unchecked_pools(status);
     if (json_is_object(instances)) {
         print_instances(instances, count_unknown(json_object_get(status, "members")));
         print_addresses(json_object_get(status, "addresses"));
