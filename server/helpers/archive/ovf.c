@@ -20,7 +20,7 @@ enum resource_type { /* of CIM_ResourceAllocationSettingData */
 };
 enum { ITEMS_MAX = 1024, PRINTABLE_BYTES_MAX = 128, MAC_DIGITS = 12, MIB = 1 << 20 };
 
-/* An instance has at most 1,024 keys of 64 KiB, and one of them lists the properties. VMware's vCenter has about 150. */
+/* An instance has at most 1,024 keys of 64 KiB, and one of them lists the properties. vCenter's OVA has about 150. */
 enum { PROPERTIES_MAX = 4096, PASSED_PROPERTIES_MAX = 500, VALUE_BYTES_MAX = 64 << 10 };
 
 struct reading {

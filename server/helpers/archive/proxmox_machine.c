@@ -91,7 +91,7 @@ static const char *choose_bus(const struct proxmox_guest *guest, const char *key
                                                                                                            : "sata";
 }
 
-/* A device has one limit for each direction, in bytes or in operations. Proxmox VE's limit on the sum of both directions
+/* A device has one limit for each direction, in bytes or in operations. A limit on the sum of both directions
  * becomes that of each. */
 static int read_disk_limits(struct proxmox_setting *setting, json_t *options, struct error *err)
 {

@@ -13,6 +13,7 @@
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
 #include "server/core/base/view.h"
+#include "server/services/instances/create/disk_source.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -235,6 +236,9 @@ static int describe_upload(const ProtobufCMessage *request, struct arena *arena,
         return (int)err->code;
     }
     if (restore->foreign != NULL) {
+        if (check_members(COVEY_API_0_4, "OVF properties", ERROR_IGNORED) != STATUS_OK) {
+            foreign_drop_ovf(restore->foreign, arena);
+        }
         return restore->foreign->proxmox ? check_members(COVEY_API_0_4, "backups of Proxmox VE", err)
                                          : check_members(COVEY_API_0_3, "disks", err);
     }

@@ -2,6 +2,7 @@
 #include "newer_settings.h"
 
 #include "server/core/base/daemon.h"
+#include "server/model/ovf_environment.h"
 #include "server/model/volume_contents.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
@@ -22,6 +23,11 @@ static bool is_no_boolean(const char *value)
 static bool is_new_bus(const char *value)
 {
     return str_eq(value, "sata") || str_eq(value, "usb");
+}
+
+static bool is_new_source(const char *value)
+{
+    return str_eq(value, DEVICE_OVF);
 }
 
 static const struct newer_setting keys[] = {
@@ -50,9 +56,14 @@ static const struct newer_setting keys[] = {
 };
 
 static const struct newer_setting options[] = {
-    {"attached", COVEY_API_0_4}, {"connected", COVEY_API_0_4},          {"dependent", COVEY_API_0_4},
-    {"initial.", COVEY_API_0_3}, {"io.bus", COVEY_API_0_3, is_new_bus}, {"io.sector_size", COVEY_API_0_3},
+    {"attached", COVEY_API_0_4},
+    {"connected", COVEY_API_0_4},
+    {"dependent", COVEY_API_0_4},
+    {"initial.", COVEY_API_0_3},
+    {"io.bus", COVEY_API_0_3, is_new_bus},
+    {"io.sector_size", COVEY_API_0_3},
     {"model", COVEY_API_0_3},
+    {"source", COVEY_API_0_4, is_new_source},
 };
 
 static bool needs_level(const struct newer_setting *row, const char *name, const char *value)

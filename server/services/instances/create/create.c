@@ -290,12 +290,14 @@ int create_from_disks(struct rpc_call *call, const Covey__Internal__V1__RestoreI
     }
     stored.name = work.name;
     creation_note_members(&work);
-    return start_creation(call, &work, &instance_import_kind, &source, out, err);
+    const struct op_kind *kind = upload->foreign->container ? &container_import_kind : &instance_import_kind;
+    return start_creation(call, &work, kind, &source, out, err);
 }
 
 void create_register(void)
 {
     op_register(&instance_import_kind);
+    op_register(&container_import_kind);
     op_register(&instance_create_kind);
     op_register(&instance_restore_kind);
     op_register(&instance_pushed_kind);

@@ -144,6 +144,12 @@ json_t *foreign_notes(const Machine *machine, const struct instance *instance, s
     for (size_t i = 0; i < machine->n_notes; i++) {
         json_array_append_new(notes, json_string(machine->notes[i]));
     }
+    for (size_t i = 0; i < machine->n_config; i++) {
+        const char *key = machine->config[i]->key;
+        if (str_eq(key, "limits.memory.swap") && settings_get(&instance->own.config, key) == NULL) {
+            json_array_append_new(notes, json_sprintf("%s=%s was not carried over", key, machine->config[i]->value));
+        }
+    }
     for (size_t i = 0; i < machine->n_drives; i++) {
         if (!str_empty(machine->drives[i]->bus) && foreign_drive_bus(machine, i) == NULL) {
             json_array_append_new(notes, json_sprintf("SATA has %d ports, so the other drives need the guest's virtio "

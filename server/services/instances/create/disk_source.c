@@ -6,8 +6,8 @@
 #include "create.h"
 #include "foreign_nics.h"
 #include "proto/core/hint.h"
-#include "proto/core/size.h"
 #include "server/cluster/agents.h"
+#include "server/core/base/restrictions.h"
 #include "server/model/size_text.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/volumes/admission.h"
@@ -224,12 +224,17 @@ static int add_hardware(struct sql *sql, struct creation *creation, struct error
 {
     const Upload *upload = upload_of(creation);
     struct spec profiles = {0};
+    bool blocks_swap = false;
     const struct foreign_nics nics = {upload->foreign, &profiles.devices, creation->arena};
     if (instance_expand(sql, creation->profile_ids, creation->profile_count, &(struct spec){0}, &profiles,
-                        creation->arena, err) != STATUS_OK) {
+                        creation->arena, err) != STATUS_OK ||
+        project_blocks(sql, creation->project_id, "restricted.containers.lowlevel", &blocks_swap, err) != STATUS_OK) {
         return (int)err->code;
     }
     foreign_add_settings(upload->foreign, upload->pool, &profiles.devices, &creation->own, creation->arena);
+    if (blocks_swap && !str_eq(settings_get(&creation->own.config, "limits.memory.swap"), "false")) {
+        settings_set(&creation->own.config, "limits.memory.swap", NULL, creation->arena); /* a note says so */
+    }
     return foreign_nics_add(sql, &nics, creation->project_id, &creation->own.devices, err);
 }
 
@@ -244,26 +249,11 @@ static void keep_addresses(struct sql *sql, struct creation *creation)
     }
 }
 
-/* The request may have changed the size, which is what the project counts. */
-static int check_root_size(const Machine *machine, const struct instance *instance, struct arena *arena,
-                           struct error *err)
-{
-    const struct device_settings *root = root_device(&instance->expanded.devices);
-    const int64_t bytes = machine->drives[0]->disk->bytes;
-    int64_t size = 0;
-    if (machine->container || (size_parse(settings_get(&root->options, "size"), &size) == 0 && size >= bytes)) {
-        return STATUS_OK;
-    }
-    return error_invalid(err, "devices", "The size of device \"%s\" must be at least %s, which the imported disk has",
-                         root->name, size_text(bytes, arena));
-}
-
 static int insert_rows(struct sql *sql, struct creation *creation, int64_t id, const char *operation, struct error *err)
 {
     const Upload *upload = upload_of(creation);
     struct instance *instance = NULL;
     if (instance_load_id(sql, id, creation->arena, &instance, err) != STATUS_OK ||
-        check_root_size(upload->foreign, instance, creation->arena, err) != STATUS_OK ||
         try_drives(sql, &(struct drives){upload->foreign, instance, operation, creation->arena}, err) != STATUS_OK) {
         return (int)err->code;
     }
