@@ -5,8 +5,9 @@ add_custom_command(OUTPUT "${seeds}.done"
   COMMAND ${CMAKE_COMMAND} -E rm -rf "${seeds}"
   COMMAND Python3::Interpreter "${CMAKE_CURRENT_SOURCE_DIR}/seeds.py" "${seeds}"
   COMMAND Python3::Interpreter -B "${CMAKE_CURRENT_SOURCE_DIR}/disk_seeds.py" "${seeds}/foreign_file"
+  COMMAND Python3::Interpreter -B "${CMAKE_CURRENT_SOURCE_DIR}/proxmox_seeds.py" "${seeds}"
   COMMAND ${CMAKE_COMMAND} -E touch "${seeds}.done"
-  DEPENDS seeds.py disk_seeds.py ../lib/foreign.py VERBATIM)
+  DEPENDS seeds.py disk_seeds.py proxmox_seeds.py ../lib/foreign.py ../lib/proxmox.py VERBATIM)
 add_custom_target(fuzz_seeds DEPENDS "${seeds}.done")
 add_library(covey_fuzz_mutate OBJECT EXCLUDE_FROM_ALL mutate.c)
 target_link_libraries(covey_fuzz_mutate PUBLIC covey_core)
@@ -59,6 +60,9 @@ covey_fuzz(maas covey_core PkgConfig::JANSSON)
 target_sources(fuzz_maas PRIVATE "${PROJECT_SOURCE_DIR}/server/services/maas/answers.c")
 covey_fuzz(backup_index covey_helper)
 covey_fuzz(foreign_file covey_helper)
+covey_fuzz(vma covey_helper)
+covey_fuzz(vzdump covey_helper)
+covey_fuzz(lzop covey_helper)
 covey_fuzz(command_line covey_cli)
 covey_fuzz(config_value covey_model)
 covey_fuzz(device covey_model)

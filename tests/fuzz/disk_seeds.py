@@ -63,6 +63,9 @@ def seeds():
                              0x170: struct.pack("<QI8xI", 4096, SECTOR, 1)})
     text = foreign.descriptor(["a", "b", 8], nics=["00:50:56:00:00:01"], firmware="efi",
                               file_attributes='ovf:chunkSize="999"')
+    text = text.replace("<VirtualHardwareSection>", """<ProductSection ovf:class="a" ovf:instance="1">
+<Property ovf:key="b" ovf:value="c"><Value ovf:configuration="d" ovf:value="e"/></Property></ProductSection>
+<VirtualHardwareSection ovf:transport="iso">""")
     ova = foreign.archive({"a.ovf": text, "a": gzip.compress(vmdk, mtime=0), "b.000000000": qcow2[:999],
                            "b.000000001": qcow2[999:]})
     listed = foreign.archive(foreign.with_manifest({"a.ovf": text, "a": vdi, "b": qcow2}))
