@@ -1,12 +1,15 @@
 """The guide's pages on virtual machines, under emulation. guide_blocks.py assigns them to the scenarios."""
 import shutil
+import subprocess
+import tarfile
 
 import boot_media
 import foreign
 import machines
+import proxmox
 from guide_blocks import follows_guide
 from guide_reader import Reader
-from harness import main, test
+from harness import busybox_image, main, test
 
 WAIT_FOR_BOOT = "until covey exec v1 -- true 2>/dev/null; do covey info v1 | grep -q RUNNING; sleep 1; done"
 
@@ -72,12 +75,29 @@ def guide_machine_devices():
     reader.covey("stop", "v2", "--force")
 
 
+def write_proxmox_backups(home):
+    with tarfile.open(busybox_image()) as image:
+        files = [(one.replace(name=one.name.replace("rootfs", ".", 1), linkname=one.linkname.replace("rootfs/", "./")),
+                  image.extractfile(one).read() if one.isreg() else b"")
+                 for one in image if one.name.lstrip("./").startswith("rootfs")]
+    container = proxmox.vzdump("features: keyctl=1\nmp1: /tank/media,mp=/media\nnet0: name=eth0,bridge=vmbr0\n"
+                               "swap: 0\nunprivileged: 1\n", *files)
+    config = "cpu: host\nnet0: virtio=BC:24:11:00:00:09,bridge=vmbr0\nscsihw: virtio-scsi-single\n"
+    disk = foreign.raw_disk("shop", foreign.BIOS_TABLE).read_bytes()
+    machine = b"".join(proxmox.vma_parts({"qemu-server.conf": config}, {"drive-scsi0": disk}))
+    for name, content in ("vzdump-lxc-101.tar.zst", container), ("vzdump-qemu-100.vma.zst", machine):
+        subprocess.run(["zstd", "-q", "-o", home / name], input=content, check=True)
+
+
 @test(600)
 @follows_guide
 def guide_importing():
     reader = machine_host()
     disk = foreign.convert(foreign.raw_disk("uefi", foreign.UEFI_TABLE), "stream").read_bytes()
-    files = {"mail.ovf": foreign.descriptor(["disk.vmdk"], firmware="efi"), "disk.vmdk": disk}
+    text = foreign.descriptor(["disk.vmdk"], firmware="efi").replace("<VirtualHardwareSection>", (
+        '<ProductSection><Property ovf:key="hostname"/></ProductSection><VirtualHardwareSection ovf:transport="iso">'))
+    files = {"mail.ovf": text, "disk.vmdk": disk}
+    write_proxmox_backups(reader.home)
     (reader.home / "mail.ova").write_bytes(foreign.archive(files))
     bios = foreign.convert(foreign.raw_disk("bios", foreign.BIOS_TABLE), "qcow2")
     for name in "vm-100-disk-0.qcow2", "debian-12-generic-amd64.qcow2":
@@ -87,6 +107,8 @@ def guide_importing():
     output = reader.follow("importing.md")
     reader.covey("stop", "--all", "--force")
     assert "mail boots with UEFI without Secure Boot, from a disk on sata" in output
+    assert "wiki is an unprivileged container" in output and "eth0 is connected to coveynet0 instead of vmbr0" in output
+    assert "shop boots with a BIOS, from a disk on virtio-scsi" in output
     assert "web boots with a BIOS, from a disk on virtio-scsi" in output
 
 
