@@ -115,8 +115,8 @@ function Groups(): JSX.Element {
             <EditButton<UpdateClusterGroupRequest>
               what={`group ${name}`}
               url={urlOf(name)}
-              entity=""
-              fields={["description", "members"]}
+              entity="cluster_group"
+              fields={["description", "members", "config"]}
             />
             {name !== "default" && <DeleteButton what={`group ${name}`} url={urlOf(name)} />}
           </>

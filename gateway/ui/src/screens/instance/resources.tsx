@@ -56,7 +56,7 @@ function PendingChanges({ instance }: { instance: Instance }): JSX.Element {
   return (
     <Notice tone="warn">
       A change of the {parts.map((part) => PENDING_PARTS[part] ?? part).join(" and ")} is saved, but may not be in
-      effect yet. {error ? `covey keeps trying. The last attempt failed: ${error}` : progress}
+      effect yet. {error ? `The last attempt failed: ${error}` : progress}
     </Notice>
   );
 }
