@@ -86,8 +86,8 @@ int host_run_bucket_request(const char *command, json_t *in, json_t **out, struc
     /* A hung mount gives no error, so only the time limit ends a request to a directory. */
     const bool is_lookup =
         json_string_length(json_object_get(in, "directory")) > 0 && !json_is_true(json_object_get(in, "patient"));
-    const struct process_limit limit = {is_lookup ? DIRECTORY_LOOKUP_MS_MAX : BUCKET_MS_MAX,
-                                        bucket_request_may_continue};
+    const struct process_limit limit = {.timeout_ms = is_lookup ? DIRECTORY_LOOKUP_MS_MAX : BUCKET_MS_MAX,
+                                        .may_continue = bucket_request_may_continue};
     const int status = run_downloader(command, in, limit, out, err);
     return status == STATUS_CANCELLED
                ? error_set(err, STATUS_UNKNOWN, "The request was interrupted because the daemon is stopping")
@@ -102,7 +102,9 @@ static bool notifier_may_continue(int64_t started_ms)
 
 int host_run_notifier(json_t *in, int64_t timeout_ms, json_t **out, struct error *err)
 {
-    return run_downloader("notify", in, (struct process_limit){timeout_ms, notifier_may_continue}, out, err);
+    return run_downloader("notify", in,
+                          (struct process_limit){.timeout_ms = timeout_ms, .may_continue = notifier_may_continue}, out,
+                          err);
 }
 
 int host_check_backup_directory(const char *directory, struct error *err)
