@@ -51,6 +51,7 @@ ARGUMENTS = {
     "backup pull": ["nas {instance} /etc/inittab -"],
     "backup target show": ["nas"],
     "cluster get": ["{member} scheduler.instance"],
+    "cluster group get": ["default user.note"],
     "cluster group show": ["default"],
     "cluster info": ["!{member}"],
     "cluster show": ["{member}"],
