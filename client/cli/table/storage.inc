@@ -66,7 +66,7 @@
  .description = "Changes that were made after the snapshot are lost.",
  .examples = "covey storage volume restore default data before-upgrade"},
 {"storage volume copy", "cp", "[<remote>:]<pool>/<volume>[/<snapshot>] [<remote>:]<pool>/<volume>", 2, 2,
- "image-mode,target,destination-target,target-project,volume-only,refresh",
+ "image-mode,target,destination-target,target-project,volume-only,refresh,refresh-exclude-older",
  "Copy a volume or a volume snapshot to a new volume", run_volume_copy,
  .description = "With --refresh, an existing copy is updated incrementally.",
  .examples = "covey storage volume copy default/data other:default/data --refresh"},
