@@ -318,7 +318,7 @@ class CephHosts(HostCluster):
 
 def debian13_packages():
     """The first call needs the real network."""
-    return subprocess.check_output([os.path.join(ROOT, "tests", "lib", "get-debian13-ceph")], text=True).strip()
+    return subprocess.check_output([os.path.join(ROOT, "tests", "lib", "get-debian13"), "ceph"], text=True).strip()
 
 
 def status(member):
