@@ -30,8 +30,8 @@ NOT_ANNOUNCED = {
     "other storage options": """
         storage_lvm_vg_rename storage_lvm_thinpool_rename storage_images_delete storage_ceph_force_osd_reuse
         storage_pool_source_wipe zfs_block_mode zfs_delegate disk_initial_volume_configuration storage_lvm_cluster
-        storage_zfs_vdev projects_limits_disk_pool storage_lvm_metadatasize
-        storage_lvm_cluster_create custom_volume_refresh_exclude_older_snapshots
+        storage_zfs_vdev storage_lvm_metadatasize
+        storage_lvm_cluster_create
         snapshot_disk_usage""",
     "external authentication and certificates": """
         macaroon_authentication candid_authentication candid_config candid_config_key rbac auth_tls_jwt
@@ -47,7 +47,7 @@ NOT_ANNOUNCED = {
     "Incus's names for the guest API": "restrict_dev_incus dev_incus_events dev_incus_images",
     "other additions": """
         container_syscall_intercept_hugetlbfs image_template_permissions
-        instance_memory_swap_bytes instances_lxcfs_per_instance image_import_alias
+        instances_lxcfs_per_instance image_import_alias
         init_preseed_storage_volumes init_preseed_profile_project api_filtering_extended""",
 }
 # covey's own names, those of later LXD and Incus versions, and one that is only a heading in LXD's documentation.
@@ -55,4 +55,6 @@ OWN = {"clustering_groups_vm_cpu_definition",
        "clustering_groups_config", "init_preseed_cluster_groups", "server_shutdown_action",
        "backup_s3_upload", "network_bridge_overlay", "proxy_priv_drop", "access_management", "acme_eab",
        "instance_oci", "instance_oci_entrypoint", "oidc_client_secret", "oidc_device_client_id", "oidc_groups_claim",
-       "operation_requestor", "custom_volume_sftp", "file_storage_volume", "instance_snapshots_multi_volume"}
+       "operation_requestor", "custom_volume_sftp", "file_storage_volume", "instance_snapshots_multi_volume",
+       "backup_override_config", "disk_attached", "import_instance_devices", "instance_protection_start",
+       "instance_snapshot_disk_only_restore", "nic_attached_connected", "snapshot_manual_expiry", "usb_attached"}

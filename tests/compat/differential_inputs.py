@@ -180,6 +180,7 @@ PROFILE = {
     "oci.init": BOOL[:2],
     "oci.streams": ("pipes", "some"),
     "security.csm": BOOL[:2],
+    "security.protection.start": BOOL[:2],
     "hardware.cd_bus": ("usb", "ide"),
     "hardware.clock": ("localtime", "some"),
     "hardware.hyperv": BOOL[:2],
@@ -224,6 +225,7 @@ PROFILE = {
     "security.syscalls.intercept.mount.fuse": ("ext4=fuse2fs", "ext4", "ext4=fuse2fs,ntfs=ntfs-3g",
                                                "ext4=/usr/bin/fuse2fs"),
     "snapshots.expiry": EXPIRY,
+    "snapshots.expiry.manual": EXPIRY[:2],
     "snapshots.pattern": PATTERN,
 }
 
@@ -257,6 +259,7 @@ PROJECT = {
     **each(LIST, "restricted.cluster.groups restricted.networks.access restricted.networks.uplinks "
                  "restricted.networks.zones"),
     "images.default_architecture": ARCHITECTURE,
+    "limits.disk.pool.default": SIZE[:2],
     "restricted.containers.interception": ("full", "some", "allow", "block"),
     "restricted.containers.privilege": ("isolated", "block", "allow", "unprivileged"),
     "restricted.devices.disk.paths": ("/srv", "srv", "/srv,/home/a b", "/srv/, /", "/srv/..data", "/srv/../etc"),
@@ -270,12 +273,14 @@ PROJECT = {
 VOLUME = {
     **each(BOOL, "security.shifted security.unmapped backups.snapshots protection.keep_last_contents"),
     "backups.keep": ("7", "0"),
+    "dependent": BOOL[:2],
     "backups.schedule": ("@daily", "@startup"),
     **each(("700", "some"), "initial.gid initial.mode initial.uid"),
     **each(("7", "-1"), "backups.keep.daily backups.keep.weekly backups.keep.monthly"),
     "backups.target": ("off", "a/b"),
     "size": SIZE,
     "snapshots.expiry": EXPIRY,
+    "snapshots.expiry.manual": EXPIRY[:2],
     "snapshots.pattern": PATTERN,
     "snapshots.schedule": SCHEDULE,
     "user.note": TEXT,
@@ -412,7 +417,7 @@ NIC_VETH = {"host_name": INTERFACE, **each(BIT_RATE, "limits.ingress limits.egre
             "ipv4.routes": NETWORKS4, "ipv6.routes": NETWORKS6, "queue.tx.length": ID}
 NIC_MAAS = each(("subnet",), "maas.subnet.ipv4 maas.subnet.ipv6")
 OWNER = {"uid": ID, "gid": ID, "mode": MODE}
-HOTPLUG = {"vendorid": DEVICE_ID, "productid": DEVICE_ID, **OWNER, "required": BOOL}
+HOTPLUG = {"vendorid": DEVICE_ID, "productid": DEVICE_ID, **OWNER, "required": BOOL, "attached": ("x",)}
 ENDPOINTS = ("tcp:127.0.0.1:80", "tcp:127.0.0.1", "tcp:0.0.0.0:80", "tcp:[::]:80", "tcp:[::1]:80", "tcp::80",
              "tcp:localhost:80", "udp:127.0.0.1:53", "tcp:127.0.0.1:80,443", "tcp:127.0.0.1:80-90,100",
              "tcp:127.0.0.1:10000-20000", "tcp:127.0.0.1:90-80", "tcp:127.0.0.1:80-80", "tcp:127.0.0.1:0",
@@ -426,7 +431,7 @@ DEVICES = {
         "pool": ("default", "nonesuch", ""), "source": ("{dir}",), "readonly": BOOL, "recursive": ("true",)}),
     "disk": ({"type": "disk", "path": "/mnt", "source": "{dir}"}, {
         **each(BOOL, "readonly required optional recursive shift"),
-        **each(("x",), "initial.copy initial.uid initial.gid initial.mode"),  # Both refuse them.
+        **each(("x",), "initial.copy initial.uid initial.gid initial.mode attached dependent"),  # Both refuse them.
         "io.bus": ("nvme", "ide"), "io.cache": ("unsafe", "some"), "io.sector_size": ("some",),
         "path": ("/srv/a", "", "srv", "/srv/a/", "/srv//a", "/srv/./a", "/srv/../a", "/srv/a b", "/srv/..a"),
         "source": ("{dir}/", "relative", "{dir}/../shared", "{dir}/nonesuch", "/dev/null", "tmpfs:", "ceph:pool/image",
@@ -457,7 +462,8 @@ DEVICES = {
     "sriov-nic": ({"type": "nic", "nictype": "sriov", "parent": "port0"}, {
         "mtu": MTU[:2], "hwaddr": MAC[:2], "vlan": VLAN[:2], "security.mac_filtering": BOOL[:1]}),
     "p2p-nic": ({"type": "nic", "nictype": "p2p"}, {
-        **{key: form[:2] for key, form in (NIC_LINK | NIC_VETH).items()}, "model": ("e1000e", "some")}),
+        **{key: form[:2] for key, form in (NIC_LINK | NIC_VETH).items()}, "model": ("e1000e", "some"),
+        **each(("x",), "attached connected")}),
     "routed-nic": ({"type": "nic", "nictype": "routed", "ipv4.address": "192.0.2.9", "ipv6.address": "2001:db8::9"}, {
         "ipv4.address": ("192.0.2.8, 192.0.2.9", "192.0.2.9/24", "192.0.2.9,192.0.2.9", ""),
         "ipv6.address": ("2001:db8::8,2001:db8::9", "2001:db8::9/64"), "parent": ("port0",), "vlan": VLAN[:1],

@@ -11,8 +11,6 @@ REFUSED: list[tuple[str, str, dict[str, Any], str]] = [
     ("POST", "/1.0/images", {"source": {"copy_aliases": True}}, "source.copy_aliases"),
     ("POST", "/1.0/instances", {"source": {"type": "image", "alias": "busybox", "image_registry": "x"}},
      "source.image_registry"),
-    ("POST", VOLUMES, {"name": "x", "source": {"refresh_exclude_older": True}}, "source.refresh_exclude_older"),
-    ("PUT", "/1.0/instances/web", {"restore": "s", "disk_only": True}, "disk_only"),
     ("POST", "/1.0/instances/web", {"migration": True, "refresh": True}, "refresh"),
     ("POST", "/1.0/instances/web/backups", {"version": 2}, "version"),
     ("POST", "/1.0/networks/n/forwards", {"ports": [{"snat": False}, {"snat": True}]}, "ports.snat"),
@@ -27,10 +25,8 @@ def check_refusals(member: Member) -> None:
     for method, path, body, name in REFUSED:
         refused(400, f'"{name}" is not supported', member.rest.call, method, path, body)
     refused(400, '"type" is not supported', member.rest.get, "/1.0/instances/web/console?type=vga")
-    for path, header in (("/1.0/instances/web/files?path=/x", "X-LXD-modify-perm"),
-                         ("/1.0/instances", "X-Incus-config"), ("/1.0/instances", "X-LXD-devices")):
-        refused(400, f'"{header}" is not supported', member.rest.post, path, b"x",
-                headers={header: "x", "Content-Type": "application/octet-stream"})
+    refused(400, '"X-LXD-modify-perm" is not supported', member.rest.post, "/1.0/instances/web/files?path=/x", b"x",
+            headers={"X-LXD-modify-perm": "x", "Content-Type": "application/octet-stream"})
     # Clients written in Go send every field, also those that they do not use.
     member.rest.post("/1.0/projects?unknown=1", {"name": "x", "storage": "", "network": "", "unknown": True})
     member.rest.put("/1.0/instances/web", {"restore": "s", "disk_only": False})

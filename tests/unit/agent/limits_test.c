@@ -77,6 +77,15 @@ static void test_memory(void **state)
     OK(group_limits(&v1, soft, &w.arena, values, &count, &w.err));
     assert_string_equal(value_of(values, count, "memory.memsw.limit_in_bytes"), "usual");
 
+    Spec *sized = spec_of("default", "c1");
+    spec_config(sized, "limits.memory.swap", "1MiB");
+    assert_int_equal(group_limits(&v1, sized, &w.arena, values, &count, &w.err), STATUS_FAILED_PRECONDITION);
+    spec_config(sized, "limits.memory", "2MiB");
+    OK(group_limits(&v1, sized, &w.arena, values, &count, &w.err));
+    assert_string_equal(value_of(values, count, "memory.memsw.limit_in_bytes"), "3145728");
+    OK(group_limits(&v2, sized, &w.arena, values, &count, &w.err));
+    assert_string_equal(value_of(values, count, "memory.swap.max"), "1048576");
+
     /* A hard limit still works where swap cannot be limited. */
     spec_config(hard, "limits.memory", "256MiB");
     shell(arena_printf(&w.arena, "mkdir %s/init.scope && touch %s/init.scope/memory.max", v2.root, v2.root));
