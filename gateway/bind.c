@@ -191,6 +191,13 @@ static void set_mask(struct request *r, ProtobufCMessage *message, const Protobu
         mask = arena_alloc(&r->arena, sizeof(*mask));
         google__protobuf__field_mask__init(mask);
         codec_present_keys(part->descriptor, object, &r->arena, &mask->paths, &mask->n_paths);
+    } else if (str_eq(r->match.route->method->name, "UpdateClusterGroup") && json_object_get(object, "config") == NULL) {
+        /* Earlier clients do not know that groups have a configuration, and must not erase it. */
+        static const char *const known[] = {"description", "members"};
+        mask = arena_alloc(&r->arena, sizeof(*mask));
+        google__protobuf__field_mask__init(mask);
+        mask->paths = arena_memdup(&r->arena, known, sizeof known);
+        mask->n_paths = sizeof known / sizeof *known;
     }
     *(Google__Protobuf__FieldMask **)((char *)message + field->offset) = mask; /* whatever the body said */
 }

@@ -31,8 +31,10 @@ def check_group_keys(member: Member) -> None:
     assert rest.get("/1.0/cluster/groups/quick") == {
         "name": "quick", "description": "new", "members": ["node1", "node2"],
         "config": {FLAGS: "auto", "user.row": "3"}}
-    rest.put("/1.0/cluster/groups/quick", {"config": {"user.only": "1"}})
-    assert rest.get("/1.0/cluster/groups/quick")["config"] == {"user.only": "1"}
+    for sent, stored in (({"config": {"user.a": "1"}}, {"user.a": "1"}), ({"config": {}}, {}),
+                         ({"config": {"user.b": "1"}}, {"user.b": "1"}), ({}, {"user.b": "1"})):
+        rest.put("/1.0/cluster/groups/quick", sent)
+        assert rest.get("/1.0/cluster/groups/quick")["config"] == stored, sent
     rest.delete("/1.0/cluster/groups/quick")
     rest.post("/1.0/cluster/groups", {"name": "quick"})
     assert rest.get("/1.0/cluster/groups/quick")["config"] == {}
