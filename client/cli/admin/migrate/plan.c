@@ -214,6 +214,7 @@ static void require_dependencies(struct migration *run, struct item *item)
             require(run, item, find_source(run, ITEM_NETWORK, item->project, network));
         }
         require(run, item, plan_attached_volume(run, item, device));
+        require_listed(run, item, ITEM_ACL, json_text(device, "security.acls"));
     }
     json_object_foreach(json_object_get(item->record, "expanded_devices"), name, device)
     {
