@@ -48,7 +48,8 @@ def check_sections_of_incus(member: Member) -> None:
     assert 'certificate "bad"' in result.stderr and not member.rest.get("/1.0/certificates"), result
     for _ in range(2):
         member.preseed(yaml.safe_dump(preseed | {"certificates": [trusted]}))
-    assert member.tls(certificate).get("/1.0/projects") == ["/1.0/projects/team"]
+    assert [(one["name"], one["restricted"], one["projects"])
+            for one in member.rest.get("/1.0/certificates?recursion=1")] == [("team", True, ["team"])]
     assert member.rest.get("/1.0/profiles/own?project=team")["config"] == {"user.kind": "own"}
     assert "/1.0/profiles/own" not in member.rest.get("/1.0/profiles")
 
