@@ -17,6 +17,7 @@ enum { HOSTS = 4, OSDS_MAX = 8 };
 static struct fixture {
     struct arena arena;
     struct ceph_host hosts[HOSTS];
+    struct ceph_host former; /* the first host as Ceph knows it, if it has changed since */
     CephHostFacts facts[HOSTS];
     Covey__Internal__V1__CephDiskFacts disks[HOSTS], *disk_lists[HOSTS];
     Covey__V1__CephNewDisk wishes[HOSTS], *wish_list[HOSTS];
@@ -88,7 +89,8 @@ static void parse_state(void)
     json_t *osds = json_array(), *metadata = json_array(), *buckets = json_array(), *usage = json_array();
     json_t *monitors = json_array(), *quorum = json_array();
     for (int i = 0; i < f.osds; i++) {
-        const char *host = ceph_host_name(f.hosts[i % HOSTS].name, f.hosts[i % HOSTS].id, &f.arena);
+        const struct ceph_host *member = i == 0 && f.former.id != 0 ? &f.former : &f.hosts[i % HOSTS];
+        const char *host = ceph_host_name(member->name, member->id, &f.arena);
         json_array_append_new(osds, json_pack("{s:i,s:s,s:i,s:i}", "osd", i, "uuid",
                                               arena_printf(&f.arena, "uuid%d", i), "up", !f.down[i], "in", 1));
         json_array_append_new(metadata, json_pack("{s:i,s:s}", "id", i, "bluestore_bdev_size",
@@ -272,6 +274,7 @@ static void hosts_hand_over_their_monitor(void **state)
     assert_int_equal(f.planning.task->leaving_member, 1);
 
     f.change.remove_host = "node1";
+    f.former = f.hosts[0];
     f.hosts[0].name = "renamed";
     expect("Neither the cluster nor Ceph");
     f.hosts[0].id = 9; /* the member has been removed, and another has joined */
