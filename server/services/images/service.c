@@ -18,7 +18,7 @@
 
 char *image_url(struct arena *arena, const char *noun, const char *name, const char *project)
 {
-    return project_url(arena, url_format(arena, "/1.0/%s/%s", noun, name), project);
+    return project_url(arena, arena_printf(arena, "/1.0/%s%s", noun, url_format(arena, "/%s", name)), project);
 }
 
 /* ---- reading ---- */

@@ -119,6 +119,7 @@ def newer_parameters() -> None:
     member.rest.delete(f"/1.0/images/{image}")
     upload(member, aliases)
     assert [one["name"] for one in member.rest.get("/1.0/images/aliases?recursion=1")] == ["busybox", "small"]
+    assert member.rest.get("/1.0/images/aliases") == ["/1.0/images/aliases/busybox", "/1.0/images/aliases/small"]
     member.rest.post("/1.0/instances", {"name": "web", "source": EMPTY})
     member.rest.post("/1.0/instances/web/snapshots", {"name": "s"})
     check_refusals(member)
