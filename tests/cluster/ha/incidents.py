@@ -231,7 +231,8 @@ def status_names_the_pools_that_it_could_not_check():
     os.rename(source, f"{source}.away")
     broken.start()
     await_status(asked, "the failed pool", lambda shown: unchecked(shown) == [("extra", broken.name)]
-                 and source in shown["unchecked_pools"][0]["reason"] and "storage pools" in shown["incomplete"])
+                 and "is not available" in shown["unchecked_pools"][0]["reason"]
+                 and "storage pools" in shown["incomplete"])
     wait_until(lambda: f"Not checked: pool extra on {broken.name}: " in printed(asked, "status"), SECONDS, "the text")
 
     frozen.pause()
