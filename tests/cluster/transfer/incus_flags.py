@@ -98,7 +98,8 @@ def refreshes_leave_out_older_snapshots() -> None:
     for base, copy in (("/1.0/instances", ("copy", "source", "twin", "--refresh")),
                        (VOLUMES, ("storage", "volume", "copy", "default/source", "default/twin", "--refresh"))):
         def names(base: str = base) -> list[str]:
-            return sorted(url.rpartition("/")[2] for url in member.rest.get(f"{base}/twin/snapshots"))
+            listed = member.rest.get(f"{base}/twin/snapshots?recursion=1")
+            return sorted(one["name"].rpartition("/")[2] for one in listed)
 
         for name in ("a", "b"):
             member.rest.post(f"{base}/source/snapshots", {"name": name})
