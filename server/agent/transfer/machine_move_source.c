@@ -35,6 +35,7 @@ struct sender {
     size_t relay_count;
     struct tunnel *tunnel;
     struct guest_memory *memory; /* the tunnel's thread uses it */
+    _Atomic int64_t trim_steps;  /* count as progress, because QEMU waits for them */
     atomic_bool trims;           /* false from the pause on, which trimming would lengthen */
     int64_t disk_position;       /* the sum over the relays */
     struct machine_progress progress;
@@ -89,6 +90,7 @@ static void trim_memory(void *ud)
 {
     struct sender *sender = ud;
     while (atomic_load(&sender->trims) && sender->runtime->trim_memory(sender->memory)) {
+        atomic_fetch_add(&sender->trim_steps, 1);
     }
 }
 
@@ -381,7 +383,7 @@ static int steer_memory(struct sender *sender, struct move_pace *pace, const str
     if (look_at_disks(sender, &in_sync, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return follow(sender, state->sent, err);
+    return follow(sender, state->sent + atomic_load(&sender->trim_steps), err);
 }
 
 /* Returns when QEMU has paused the guest. */
