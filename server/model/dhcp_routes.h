@@ -4,7 +4,8 @@
 
 #include "proto/core/core.h"
 
-enum { DHCP_ROUTES_MAX = 27 }; /* with the default route, they fill the 255 bytes of a DHCP option */
+/* They take about half of the options in a reply of 576 bytes. dnsmasq leaves out an option that does not fit. */
+enum { DHCP_ROUTES_MAX = 16 };
 
 bool dhcp_routes_valid(const char *list);
 /* Appends a valid list as dnsmasq and OVN take it. A client that gets routes ignores the announced router (RFC 3442),

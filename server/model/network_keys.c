@@ -243,7 +243,7 @@ static const struct value_type port_list = {
     VALUE_STRING, "comma-separated interface names, or NAME/PARENT/VLAN with a VLAN from 1 to 4094",
     bridge_ports_valid};
 static const struct value_type route_list = {
-    VALUE_STRING, "at most 27 subnets, each followed by its gateway, like 192.0.2.0/24,10.20.0.5", dhcp_routes_valid};
+    VALUE_STRING, "at most 16 subnets, each followed by its gateway, like 192.0.2.0/24,10.20.0.5", dhcp_routes_valid};
 static const struct value_type interface_name = {VALUE_STRING, "the name of an interface", plain_interface_name_valid};
 static const struct value_type mac_address = {VALUE_STRING, "an address like 00:16:3e:12:34:56", mac_unicast_valid};
 static const struct value_type mtu = {VALUE_INTEGER, "a number from 68 to 65535", .min = NETWORK_MTU_MIN,

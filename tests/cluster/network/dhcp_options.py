@@ -52,9 +52,9 @@ def check_announcements(member, place):
     change("192.0.2.53", "0.0.0.0/0,10.99.0.7")
     assert offered(place, member.dir) == ["192.0.2.53", "0.0.0.0/0 10.99.0.7"]
     assert advertised_servers(place) == []
-    change("2001:db8::53", ",".join(f"192.0.2.{number}/32,10.99.0.7" for number in range(27)))
+    change("2001:db8::53", ",".join(f"192.0.2.{number}/32,10.99.0.7" for number in range(16)))
     servers, routes = offered(place, member.dir)
-    assert servers == "" and len(routes.split()) == 2 * 28, (servers, routes)
+    assert servers == "" and len(routes.split()) == 2 * 17, (servers, routes)
     refused(400, "each followed by its gateway", change, "", "198.51.100.0/24")
     change("", "")
     assert offered(place, member.dir) == [GATEWAY, ""]
@@ -133,7 +133,7 @@ def dhcp_options_of_ovn():
     cluster = OvnCluster(1)
     cluster.create_uplink()
     cluster.import_image()
-    cluster.create_network(NAME, SUBNETS | {"dns.nameservers": "192.0.2.53",
+    cluster.create_network(NAME, SUBNETS | {"ipv6.address": "none", "dns.nameservers": "192.0.2.53",
                                             "ipv4.dhcp.routes": "198.18.0.0/15, 10.99.0.7"})
     place = cluster.launch("c1", cluster[1], NAME)
     assert offered(place, cluster[1].dir) == ["192.0.2.53", f"198.18.0.0/15 10.99.0.7 0.0.0.0/0 {GATEWAY}"]

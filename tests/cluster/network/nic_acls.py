@@ -1,7 +1,6 @@
 """security.acls on bridged and overlay NICs, checked with the packets that pass between instances."""
-import os
-import signal
 import socket
+import subprocess
 
 from background import SHORT_OFFLINE, speed_up
 from firewalls import HAS_BR_NETFILTER, HostFirewall
@@ -149,7 +148,9 @@ def check_without_daemon(member, web, db):
         monitor = stat.read().rpartition(")")[2].split()[1]
     member.kill()
     member.shell("nft", "delete", *tables(member)[0].split())  # Older kernels drop its hooks with the interface.
-    os.kill(old, signal.SIGTERM)  # BusyBox's init reboots
+    # In the container's user namespace, this can reboot only the container. -n skips a sync, which may take minutes.
+    subprocess.run(["nsenter", "-t", str(old), "--user", "--pid", "--mount", "/bin/busybox", "reboot", "-n", "-f"],
+                   check=False, timeout=SECONDS)
 
     def find_new_init():
         with open(f"/proc/{monitor}/task/{monitor}/children", encoding="ascii") as children:
@@ -175,15 +176,15 @@ def check_without_daemon(member, web, db):
 
 def check_restricted_project(member, web):
     """A tenant attaches the administrator's ACL, here to a hot-plugged NIC, but cannot change it."""
-    member.rest.post("/1.0/projects", {"name": "tenant", "config": {
-        "restricted": "true", "features.images": "false", "features.profiles": "false"}})
+    member.rest.post("/1.0/projects", {"name": "tenant", "config": {"restricted": "true", "features.images": "false"}})
+    root = member.rest.get("/1.0/profiles/default")["devices"]["root"]
     key = client_certificate("tenant")
     member.rest.post("/1.0/certificates", {"type": "client", "name": "tenant", "certificate": certificate_body(key),
                                            "restricted": True, "projects": ["tenant"]})
     with inside(member):
         tenant = member.tls(cert=key)
         tenant.post("/1.0/instances?project=tenant", {"name": "own", "source": {"type": "image", "alias": "busybox"},
-                                                      "devices": {"eth0": {"type": "none"}}})
+                                                      "devices": {"root": root}})
         tenant.put("/1.0/instances/own/state?project=tenant", {"action": "start"})
         tenant.patch("/1.0/instances/own?project=tenant", {"devices": {"eth0": FILTERED}})
         assert tenant.get(f"{ACL}?project=tenant")["used_by"] == ["/1.0/instances/own?project=tenant"]
