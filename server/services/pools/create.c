@@ -1,5 +1,6 @@
 /* Creates and deletes storage pools, through the two-phase mechanism of server/services/phased. Runs on worker
  * threads of the leader. */
+#include "newer_keys.h"
 #include "pools.h"
 #include "remote.h"
 
@@ -115,7 +116,7 @@ int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest
     }
     for (size_t i = 0; i < request->n_config; i++) {
         const char *key = request->config[i]->key, *value = request->config[i]->value;
-        if (pool_key_check(request->driver, key, value, err) != STATUS_OK ||
+        if (pool_key_check_request(request->driver, key, value, err) != STATUS_OK ||
             spelling_check_unit(NULL, key, value, err) != STATUS_OK) {
             return err->code;
         }

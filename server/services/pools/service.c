@@ -1,4 +1,5 @@
 /* covey.v1.StoragePools: reading, changing keys, usage of the disk; create.c makes and removes. All handlers run on the leader, on worker threads. */
+#include "newer_keys.h"
 #include "pools.h"
 
 #include "proto/core/hint.h"
@@ -194,7 +195,7 @@ static int check_keys(const struct update *in, uint64_t member, struct error *er
     for (size_t i = 0; i < in->request->n_config; i++) {
         const char *key = in->request->config[i]->key, *value = in->request->config[i]->value;
         bool local = pool_key_member(key), same = str_eq(settings_get(local ? &in->local : &in->shared, key), value);
-        if (!same && (pool_key_check(in->row.type, key, value, err) != STATUS_OK || spelling_check_unit(NULL, key, value, err) != STATUS_OK)) { /* what an earlier version took stays */
+        if (!same && (pool_key_check_request(in->row.type, key, value, err) != STATUS_OK || spelling_check_unit(NULL, key, value, err) != STATUS_OK)) { /* what an earlier version took stays */
             return err->code;
         }
         if (local && member == 0) {

@@ -41,7 +41,7 @@ def snapshots_of(member: Member, path: str) -> dict[str, dict[str, Any]]:
 
 def carrier(member: Member, name: str) -> str:
     """That of eth1, or "" without such an interface."""
-    return shell(member, name, "test ! -e /sys/class/net/eth1 || { ip link set eth1 up; cat /sys/class/net/eth1/carrier; }")
+    return shell(member, name, "cd /sys/class/net; test ! -e eth1 || { ip link set eth1 up; cat eth1/carrier; }")
 
 
 def expect_carrier(member: Member, name: str, wanted: str) -> None:
@@ -160,7 +160,8 @@ def swap_bytes(member: Member, name: str) -> int:
     if (group / "memory.swap.max").exists():
         return int((group / "memory.swap.max").read_text(encoding="ascii"))
     group = pathlib.Path(str(group).replace("/cgroup/pids/", "/cgroup/memory/"))
-    total, memory = (int((group / f"memory.{part}limit_in_bytes").read_text(encoding="ascii")) for part in ("memsw.", ""))
+    total, memory = (int((group / file).read_text(encoding="ascii"))
+                     for file in ("memory.memsw.limit_in_bytes", "memory.limit_in_bytes"))
     return total - memory
 
 
@@ -292,6 +293,8 @@ def incus_keys_wait_for_an_upgrade() -> None:
             refused(400, "yet", member.rest.patch, path, change)
     refused(400, "yet", member.rest.patch, "/1.0/projects/default", {"config": {"limits.disk.pool.default": "1GiB"}})
     refused(400, "yet", member.rest.post, VOLUMES, {"name": "data", "config": {"snapshots.expiry.manual": "1d"}})
+    refused(400, "yet", member.rest.patch, "/1.0/storage-pools/default",
+            {"config": {"volume.snapshots.expiry.manual": "1d"}})
     refused(400, "yet", cluster.leader().rest.put, "/1.0/instances/c1", {"restore": "first", "disk_only": True})
     refused(400, "until all members are upgraded", member.rest.post, "/1.0/instances", b"x",
             headers={"X-Incus-config": "user.a=b", "Content-Type": "application/octet-stream"})

@@ -62,9 +62,8 @@ def imports_override_settings() -> None:
     # The overrides pass the project's rules, like the backup's own settings.
     member.covey("project", "create", "tenant", "-c", "restricted=true")
     allowed = {"X-Incus-devices": "eth1,type=none lost,type=none"}
-    refused(403, "Privileged", upload, "web", allowed | {"X-Incus-config": "security.privileged=true"}, "?project=tenant")
-    refused(403, "Soft memory", upload, "web", allowed | {"X-Incus-config": "limits.memory.enforce=soft"},
-            "?project=tenant")
+    for text, setting in (("Privileged", "security.privileged=true"), ("Soft memory", "limits.memory.enforce=soft")):
+        refused(403, text, upload, "web", allowed | {"X-Incus-config": setting}, "?project=tenant")
     upload("web", allowed, "?project=tenant")
 
 

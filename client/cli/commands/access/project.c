@@ -64,7 +64,7 @@ int run_project_info(struct cli *cli, struct error *err)
     table_init(&table, headers, 3);
     json_object_foreach(json_object_get(reply, "resources"), key, resource)
     {
-        bool bytes = strcmp(key, "disk") == 0 || strcmp(key, "memory") == 0;
+        bool bytes = str_prefix(key, "disk") || strcmp(key, "memory") == 0;
         const double amounts[] = {json_number_value(json_object_get(resource, "Limit")),
                                   json_number_value(json_object_get(resource, "Usage"))};
         for (size_t i = 0; i < 2; i++)
