@@ -365,6 +365,7 @@ static int start_memory(struct sender *sender, int64_t pause_ms, struct error *e
     }
     const int status = sender->runtime->send_state(machine, socket, err);
     close(socket);
+    sender->marked_at = 0; /* the wait for the guest to release its config share is no stall */
     return status;
 }
 

@@ -268,6 +268,7 @@ def start_idle_machine(memory):
     boot_media.init_empty(cluster[1], "v1", "--target", cluster[1].name, "-d", "root,size=8MiB")
     cluster[1].covey("config", "set", "v1", f"limits.memory={memory}")
     cluster[1].covey("start", "v1")
+    cluster[1].covey("pause", "v1")  # A move would otherwise wait for the guest to release its config share.
     return cluster
 
 

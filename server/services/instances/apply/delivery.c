@@ -5,8 +5,8 @@
 #include "host_spec.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/services/instances/machines/time_limits.h"
 #include "server/services/volumes/attach.h"
+#include "time_limits.h"
 
 /* The reconciler has claimed the instance, so it must not wait long for work that only the host knows of. */
 enum { HOST_BUSY_MS = 1000 };

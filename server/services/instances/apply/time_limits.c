@@ -1,8 +1,9 @@
 /* See time_limits.h. */
 #include "time_limits.h"
 
-#include "saved_state.h"
+#include "server/cluster/cluster.h"
 #include "server/model/key_rules.h"
+#include "server/model/machine_support.h"
 #include "server/model/machine_time.h"
 
 int64_t machine_extra_ms(const Covey__Internal__V1__InstanceSpec *spec, uint64_t member)
@@ -10,10 +11,12 @@ int64_t machine_extra_ms(const Covey__Internal__V1__InstanceSpec *spec, uint64_t
     if (!str_eq(spec->type, instance_type_name(INSTANCE_TYPE_MACHINE))) {
         return 0;
     }
+    struct machine_support host;
     int64_t bytes = 0;
+    attach_machine_support(member, &host);
     for (size_t i = 0; i < spec->n_config; i++) {
         if (str_eq(spec->config[i]->key, "limits.memory") &&
-            memory_limit_parse(spec->config[i]->value, saved_state_host_memory(member), &bytes) == 0) {
+            memory_limit_parse(spec->config[i]->value, host.memory_bytes, &bytes) == 0) {
             return machine_memory_ms(bytes);
         }
     }
