@@ -100,6 +100,8 @@ DIFFERENCES = {
     "One volume for images and backups": (COVEY_ONLY, [r"server storage\.images_volume=default/server"]),
     "Listen addresses": (OTHER_RESULT, [r"server core\.https_address=(127\.0\.0\.1|\[?::1?\]?|0\.0\.0\.0|localhost)"]),
     "Labels of metrics": (OTHER_RESULT, []),
+    "Core scheduling": (OTHER_RESULT, []),
+    "Pinned virtual machines": (OTHER_RESULT, []),
     "Soft memory limit": (OTHER_RESULT, []),
     "Ephemeral instances": (OTHER_RESULT, []),
     "Stopped instances": (OTHER_RESULT, []),
