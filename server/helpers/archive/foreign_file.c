@@ -145,10 +145,23 @@ static const struct disk_signature *identify(const struct file_range *range, uin
     return read ? disk_signature_find(sector) : NULL;
 }
 
+/* The readers of images and backups report the damage of other compressions, but do not know this one. */
+static int check_lzop(const struct file_range *range, struct error *err)
+{
+    struct range_reader reader;
+    const int status = range_reader__open(&reader, range, false, err);
+    range_reader__close(&reader);
+    return status;
+}
+
 int foreign_file__describe(void *ud, json_t *out, struct error *err)
 {
     const struct foreign_file *file = ud;
     uint8_t sector[DISK_SECTOR_BYTES];
+    file_range__read_sector(&file->range, sector);
+    if (memcmp(sector, LZOP_MAGIC, sizeof LZOP_MAGIC - 1) == 0 && check_lzop(&file->range, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const struct disk_signature *signature = identify(&file->range, sector);
     if (signature != NULL && !file->only_disk && str_eq(signature->format, VMA_FORMAT)) {
         return proxmox_machine__describe(&file->range, out, err);
