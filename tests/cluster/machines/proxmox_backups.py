@@ -318,7 +318,7 @@ def import_properties_of_ova():
     assert_says(said, "on a CD: hostname password public-keys vami.ip0.VM_1\n", "keys of the instance: two words\n")
     covey(member, "config", "set", "v2", 'user.ovf.public-keys=first "one"\nsecond')
     covey(member, "start", "v2")
-    cd, = pathlib.Path(member.dir).glob("run/**/*.iso")
+    cd, = pathlib.Path(member.dir).glob("containers/*/*.iso")
     subprocess.run(["xorriso", "-osirrox", "on", "-indev", cd, "-extract", "/ovf-env.xml", path_of("ovf-env.xml")],
                    check=True, capture_output=True)
     covey(member, "stop", "v2", "--force")
