@@ -7,7 +7,7 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/machines/saved_state.h"
-#include "server/services/instances/machines/time_limits.h"
+#include "server/services/instances/apply/time_limits.h"
 #include "server/services/instances/policy/start_protection.h"
 #include "server/services/instances/relocation/stop_order.h"
 #include "server/services/instances/run/power.h"

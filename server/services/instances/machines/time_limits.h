@@ -1,1 +1,0 @@
-#include "server/services/instances/apply/time_limits.h"
