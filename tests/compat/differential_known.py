@@ -68,6 +68,7 @@ DIFFERENCES = {
         r"disk io\.(bus|cache)=.*",
         r"project (features\.storage\.buckets|features\.networks\.zones|restricted\.devices\.nic\.routes)=.*",
         r"bridge bgp\.ipv[46]\.nexthop=.*",
+        r"network-nic security\.acls[\w.]*=.*",
         r"[\w-]+ queue\.tx\.length=.*"]),
     "Additional values": (COVEY_ONLY, [
         r"profile (cluster\.evacuate=force-stop|security\.idmap\.size=auto)",
