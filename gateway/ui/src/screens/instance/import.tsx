@@ -57,7 +57,9 @@ function ImportDialog(): JSX.Element {
       <label class="field">
         <span>File</span>
         <input type="file" aria-label="File" required onChange={(event) => setFile(event.currentTarget.files?.[0])} />
-        <small>A backup, or a virtual machine as an OVA or as a raw, qcow2, VMDK, VHDX or VDI disk.</small>
+        <small>
+          A backup, also of Proxmox VE, or a virtual machine as an OVA or as a raw, qcow2, VMDK, VHDX or VDI disk.
+        </small>
       </label>
       <Field
         label="Name"
