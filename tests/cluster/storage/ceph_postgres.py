@@ -258,6 +258,8 @@ STEPS = [database_is_launched, database_is_protected, every_host_reboots, disk_f
 def postgres_on_ceph_loses_no_commit():
     """During a partition, `sync` in any other test would wait for the file systems of the host that is cut off."""
     with CephHosts(3, modules=True) as lab:
+        for host in lab:
+            host.path("/var/log/ceph/rbd-fuse").mkdir()  # see tests/vm/rbd
         lab.run_steps(STEPS)
         lab.client.ended.set()
 
