@@ -77,9 +77,10 @@ def guide_machine_devices():
 
 def write_proxmox_backups(home):
     with tarfile.open(busybox_image()) as image:
-        files = [(one.replace(name=one.name.replace("rootfs", ".", 1), linkname=one.linkname.replace("rootfs/", "./")),
-                  image.extractfile(one).read() if one.isreg() else b"")
-                 for one in image if one.name.lstrip("./").startswith("rootfs")]
+        files = [(one, image.extractfile(one).read() if one.isreg() else b"")
+                 for one in image.getmembers() if one.name.lstrip("./").startswith("rootfs")]
+    for one, _ in files:
+        one.name, one.linkname = one.name.replace("rootfs", ".", 1), one.linkname.replace("rootfs/", "./")
     container = proxmox.vzdump("features: keyctl=1\nmp1: /tank/media,mp=/media\nnet0: name=eth0,bridge=vmbr0\n"
                                "swap: 0\nunprivileged: 1\n", *files)
     config = "cpu: host\nnet0: virtio=BC:24:11:00:00:09,bridge=vmbr0\nscsihw: virtio-scsi-single\n"
