@@ -6,9 +6,9 @@
 
 const char *const nat_targets__flags[2] = {"nat_ipv4", "nat_ipv6"};
 
-static bool is_nic(const struct device *device)
+static bool is_attached_nic(const struct device *device)
 {
-    return str_eq(device_get(device, "type"), "nic");
+    return str_eq(device_get(device, "type"), "nic") && !config__is_detached(device);
 }
 
 static const char *static_address(const struct device *nic, bool ipv6)
@@ -24,7 +24,7 @@ static bool gets_address(const struct device_view *view, const struct device *ni
     if (network == NULL && str_eq(device_get(nic, "nictype"), "bridged")) {
         network = device_get(nic, "parent");
     }
-    return is_nic(nic) && network != NULL && static_address(nic, ipv6) == NULL &&
+    return is_attached_nic(nic) && network != NULL && static_address(nic, ipv6) == NULL &&
            !nic_ovn__find_network(view, nic, &ovn) && networks__subnets(view->host, network, view->arena, &subnets) &&
            subnets.subnets[ipv6].family != 0;
 }
@@ -45,7 +45,8 @@ static bool has_proxy_without_target(const struct device_view *view, bool ipv6)
     for (size_t i = 0; i < view->count; i++) {
         const struct device *device = &view->devices[i];
         struct proxy_address connect;
-        if (is_nic(device) && static_address(device, ipv6) != NULL && !str_eq(static_address(device, ipv6), "none")) {
+        if (is_attached_nic(device) && static_address(device, ipv6) != NULL &&
+            !str_eq(static_address(device, ipv6), "none")) {
             return false;
         }
         found = found || (str_eq(device_get(device, "type"), "proxy") && devices__flag(device, "nat", false) &&

@@ -8,7 +8,7 @@
 /* The flags of a NIC's part which say that its address is reserved for this purpose; IPv4 comes first. */
 extern const char *const nat_targets__flags[2];
 
-/* Returns the first NIC of a managed bridge or overlay that has addresses of the family, or NULL. */
+/* Returns the first attached NIC of a managed bridge or overlay that has addresses of the family, or NULL. */
 const struct device *nat_targets__find(const struct device_view *view, bool ipv6);
 /* Whether the NIC needs a reserved address. A running NIC keeps it, because giving it up would end its lease. */
 bool nat_targets__needs_address(const struct device_view *view, const struct device *nic, bool ipv6);

@@ -249,8 +249,32 @@ static int check_forwarding(const struct device *device, const char *parent, str
     return STATUS_OK;
 }
 
+/* Version 0.3 gave liblxc no script for a plain NIC, so a reboot from inside would bring it back without ACLs.
+ */
+static bool would_reboot_without_script(const struct device_view *view, const struct device *device)
+{
+    enum { CONFIG_BYTES_MAX = 16 << 20 };
+    json_t *started = view->now != NULL ? devices__recorded(view->host, view->key, "started") : NULL;
+    bool lacks_script = false;
+    for (size_t i = 0; i < json_array_size(started); i++) {
+        const json_t *nic = json_array_get(started, i);
+        if (parts__kind(nic) != &nic_part || taps__is_tap(nic) || !str_eq(part_text(nic, "device"), device->name) ||
+            !str_eq(part_text(nic, "type"), "bridged")) {
+            continue;
+        }
+        struct buf config = {0};
+        char *path = runtime_file(view->host, view->key, "config");
+        lacks_script = file_read(path, CONFIG_BYTES_MAX, &config, ERROR_IGNORED) != STATUS_OK || config.data == NULL ||
+                       strstr(config.data, arena_printf(view->arena, "/nic.%s'", nics__first_name(nic))) == NULL;
+        buf_free(&config);
+        free(path);
+    }
+    json_decref(started);
+    return lacks_script;
+}
+
 /* Copies the options security.acls* into the part of a NIC whose ACLs this host enforces. */
-static int add_acls(const struct device *device, json_t *part, struct error *err)
+static int add_acls(const struct device_view *view, const struct device *device, json_t *part, struct error *err)
 {
     const char *type = part_text(part, "type");
     if (device_get(device, "security.acls") == NULL || str_eq(type, "ovn")) {
@@ -260,6 +284,12 @@ static int add_acls(const struct device *device, json_t *part, struct error *err
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "Failed to start device \"%s\": Option \"security.acls\" cannot be used with nictype \"%s\"",
                          device->name, type);
+    }
+    if (would_reboot_without_script(view, device)) {
+        return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
+                             "Device \"%s\" cannot get security.acls until the instance is restarted, because an "
+                             "earlier version started it",
+                             device->name);
     }
     json_t *options = json_object();
     for (size_t i = 0; i < device->option_count; i++) {
@@ -442,7 +472,8 @@ int nics__describe(struct device_view *view, const struct device *device, struct
         json_object_set_new(part, "mtu_inherited", json_true());
     }
     mark_nat_targets(view, configured, part);
-    if (add_acls(device, part, err) != STATUS_OK || complete_for_type(view, device, &at, part, err) != STATUS_OK) {
+    if (add_acls(view, device, part, err) != STATUS_OK ||
+        complete_for_type(view, device, &at, part, err) != STATUS_OK) {
         return (int)err->code;
     }
     return nic_addresses__describe(view, device, part, err);

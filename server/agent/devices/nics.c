@@ -611,6 +611,28 @@ json_t *nics__identity(const json_t *nic)
     return copy;
 }
 
+static int set_link(const json_t *nic, const char *state, struct error *err)
+{
+    return TOOL(err, "ip", "link", "set", "dev", part_text(nic, "host_name"), state);
+}
+
+/* Replaces what the script of `from` has set up by that of `to`. A bridge port that gains or loses its link is down
+ * meanwhile, because it has no filters then. The routes of the other types need the link to be up. */
+static int switch_scripts(const json_t *from, const json_t *to, struct error *err)
+{
+    const bool connects = is_disconnected(from) && !is_disconnected(to);
+    const bool is_port = str_eq(part_text(to, "type"), "bridged");
+    if (is_port && is_disconnected(to) && set_link(to, "down", err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    run_down(from);
+    if ((connects && !is_port && set_link(to, "up", err) != STATUS_OK) ||
+        run_script(part_text(to, "up"), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return connects && is_port ? set_link(to, "up", err) : STATUS_OK;
+}
+
 /* Changes the limits, filters and routes of the host's end in place, so that connections survive. */
 static int change_nic(const struct part_owner *owner, const json_t *from, const json_t *to, bool *done,
                       struct error *err)
@@ -628,12 +650,7 @@ static int change_nic(const struct part_owner *owner, const json_t *from, const 
         set_acls(owner, from, ERROR_IGNORED);
         return (int)err->code;
     }
-    run_down(from);
-    const bool connects = is_disconnected(from) && !is_disconnected(to);
-    int status = connects ? TOOL(err, "ip", "link", "set", "dev", part_text(to, "host_name"), "up") : STATUS_OK;
-    if (status == STATUS_OK) {
-        status = run_script(part_text(to, "up"), err);
-    }
+    int status = switch_scripts(from, to, err);
     if (status == STATUS_OK) {
         status = register_with_dhcp(owner, to, err);
     }
@@ -641,9 +658,9 @@ static int change_nic(const struct part_owner *owner, const json_t *from, const 
         status = set_acls(owner, to, err);
     }
     if (status != STATUS_OK) {
-        run_down(to);
-        set_acls(owner, from, ERROR_IGNORED);
-        run_script(part_text(from, "up"), ERROR_IGNORED);
+        const json_t *failed = to, *earlier = from;
+        set_acls(owner, earlier, ERROR_IGNORED);
+        switch_scripts(failed, earlier, ERROR_IGNORED);
         register_with_dhcp(owner, from, ERROR_IGNORED);
     }
     return status;

@@ -37,23 +37,44 @@ static const struct device *find_reserved_target(const struct device_view *view,
     return NULL;
 }
 
-/* Returns the NIC whose address `connect` refers to, or NULL, and writes that address to `out`. */
+/* Whether `connect` refers to a static address of the device, which is then written to `out`. */
+static bool has_static_target(const struct device *nic, const struct proxy_address *connect, char out[SUBNET_TEXT_MAX])
+{
+    const char *at = device_get(nic, connect->v6 ? "ipv6.address" : "ipv4.address");
+    struct subnet address;
+    while (str_eq(device_get(nic, "type"), "nic") && config__next_item(&at, out, SUBNET_TEXT_MAX) &&
+           address_parse(out, &address) == 0) {
+        subnet_text(&address, false, out);
+        if (proxy_address_any(connect) || str_eq(out, connect->host)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the attached NIC whose address `connect` refers to, or NULL, and writes that address to `out`. */
 static const struct device *find_target(const struct device_view *view, const struct proxy_address *connect,
                                         char out[SUBNET_TEXT_MAX])
 {
     for (size_t i = 0; i < view->count; i++) {
-        const struct device *nic = &view->devices[i];
-        const char *at = device_get(nic, connect->v6 ? "ipv6.address" : "ipv4.address");
-        struct subnet address;
-        while (str_eq(device_get(nic, "type"), "nic") && config__next_item(&at, out, SUBNET_TEXT_MAX) &&
-               address_parse(out, &address) == 0) {
-            subnet_text(&address, false, out);
-            if (proxy_address_any(connect) || str_eq(out, connect->host)) {
-                return nic;
-            }
+        if (!config__is_detached(&view->devices[i]) && has_static_target(&view->devices[i], connect, out)) {
+            return &view->devices[i];
         }
     }
     return proxy_address_any(connect) ? find_reserved_target(view, connect->v6, out) : NULL;
+}
+
+static bool may_lead_to_detached_nic(const struct device_view *view, const struct proxy_address *connect)
+{
+    char address[SUBNET_TEXT_MAX];
+    for (size_t i = 0; i < view->count; i++) {
+        const struct device *nic = &view->devices[i];
+        if (str_eq(device_get(nic, "type"), "nic") && config__is_detached(nic) &&
+            (proxy_address_any(connect) || has_static_target(nic, connect, address))) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Returns the interface to which the NIC is attached, or "". */
@@ -83,8 +104,7 @@ static int describe_nat(struct device_view *view, const struct device *device, s
     }
     const struct device *nic = find_target(view, &connect, target);
     const char *protocol = connect.protocol == PROXY_TCP ? "tcp" : "udp";
-    const struct device *dynamic = proxy_address_any(&connect) ? nat_targets__find(view, connect.v6) : NULL;
-    if (nic == NULL && dynamic != NULL && !devices__flag(dynamic, "attached", true)) {
+    if (nic == NULL && may_lead_to_detached_nic(view, &connect)) {
         return STATUS_OK; /* The proxy returns with its NIC. */
     }
     if (nic == NULL) {

@@ -104,11 +104,24 @@ def check_proxies(cluster, place):
     place.wait_for_name("c1.lxd", [address])
 
 
+def check_detached_target(cluster):
+    """A proxy has no rules while its NIC is detached, and a wildcard leads to the first NIC that is attached."""
+    member = cluster[1]
+    detached = {"type": "nic", "nictype": "routed", "ipv4.address": "192.0.2.77", "attached": "false"}
+    proxy = {"type": "proxy", "nat": "true", "listen": f"tcp:{member.host}:80", "connect": f"tcp:0.0.0.0:{PORT}"}
+    member.rest.patch("/1.0/instances/c1", {"devices": {"a": proxy, "before": detached}})
+    place = Place(f"../../proc/{pid_of(member, 'c1')}/ns/net", "c1")
+    assert cluster.outside.reach(place, member.host, port=80) == cluster.outside.ipv4
+    member.rest.patch("/1.0/instances/c1", {"devices": {"a": proxy | {"connect": f"tcp:192.0.2.77:{PORT}"}}})
+    assert "covey_nat_" not in member.tables()
+
+
 def check_network(cluster):
     cluster.create("c1", cluster[1])
     place = start(cluster[1], "c1")
     check_announcements(cluster[1], place)
     check_proxies(cluster, place)
+    check_detached_target(cluster)
     check_application(cluster[1])
 
 

@@ -195,6 +195,20 @@ def check_restricted_project(member, web):
     member.lxc("delete", "--force", "own", "--project=tenant")
 
 
+def check_reconnection(member, web, db):
+    """The port has its filters whenever it is up."""
+    set_nic(member.rest, "db", FILTERED | {"connected": "false"})
+    assert is_dropped(web, db, port=OTHER_PORT)
+    set_nic(member.rest, "db", FILTERED)
+    assert_admits_only(web, db, OTHER_PORT)
+
+
+def check_start_without_script(member):
+    """Version 0.3 gave liblxc no script for a plain NIC, so its container must restart before it gets an ACL."""
+    member.shell("sed", "-i", "/script.up/d", f"{member.dir}/containers/web/config")
+    refused(400, "until the instance is restarted", set_nic, member.rest, "web", FILTERED)
+
+
 def check_unable_host(member):
     """If nft refuses the table, the instance does not start."""
     enter = ("nsenter", "-m", "-t", str(member.process.pid), "sh", "-ec")
@@ -225,6 +239,7 @@ def nic_acls_on_bridge():
     check_references(member)
     db = check_without_daemon(member, web, db)
     check_restricted_project(member, web)
+    check_reconnection(member, web, db)
 
     set_nic(member.rest, "db", NIC)
     connect(web, db)
@@ -233,6 +248,7 @@ def nic_acls_on_bridge():
     cluster.stop("db")
     wait_until(lambda: not tables(member), SECONDS, "the removal of the table")
     check_unable_host(member)
+    check_start_without_script(member)
     member.rest.delete("/1.0/instances/db")
     member.rest.post(ACL, {"name": "unused"})
     member.rest.delete("/1.0/network-acls/unused")
