@@ -259,11 +259,19 @@ static int compare_id_with_network(const void *id, const void *network)
     return (wanted > found) - (wanted < found);
 }
 
+static bool is_off(const struct device_settings *device, const char *key)
+{
+    const char *value = settings_get(&device->options, key);
+    bool on = true;
+    return value != NULL && parse_bool(value, &on) == 0 && !on;
+}
+
 static int add_nic(struct loader *loader, const struct instance *instance, const struct device_settings *device,
                    struct error *err)
 {
     struct stored_network stored;
-    if (!str_eq(settings_get(&device->options, "type"), "nic") || settings_get(&device->options, "network") == NULL) {
+    if (!str_eq(settings_get(&device->options, "type"), "nic") || settings_get(&device->options, "network") == NULL ||
+        is_off(device, "attached") || is_off(device, "connected")) {
         return STATUS_OK;
     }
     if (networks_load_for_nic(loader->sql, instance->project_id, device, &stored, loader->arena, err) != STATUS_OK) {

@@ -147,6 +147,9 @@ def check_instances(cluster, router):
     cluster[1].lxc("move", "c1", "--target", "node2")
     rest.put("/1.0/instances/c1/state", {"action": "start"})
     router.expect_all(cluster, running_on(cluster[2]))
+    rest.patch("/1.0/instances/c1", {"devices": {
+        "eth1": rest.get("/1.0/profiles/routed")["devices"]["eth1"] | {"attached": "false"}}})
+    router.expect_all([cluster[2]], lambda member: on_bridge()(member) | {f"{LISTEN}/32": member.host})
     cluster[1].lxc("delete", "-f", "c1")
     router.expect_all(cluster, running_on(None))
     rest.delete(f"/1.0/networks/{NAME}/forwards/{LISTEN}")
