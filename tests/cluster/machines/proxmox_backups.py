@@ -284,14 +284,17 @@ def import_proxmox_obeys_the_project():
 
     unknown = {"SCHILY.acl.access": "user::rw-\nuser:alice:r--\ngroup::r--\nmask::r--\nother::---\n"}
     privileged = saved("privileged", proxmox.vzdump(
-        "rootfs: local:disk,size=1M\n", small, entry("./shared", b"x", pax_headers=unknown),
+        "rootfs: local:disk,size=1M\nstartup: down=9\n", small, entry("./shared", b"x", pax_headers=unknown),
         entry("./null", type=tarfile.CHRTYPE, devmajor=1, devminor=3)))
     result = covey(member, "import", privileged, "four", "-c", "security.privileged=false", "--project", "tenant")
     assert_says(result.stdout + result.stderr, "an unprivileged container", "raised to 3 MiB", "such as /shared",
-                "device nodes", "limits.memory.swap=512MiB was not")
+                "device nodes", "limits.memory.swap=512MiB was not", "boot.host_shutdown_timeout=9 was not")
     assert "a privileged container" in covey(member, "import", privileged, "five").stdout
     assert (disks.root_of(member, "five") / "null").is_char_device()
-    assert record(member, "five")["config"]["limits.memory.swap"] == "512MiB"
+    assert_has(record(member, "five")["config"], {"limits.memory.swap": "512MiB", "boot.host_shutdown_timeout": "9"})
+    timed = b"".join(proxmox.vma_parts({"qemu-server.conf": "startup: down=9\n"}, {"drive-scsi0": bytes(disks.MIB)}))
+    said = covey(member, "import", saved("timed", timed), "six", "--project", "tenant").stdout
+    assert "boot.host_shutdown_timeout=9 was not" in said, said
 
 
 PRODUCT = """<ProductSection><Property ovf:key="hostname" ovf:value="guest"/><Property ovf:key="password"/>

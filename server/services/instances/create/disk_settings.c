@@ -146,7 +146,7 @@ json_t *foreign_notes(const Machine *machine, const struct instance *instance, s
     }
     for (size_t i = 0; i < machine->n_config; i++) {
         const char *key = machine->config[i]->key;
-        if (str_eq(key, "limits.memory.swap") && settings_get(&instance->own.config, key) == NULL) {
+        if (!str_prefix(key, "user.") && settings_get(&instance->own.config, key) == NULL) {
             json_array_append_new(notes, json_sprintf("%s=%s was not carried over", key, machine->config[i]->value));
         }
     }

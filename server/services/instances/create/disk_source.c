@@ -220,20 +220,37 @@ static int store_drives(struct sql *sql, const struct transfer *transfer, int64_
 
 /* ---- the source ---- */
 
+/* Ordinary guests of Proxmox VE have these keys, and work without them. foreign_notes() names them. */
+static int drop_low_level(struct sql *sql, struct creation *creation, struct error *err)
+{
+    struct settings *config = &creation->own.config;
+    const char *rule = creation->type == INSTANCE_TYPE_MACHINE ? "restricted.virtual-machines.lowlevel"
+                                                               : "restricted.containers.lowlevel";
+    bool is_blocked = false;
+    if (project_blocks(sql, creation->project_id, rule, &is_blocked, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (is_blocked) {
+        settings_set(config, "boot.host_shutdown_timeout", NULL, creation->arena);
+    }
+    if (is_blocked && !str_eq(settings_get(config, "limits.memory.swap"), "false")) {
+        settings_set(config, "limits.memory.swap", NULL, creation->arena);
+    }
+    return STATUS_OK;
+}
+
 static int add_hardware(struct sql *sql, struct creation *creation, struct error *err)
 {
     const Upload *upload = upload_of(creation);
     struct spec profiles = {0};
-    bool blocks_swap = false;
     const struct foreign_nics nics = {upload->foreign, &profiles.devices, creation->arena};
     if (instance_expand(sql, creation->profile_ids, creation->profile_count, &(struct spec){0}, &profiles,
-                        creation->arena, err) != STATUS_OK ||
-        project_blocks(sql, creation->project_id, "restricted.containers.lowlevel", &blocks_swap, err) != STATUS_OK) {
+                        creation->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     foreign_add_settings(upload->foreign, upload->pool, &profiles.devices, &creation->own, creation->arena);
-    if (blocks_swap && !str_eq(settings_get(&creation->own.config, "limits.memory.swap"), "false")) {
-        settings_set(&creation->own.config, "limits.memory.swap", NULL, creation->arena); /* a note says so */
+    if (drop_low_level(sql, creation, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return foreign_nics_add(sql, &nics, creation->project_id, &creation->own.devices, err);
 }
