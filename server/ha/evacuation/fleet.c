@@ -7,6 +7,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/services/instances/instance.h"
+#include "server/services/instances/policy/start_protection.h"
 #include "server/services/placement/candidates.h"
 #include "server/services/pools/remote.h"
 #include "server/services/volumes/devices.h"
@@ -103,7 +104,8 @@ static size_t index_of(const struct fleet *fleet, uint64_t member)
     return i;
 }
 
-/* An instance stays if an evacuation would not move it, or if an evacuation has moved it away from its home member. */
+/* An instance stays if an evacuation would not move it, or if an evacuation has moved it away from its home member.
+ * It also stays if it could not be started again after the move. */
 static bool is_movable(const struct instance *instance, const struct spec *bound, const struct balance_member *member,
                        const char *remote)
 {
@@ -111,6 +113,7 @@ static bool is_movable(const struct instance *instance, const struct spec *bound
     return instance->phase == PHASE_CREATED && member->place.state == MEMBER_CREATED && member->place.online &&
            member->place.mode != PLACEMENT_MANUAL && settings_get(&instance->own.config, EVACUATION_ORIGIN) == NULL &&
            settings_get(&instance->own.config, QUOTA_LEFT) == NULL &&
+           !start_protection_is_on(&instance->expanded.config) &&
            evacuation_decide("", false, bound, remote, &blocking) == EVACUATION_MIGRATE;
 }
 

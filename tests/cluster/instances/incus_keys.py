@@ -252,8 +252,17 @@ def dependent_disks_follow_their_instance() -> None:
     for name in ("kept", "deleted"):
         member.covey("snapshot", "c1", name)
     shell(member, "c1", "echo second | tee /own/file /loose/file")
-    member.covey("restore", "c1", "kept")
+    member.covey("restore", "c1", "kept", "--disk-volumes=root")
+    assert shell(member, "c1", "cat /own/file") == "second"
+    member.covey("copy", "c1", "c2", "--instance-only", "--target", member.name)
+    assert "were not restored: own" in member.covey("restore", "c1", "kept").stderr
+    assert shell(member, "c1", "cat /own/file") == "second"
+    member.covey("delete", "c2")
+    member.covey("config", "device", "set", "c1", "loose", "dependent=true")
+    assert "dependent=true on disk loose" in member.covey("restore", "c1", "kept").stderr
     assert shell(member, "c1", "cat /own/file /loose/file").split() == ["first", "second"]
+    assert member.covey("config", "device", "get", "c1", "loose", "dependent").stdout == "true\n"
+    member.covey("config", "device", "unset", "c1", "loose", "dependent")
     member.covey("delete", "c1/deleted")
     assert [len(snapshots_of(member, f"{VOLUMES}/{volume}")) for volume in ("own", "loose")] == [1, 0]
 

@@ -125,6 +125,8 @@ def peer_rebalance_schedule() -> None:
     assert (planned(limited=False), planned(limited=True)) == (3, 0), "only those that cool down could move"
     member.covey("config", "set", "cluster.rebalance.cooldown=1S")
     wait_until(lambda: planned(limited=True) == 2, SECONDS, "the end of the cooldown")
+    member.covey("profile", "set", "default", "security.protection.start=true")
+    assert (planned(limited=False), planned(limited=True)) == (0, 0), "they could not be started after a move"
 
 
 main()

@@ -28,11 +28,14 @@ static int add_disk_volumes(struct cli *cli, struct covey_client *client, json_t
                             struct error *err)
 {
     const char *mode = cli_flag(cli, "disk-volumes");
-    if (mode == NULL || str_eq(mode, "root")) {
+    int status = STATUS_OK;
+    if (mode == NULL) {
         return STATUS_OK;
     }
-    int status = cli_require_extension(cli, client, "instance_snapshots_multi_volume",
+    if (!str_eq(mode, "root")) {
+        status = cli_require_extension(cli, client, "instance_snapshots_multi_volume",
                                        "--disk-volumes: the server cannot include custom volumes", err);
+    }
     if (status == STATUS_OK && json_object_set_new(request, field, json_string(mode)) < 0) {
         status = error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
     }

@@ -193,7 +193,8 @@ int destination_store(struct sql *sql, const struct instance *now, const struct 
             return (int)err->code;
         }
     }
-    if (there->project_id != now->project_id && saved_state_check_quota(sql, there, err) != STATUS_OK) {
+    if ((there->project_id != now->project_id || there->pool_id != now->pool_id) &&
+        saved_state_check_quota(sql, there, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool renamed = strcmp(there->name, now->name) != 0 || there->project_id != now->project_id;

@@ -87,7 +87,7 @@ static bool stays_dependent(const struct device_settings *was, const struct inst
            str_eq(settings_get(&was->options, "source"), settings_get(&device->options, "source"));
 }
 
-int attached_volumes_check_state_alone(const struct instance *instance, const struct snapshot *snapshot,
+int attached_volumes_check_state_alone(const struct instance *instance, const struct snapshot *snapshot, bool root_only,
                                        struct arena *arena, struct error *err)
 {
     struct spec was = {0};
@@ -96,7 +96,7 @@ int attached_volumes_check_state_alone(const struct instance *instance, const st
     for (size_t i = 0; i < was.devices.count && writable == NULL; i++) {
         const struct device_settings *device = &was.devices.items[i];
         if (json_object_get(devices, device->name) != NULL && !config_flag(&device->options, "readonly", false) &&
-            !stays_dependent(device, instance)) {
+            (root_only || !stays_dependent(device, instance))) {
             writable = device->name;
         }
     }
@@ -107,7 +107,7 @@ int attached_volumes_check_state_alone(const struct instance *instance, const st
     error_set(err, STATUS_FAILED_PRECONDITION,
               "The state in snapshot \"%s\" can be restored only together with the volume of device \"%s\"",
               snapshot->name, writable);
-    return error_hint(err, "add --disk-volumes=all-exclusive");
+    return error_hint(err, root_only ? "use --disk-volumes=all-exclusive" : "add --disk-volumes=all-exclusive");
 }
 
 /* ---- creating ---- */
@@ -331,8 +331,37 @@ int attached_volumes_find_dependent(struct sql *sql, const struct snapshot_targe
 
 /* ---- restoring ---- */
 
+/* `shared` is that of attached_volumes_find_restorable(). */
+static int keep_exclusive(struct sql *sql, const struct snapshot_target *target, const char **shared,
+                          struct snapshot_companions *found, struct error *err)
+{
+    const char *names = NULL;
+    size_t kept = 0;
+    for (size_t i = 0; i < found->count; i++) {
+        const struct volume *volume = found->items[i].object.record;
+        bool own = false;
+        if (volume_attached_only_by(sql, volume, target->object.id, target->arena, &own, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (own) {
+            found->items[kept++] = found->items[i];
+        } else if (shared != NULL) {
+            names = names == NULL ? volume->name : arena_printf(target->arena, "%s, %s", names, volume->name);
+        } else {
+            error_set(err, STATUS_FAILED_PRECONDITION,
+                      "Storage volume \"%s\" cannot be restored, because another instance attaches it", volume->name);
+            return error_hint(err, "detach the volume from the other instance, or restore only the root disk");
+        }
+    }
+    found->count = kept;
+    if (shared != NULL) {
+        *shared = names;
+    }
+    return STATUS_OK;
+}
+
 int attached_volumes_find_restorable(struct sql *sql, const struct snapshot_target *target, enum attached_volumes which,
-                                     struct snapshot_companions *out, struct error *err)
+                                     const char **shared, struct snapshot_companions *out, struct error *err)
 {
     if (find_companions(sql, target, which, "", out, err) != STATUS_OK) {
         return (int)err->code;
@@ -346,22 +375,10 @@ int attached_volumes_find_restorable(struct sql *sql, const struct snapshot_targ
         error_set(err, STATUS_FAILED_PRECONDITION,
                   "Storage volume \"%s\" has no snapshot that belongs to \"%s\" on this member any more", out->missing,
                   target->row.name);
-        return error_hint(err, "restore the root disk without %s, and each volume separately",
-                          which == ATTACHED_EXCLUSIVE ? "--disk-volumes" : "the option \"dependent\" on that disk");
+        return error_hint(err, "restore the root disk %s, and each volume separately",
+                          which == ATTACHED_EXCLUSIVE ? "without --disk-volumes" : "with --disk-volumes=root");
     }
-    for (size_t i = 0; i < out->count; i++) {
-        const struct volume *volume = out->items[i].object.record;
-        bool own = false;
-        if (volume_attached_only_by(sql, volume, target->object.id, target->arena, &own, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (!own) {
-            return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "Storage volume \"%s\" cannot be restored, because another instance attaches it",
-                             volume->name);
-        }
-    }
-    return STATUS_OK;
+    return keep_exclusive(sql, target, shared, out, err);
 }
 
 int attached_volumes_hold(const struct snapshot_companions *companions, struct job **out, struct error *err)

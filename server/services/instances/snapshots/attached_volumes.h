@@ -23,8 +23,9 @@ int attached_volumes_read_mode(const char *field, const char *mode, bool *includ
 const Covey__Internal__V1__InstanceSpec *
 attached_volumes_omit(const Covey__Internal__V1__InstanceSpec *spec,
                       const Covey__Internal__V1__SnapshotVolumeRequest *included, struct arena *arena);
-/* Fails if the state in this snapshot fits only together with writable volumes that are not dependent. Pure. */
-int attached_volumes_check_state_alone(const struct instance *instance, const struct snapshot *snapshot,
+/* Fails if the state in this snapshot fits only together with writable volumes that the restore leaves out: those
+ * that are not dependent, or all with `root_only`. Pure. */
+int attached_volumes_check_state_alone(const struct instance *instance, const struct snapshot *snapshot, bool root_only,
                                        struct arena *arena, struct error *err);
 
 /* ---- inside a transaction ---- */
@@ -38,9 +39,10 @@ int attached_volumes_find(struct sql *sql, const struct snapshot_target *target,
 /* The owner's hook find_dependents. */
 int attached_volumes_find_dependent(struct sql *sql, const struct snapshot_target *target,
                                     struct snapshot_companions *out, struct error *err);
-/* The same for a restore. Fails unless all exist, and no other instance attaches their volumes. */
+/* The same for a restore. Fails unless all exist, and no other instance attaches their volumes. If `shared` is
+ * not NULL, the volumes that another instance attaches are left out instead, and *shared is their names or NULL. */
 int attached_volumes_find_restorable(struct sql *sql, const struct snapshot_target *target, enum attached_volumes which,
-                                     struct snapshot_companions *out, struct error *err);
+                                     const char **shared, struct snapshot_companions *out, struct error *err);
 
 /* For a restore that has claimed the instance: volumes_hold_attached() for the companions. Blocks. */
 int attached_volumes_hold(const struct snapshot_companions *companions, struct job **out, struct error *err);

@@ -60,6 +60,44 @@ static int choose_profiles(struct sql *sql, const struct instance *now, const Co
     return status;
 }
 
+/* The disk that attaches the same custom volume as `disk`, preferably the one of the same name, or NULL. */
+static const struct device_settings *find_same_volume(const struct device_set *devices,
+                                                      const struct device_settings *disk)
+{
+    const char *pool = settings_get(&disk->options, "pool"), *source = settings_get(&disk->options, "source");
+    const struct device_settings *found = NULL;
+    for (size_t i = 0; i < devices->count && !str_empty(pool) && !str_empty(source); i++) {
+        const struct device_settings *one = &devices->items[i];
+        if (str_eq(settings_get(&one->options, "pool"), pool) &&
+            str_eq(settings_get(&one->options, "source"), source) && (found == NULL || str_eq(one->name, disk->name))) {
+            found = one;
+        }
+    }
+    return found;
+}
+
+/* The option decides whether a volume is replicated. A disk of a profile is overridden if its value differs. */
+static void keep_dependent(const struct device_set *today, const struct device_set *disks, struct restored *out,
+                           struct arena *arena)
+{
+    for (size_t i = 0; i < disks->count; i++) {
+        const struct device_settings *disk = &disks->items[i], *now = find_same_volume(today, disk);
+        struct device_settings *own = devices_find(&out->own.devices, disk->name);
+        const bool is_overridden = own != NULL && own != disk;
+        if (now == NULL || is_overridden || volume_is_dependent(now) == volume_is_dependent(disk)) {
+            continue;
+        }
+        if (own == NULL) {
+            own = devices_add(&out->own.devices, disk->name, arena);
+            settings_overlay(&own->options, &disk->options, arena);
+        }
+        settings_set(&own->options, "dependent", settings_get(&now->options, "dependent"), arena);
+        out->kept =
+            arena_printf(arena, "%s%sToday's dependent=%s on disk %s stays", out->kept != NULL ? out->kept : "",
+                         out->kept != NULL ? ". " : "", volume_is_dependent(now) ? "true" : "false", disk->name);
+    }
+}
+
 static int keep_protection(struct sql *sql, const struct instance *now, struct restored *out, struct arena *arena,
                            struct error *err)
 {
@@ -71,6 +109,8 @@ static int keep_protection(struct sql *sql, const struct instance *now, struct r
     const struct protection_keys_change change = {&instance_keys, &now->own.config, &now->expanded.config,
                                                   &inherited.config};
     out->kept = protection_keys_keep(&change, &out->own.config, arena);
+    keep_dependent(&now->expanded.devices, &out->own.devices, out, arena);
+    keep_dependent(&now->expanded.devices, &inherited.devices, out, arena);
     return STATUS_OK;
 }
 
@@ -148,7 +188,8 @@ struct restoring {
     bool stateful, disk_only, with_volumes;
     enum attached_volumes which; /* with_volumes */
     struct snapshot_companions volumes;
-    bool is_mixed; /* some volumes may be restored while the root is not */
+    const char *shared; /* the dependent volumes that are left out, or NULL */
+    bool is_mixed;      /* some volumes may be restored while the root is not */
     struct snapshot_target target;
     struct instance *instance; /* these two are from the target's record */
     Covey__Internal__V1__InstanceSpec *spec;
@@ -169,12 +210,19 @@ static int read_restoring(struct sql *sql, void *ud, struct error *err)
     return snapshot_load(sql, in->instance_id, in->target.row.name, in->target.arena, &in->snapshot, err);
 }
 
+/* A dependent volume that another instance attaches is not tied to this one. Saved state needs all its volumes. */
+static bool skips_shared(enum attached_volumes which, bool stateful)
+{
+    return which == ATTACHED_DEPENDENT && !stateful;
+}
+
 static int read_allowed(struct sql *sql, void *ud, struct error *err)
 {
     struct restoring *in = ud;
+    const char **shared = skips_shared(in->which, in->stateful) ? &in->shared : NULL;
     if (read_restoring(sql, in, err) != STATUS_OK ||
         (in->with_volumes &&
-         attached_volumes_find_restorable(sql, &in->target, in->which, &in->volumes, err) != STATUS_OK)) {
+         attached_volumes_find_restorable(sql, &in->target, in->which, shared, &in->volumes, err) != STATUS_OK)) {
         return err->code;
     }
     struct arena *arena = op_arena(in->op);
@@ -255,6 +303,9 @@ static int restore_root(struct restoring *in, struct error *err)
     const int status = op_write(in->op, "restored", write_restored, in, NULL, err);
     if (status == STATUS_OK && in->next.kept != NULL) {
         op_warn(in->op, "%s.", in->next.kept);
+    }
+    if (status == STATUS_OK && in->shared != NULL) {
+        op_warn(in->op, "Dependent volumes that another instance attaches were not restored: %s.", in->shared);
     }
     return status;
 }
@@ -420,6 +471,7 @@ struct restore_request {
     struct arena *arena;
     const char *project, *instance, *snapshot, *if_match;
     bool admin, stateful, disk_only, with_volumes;
+    bool root_only;      /* asked for by name, which leaves out the dependent volumes too */
     bool has_dependents; /* set by the check */
     struct instance *found;
     Covey__Internal__V1__InstanceSpec *spec;
@@ -432,14 +484,16 @@ static int check_volumes(struct sql *sql, struct restore_request *in, struct err
     struct snapshot_target target = {.arena = in->arena};
     const enum attached_volumes which = in->with_volumes ? ATTACHED_EXCLUSIVE : ATTACHED_DEPENDENT;
     struct snapshot_companions found;
-    if (!in->with_volumes && !volumes_any_dependent(&in->found->expanded.devices)) {
+    const char *shared = NULL;
+    if (in->root_only || (!in->with_volumes && !volumes_any_dependent(&in->found->expanded.devices))) {
         return STATUS_OK;
     }
     if (snapshot_target_find(&instance_snapshot_owner, sql, &request, &target, err) != STATUS_OK ||
-        attached_volumes_find_restorable(sql, &target, which, &found, err) != STATUS_OK) {
+        attached_volumes_find_restorable(sql, &target, which, skips_shared(which, in->stateful) ? &shared : NULL,
+                                         &found, err) != STATUS_OK) {
         return (int)err->code;
     }
-    in->has_dependents = !in->with_volumes && found.count > 0;
+    in->has_dependents = !in->with_volumes && (found.count > 0 || shared != NULL);
     return STATUS_OK;
 }
 
@@ -454,8 +508,8 @@ static int check_stateful(struct sql *sql, const struct restore_request *in, str
     }
     if (start_protection_check(&in->found->expanded.config, err) != STATUS_OK ||
         saved_state_check_identity(sql, in->found, in->found_snapshot->was, err) != STATUS_OK ||
-        (!in->with_volumes &&
-         attached_volumes_check_state_alone(in->found, in->found_snapshot, in->arena, err) != STATUS_OK)) {
+        (!in->with_volumes && attached_volumes_check_state_alone(in->found, in->found_snapshot, in->root_only,
+                                                                 in->arena, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (in->found->member_state == MEMBER_EVACUATED) {
@@ -498,6 +552,7 @@ int instance_restore(struct rpc_call *call, const Covey__V1__UpdateInstanceReque
     in.snapshot = slash != NULL ? slash + 1 : request->restore;
     in.stateful = request->stateful;
     in.disk_only = request->disk_only;
+    in.root_only = str_eq(request->restore_disk_volumes_mode, "root");
     in.if_match = request->if_match;
     if (attached_volumes_read_mode("restore_disk_volumes_mode", request->restore_disk_volumes_mode, &in.with_volumes,
                                    err) != STATUS_OK) {
