@@ -148,6 +148,7 @@ const struct flag flag_table[] = {
     {"refresh-exclude-older", "refresh-exclude-older", 0, NULL,
      "With --refresh: leave out the snapshots that are older than the newest common one"},
     {"diskonly", "diskonly", 0, NULL, "Restore only the data, and keep the present configuration"},
+    {"expiry", "expiry", 0, "time", "When the snapshot expires: a span such as \"1d 2H\", or a time (RFC 3339)"},
     {"no-expiry", "no-expiry", 0, NULL, "Ignore snapshots.expiry, so that the snapshot never expires"},
     {"recreate", "recreate", 0, NULL, "Create an existing pool again on a member whose disk is lost"},
     {"reuse", "reuse", 0, NULL, "Replace an existing snapshot of the same name"},

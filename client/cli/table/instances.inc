@@ -156,7 +156,7 @@
  .description = "The copy gets new MAC addresses. With --refresh, an existing copy is updated incrementally.",
  .examples = "covey copy web/snap0 test\n"
              "covey copy web other:web --refresh"},
-{"snapshot", "", "[<remote>:]<instance> [<name>]", 1, 3, "stateful,diskonly,disk-volumes,no-expiry,reuse,format",
+{"snapshot", "", "[<remote>:]<instance> [<name>]", 1, 3, "stateful,diskonly,disk-volumes,expiry,no-expiry,reuse,format",
  "Create, list, restore and delete the snapshots of an instance", run_snapshot,
  .description = "A snapshot keeps the present state of an instance in its storage pool, so that you can undo a change. "
                 "Without a name, the snapshot is named according to the instance's snapshots.pattern key.\n"

@@ -249,8 +249,12 @@ def dependent_disks_follow_their_instance() -> None:
                      f"path=/{volume}", f"dependent={dependent}")
     member.covey("start", "c1")
     shell(member, "c1", "echo first | tee /own/file /loose/file")
-    for name in ("kept", "deleted"):
-        member.covey("snapshot", "c1", name)
+    fails(member, "--expiry: must be", "snapshot", "c1", "kept", "--expiry", "soon")
+    for name, expiry in (("kept", "2d"), ("deleted", "2200-01-02T03:04:05Z")):
+        member.covey("snapshot", "c1", name, "--expiry", expiry)
+    kept, deleted = (member.rest.get(f"/1.0/instances/c1/snapshots/{name}") for name in ("kept", "deleted"))
+    days = [datetime.date.fromisoformat(kept[field][:10]) for field in ("created_at", "expires_at")]
+    assert (days[1] - days[0]).days in (1, 2) and deleted["expires_at"] == "2200-01-02T03:04:05Z", (kept, deleted)
     shell(member, "c1", "echo second | tee /own/file /loose/file")
     member.covey("restore", "c1", "kept", "--disk-volumes=root")
     assert shell(member, "c1", "cat /own/file") == "second"

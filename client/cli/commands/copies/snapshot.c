@@ -8,6 +8,7 @@
 #include "client/cli/core/remote.h"
 
 #include "server/model/consistency.h"
+#include "server/model/expiry.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -55,6 +56,29 @@ static int request_deletion(struct cli *cli, struct covey_client *client, const 
     return cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot", request, NULL, err);
 }
 
+enum { EXPIRY_SIZE = 40 };
+
+/* Writes the time that --expiry or --no-expiry gives, or "" without these flags. */
+static int read_expiry(const struct cli *cli, char out[EXPIRY_SIZE], struct error *err)
+{
+    const char *text = cli_flag(cli, "expiry");
+    const int64_t now_ns = time_unix_ns();
+    int64_t at_ns = 0;
+    if (text == NULL) {
+        snprintf(out, EXPIRY_SIZE, "%s", cli_switch(cli, "no-expiry") ? "0001-01-01T00:00:00Z" : "");
+        return STATUS_OK;
+    }
+    if (cli_switch(cli, "no-expiry")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--expiry and --no-expiry cannot be combined");
+    }
+    if ((time_parse_rfc3339(text, &at_ns) != 0 && expiry_add(text, now_ns, &at_ns) != 0) || at_ns <= now_ns) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "--expiry: must be a span such as \"1d 2H\" or a future time (RFC 3339), not \"%s\"", text);
+    }
+    time_rfc3339(at_ns, out, EXPIRY_SIZE);
+    return STATUS_OK;
+}
+
 static int create_snapshot(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
@@ -62,14 +86,16 @@ static int create_snapshot(struct cli *cli, struct error *err)
     if (cli_switch(cli, "diskonly")) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "--diskonly applies only to \"snapshot restore\"");
     }
-    if (cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
+    char expiry[EXPIRY_SIZE] = "";
+    if (read_expiry(cli, expiry, err) != STATUS_OK ||
+        cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
         return (int)err->code;
     }
     const char *snapshot = cli->argc > 1 ? cli->argv[1] : split_snapshot_name(name);
     json_t *request = json_pack("{s:s, s:s, s:b}", "instance", name, "name", snapshot != NULL ? snapshot : "",
                                 "stateful", cli_switch(cli, "stateful"));
-    if (cli_switch(cli, "no-expiry")) {
-        json_object_set_new(request, "expires_at", json_string("0001-01-01T00:00:00Z"));
+    if (!str_empty(expiry)) {
+        json_object_set_new(request, "expires_at", json_string(expiry));
     }
     int deleted = STATUS_NOT_FOUND;
     if (cli_switch(cli, "reuse") && snapshot != NULL) {
