@@ -45,7 +45,17 @@ static int change_state(const struct selftest *test, const char *name, const cha
 
 /* ---- removal ---- */
 
-/* Cancels the project's tasks where that is possible, and waits for them. Their results do not matter. */
+/* A project's list also has the operations of the whole cluster, such as evacuations. */
+static bool is_about_a_guest(const json_t *operation, const char *project)
+{
+    const json_t *urls = json_object_get(json_object_get(operation, "resources"), "instances");
+    const char *url = json_array_size(urls) == 1 ? json_string_value(json_array_get(urls, 0)) : NULL;
+    AUTO(free_memory) char *path = xasprintf("/1.0/instances/%s-", project);
+    AUTO(free_memory) char *query = xasprintf("?project=%s", project);
+    return url != NULL && str_prefix(url, path) && str_eq(strchr(url, '?'), query);
+}
+
+/* Cancels the guests' tasks where that is possible, and waits for them. Their results do not matter. */
 static void end_operations(const struct selftest *test, const char *project)
 {
     AUTO(selftest__release_json) json_t *list = NULL;
@@ -59,7 +69,8 @@ static void end_operations(const struct selftest *test, const char *project)
     {
         for (size_t i = 0; i < json_array_size(operations); i++) {
             const json_t *operation = json_array_get(operations, i);
-            if (!str_eq(json_text(operation, "class"), "task") || !str_eq(status, "running")) {
+            if (!str_eq(json_text(operation, "class"), "task") || !str_eq(status, "running") ||
+                !is_about_a_guest(operation, project)) {
                 continue;
             }
             if (json_is_true(json_object_get(operation, "may_cancel"))) {
