@@ -214,6 +214,18 @@ def projects_limit_each_pool() -> None:
     member.covey("move", "small", "--storage", "default", *project)
     member.covey("storage", "volume", "move", "default/outside", "fast/outside", *project)
 
+    machines.allow_emulation(member)
+    member.rest.post("/1.0/instances?project=shop", {
+        "name": "v1", "type": "virtual-machine", "source": {"type": "none"},
+        "config": machines.BIOS | {"limits.memory": "128MiB"},
+        "devices": {"root": {"type": "disk", "path": "/", "pool": "default", "size": "16MiB"}}})
+    for command in (("start", "v1"), ("pause", "v1"), ("stop", "v1", "--stateful")):
+        member.covey(*command, *project, seconds=SECONDS)
+    fails(member, key, "move", "v1", "--storage", "fast", *project)  # its disk fits, but not its saved state
+    assert member.rest.get("/1.0/instances/v1?project=shop")["stateful"]
+    member.covey("project", "set", "shop", f"{key}=300MiB")
+    member.covey("move", "v1", "--storage", "fast", *project)
+
 
 # ---- snapshots ----
 
@@ -249,6 +261,7 @@ def dependent_disks_follow_their_instance() -> None:
                      f"path=/{volume}", f"dependent={dependent}")
     member.covey("start", "c1")
     shell(member, "c1", "echo first | tee /own/file /loose/file")
+    assert "sticky bits" in member.covey("file", "push", __file__, "c1/pushed", "--mode", "1755").stderr
     fails(member, "--expiry: must be", "snapshot", "c1", "kept", "--expiry", "soon")
     for name, expiry in (("kept", "2d"), ("deleted", "2200-01-02T03:04:05Z")):
         member.covey("snapshot", "c1", name, "--expiry", expiry)

@@ -279,6 +279,16 @@ static int push_file(struct cli *cli, const struct file_place *place, const char
     return status;
 }
 
+/* The file API sets only the nine permission bits. Earlier releases accepted the others, so they are no error. */
+static void warn_of_special_bits(const struct cli *cli)
+{
+    const char *text = cli_flag(cli, "file-mode");
+    const long long mode = text != NULL ? strtoll(text, NULL, OCTAL) : 0;
+    if (mode > 0 && mode <= PERMISSIONS && (mode & (S_ISUID | S_ISGID | S_ISVTX)) != 0) {
+        fprintf(stderr, "Warning: --mode does not set the setuid, setgid and sticky bits; use chmod in the instance\n");
+    }
+}
+
 int run_file_push(struct cli *cli, struct error *err)
 {
     const int sources = cli->argc - 1;
@@ -289,6 +299,9 @@ int run_file_push(struct cli *cli, struct error *err)
         (cli_flag(cli, "file-uid") != NULL || cli_flag(cli, "file-gid") != NULL ||
          cli_flag(cli, "file-mode") != NULL)) {
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Can't supply uid/gid/mode in recursive mode");
+    }
+    if (status == STATUS_OK) {
+        warn_of_special_bits(cli);
     }
     if (status == STATUS_OK && sources > 1 && !recursive && !place.folder) {
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Missing target directory: end it with a slash");
