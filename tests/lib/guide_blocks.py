@@ -30,6 +30,8 @@ SCENARIOS = {
     "cluster/ceph_gets_cephfs": ["cephfs.md"],
     "cluster/released_archives_open_offline": ["restoring.md#Recover archives without a cluster"],
     "cluster/ovn_guide": ["ovn.md"],
+    "cluster/selftest_boots_and_moves_machines": ["selftest.md"],
+    "cluster/selftest_of_a_single_server": ["selftest.md#Hosts without a package mirror"],
     "cluster/service_stays_available": ["service.md"],
     "compat/guide": ["first-cluster.md", "images.md", "profiles.md", "installing.md"],
     "compat/guide_access": ["projects.md", "roles.md", "audit.md", "web-ui.md"],
