@@ -145,7 +145,7 @@ static int set_link(const struct pool *pool, const char *path, struct error *err
     int status = STATUS_OK;
     if (str_eq(link, pool->folder))
         status = STATUS_OK;
-    else if (unlink(link) < 0 && errno != ENOENT)
+    else if (remove(link) < 0 && errno != ENOENT) /* an empty directory is left of a pool whose disk is lost */
         status = error_errno(err, errno, "Failed to replace %s", link);
     else if (path && symlink(path, link) < 0)
         status = error_errno(err, errno, "Failed to create %s", link);

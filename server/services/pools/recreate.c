@@ -35,6 +35,10 @@ static int check_request(const struct phased_request *request, struct error *err
     if (pool_driver_remote(request->type)) {
         return error_invalid(err, "recreate", "A pool with the driver %s is on no member's own disk", request->type);
     }
+    /* The drivers lvm and zfs would reuse a damaged group or pool of the same name, instead of the new disk. */
+    if (!str_eq(request->type, "dir") && !str_eq(request->type, "btrfs")) {
+        return error_invalid(err, "recreate", "Only dir and btrfs pools can be created again; replace the member");
+    }
     if (request->shared.count > 0) {
         return error_invalid(err, "config", "Config key \"%.200s\" may not be used as member-specific key",
                              request->shared.items[0].key);
@@ -79,7 +83,13 @@ static int read_pool(struct sql *sql, void *ud, struct error *err)
 static int check_source(const struct recreation *in, struct error *err)
 {
     const char *former = settings_get(&in->former, "volatile.initial_source");
-    if (str_empty(former) || !str_empty(settings_get(&in->request->local, "source"))) {
+    const char *source = settings_get(&in->request->local, "source");
+    /* The host would mount the device through its link to the former directory. */
+    if (!str_empty(former) && !str_prefix(former, "/dev/") && !str_empty(source) && str_prefix(source, "/dev/") &&
+        str_eq(in->row.type, "btrfs") && former[0] == '/') {
+        return error_invalid(err, "config", "The pool was in a directory, so mount the new disk and name a directory");
+    }
+    if (str_empty(former) || !str_empty(source)) {
         return STATUS_OK;
     }
     return error_invalid(err, "config", "Name the new disk with the key \"source\"; the former one was \"%.200s\"",

@@ -58,6 +58,17 @@ def pool_is_recreated_on_a_new_disk():
     first.covey("launch", "busybox", "fresh", "--storage", "data", "--target", second.name)
     assert shell(first, "fresh", "echo runs") == "runs"
 
+    first.covey("delete", "kept")
+    first.covey("storage", "create", "inner", "dir", "--target", first.name)
+    first.covey("storage", "create", "inner", "dir", "--target", second.name)
+    first.covey("storage", "create", "inner", "dir")
+    mount_point = os.path.join(first.dir, "storage-pools", "inner")
+    shutil.rmtree(mount_point)
+    for directory in mount_point, old:
+        os.mkdir(directory)
+    first.covey("storage", "create", "inner", "dir", f"source={old}", "--recreate", "--target", first.name)
+    assert os.readlink(mount_point) == old
+
 
 @test(300)
 def pool_is_recreated_in_a_new_loop_file():
@@ -74,6 +85,7 @@ def pool_is_recreated_in_a_new_loop_file():
     os.unlink(file)
     member.start()
     fails(member, "not available", "start", "lost")
+    fails(member, "Only dir and btrfs", "storage", "create", "data", "lvm", "--recreate", "--target", member.name)
     member.covey("storage", "create", "data", "btrfs", "size=300MiB", "--recreate", "--target", member.name)
     assert os.path.getsize(file) == 300 << 20
     member.covey("delete", "lost")
