@@ -27,6 +27,9 @@ class FaultyHost(Host):
     def fails(self, *words):
         assert self.first.covey(*words, check=False).returncode == 1
 
+    def block_snapshots(self, is_blocked):
+        self.first.run(["chattr", "+i" if is_blocked else "-i", f"{self.first.dir}/storage-pools/default/snapshots"])
+
     def mount_target(self, is_mounted):
         here, away = pathlib.Path(self.first.test.dir, "nas"), pathlib.Path(self.first.test.dir, "away")
         away.rename(here) if is_mounted else here.rename(away)

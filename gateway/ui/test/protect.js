@@ -48,9 +48,9 @@ async function protection(page) {
   await sees(dialog, "Its replicas are deleted");
   await screenshot(page, "protect-undo");
   await fillDialog(page);
-  await button(page.locator(".toasts .warn", { hasText: "Its replicas are deleted" }), "Dismiss").click();
   await sees(dialog, "It would stay down");
   await closeDialog(page);
+  await button(page.locator(".toasts .warn", { hasText: "Its replicas are deleted" }), "Dismiss").click();
   assert.deepEqual(await api("/instances/db/replicas"), []);
 }
 

@@ -93,16 +93,15 @@ async function rehearse(page) {
 
 async function updateReplicas(page) {
   await covey("protect", "db", "--no-backups", "--yes", "--replica-schedule", "0 0 1 1 *");
-  await covey("cluster", "evacuate", "node3", "--force");
-  await host("fails", "replica", "update", "db");
-  await inside("db", "echo replicated >/data/order");
-  assert.deepEqual(await host("files_named", "node2", "order"), ["saved\n"]);
-  await failToRepair(page, "wanted replicas", "Update replicas", "Only 1 of 2 replicas of db were updated");
-  assert.deepEqual(await host("files_named", "node2", "order"), ["replicated\n"]);
-
-  // The cluster repairs the replicas by itself, which ends the condition. The tab has the same function.
-  await covey("cluster", "restore", "node3", "--force");
-  await covey("cluster", "wait");
+  await inside("db", "echo changed >/data/order");
+  await host("block_snapshots", true);
+  try {
+    await host("fails", "replica", "update", "db");
+    await failToRepair(page, "covey replica update db", "Update replicas", "not permitted");
+  } finally {
+    await host("block_snapshots", false);
+  }
+  // The cluster may repair the replicas by itself, which would remove the button. The tab has the same function.
   await inside("db", "echo both >/data/order");
   await showInstance(page, "db", "Replicas");
   await button(page, "Update now").click();
