@@ -143,8 +143,9 @@
  .examples = "covey export web web.tar.zst --compression zstd"},
 {"import", "", "[<remote>:] <file> [<name>]", 1, 3, "storage,target,config,device",
  "Create an instance from a backup, a disk or an OVA", run_import,
- .description = "Accepts backups of covey, LXD and Incus. The profiles and networks that the instance uses must "
-                "exist. A raw, qcow2, VMDK, VHDX or VDI disk, or an OVA, becomes a stopped virtual machine with the "
+ .description = "Accepts backups of covey, LXD, Incus and Proxmox VE (vzdump and .vma). The profiles and networks "
+                "that the instance uses must exist. "
+                "A raw, qcow2, VMDK, VHDX or VDI disk, or an OVA, becomes a stopped virtual machine with the "
                 "profile default. Further disks of an OVA become custom volumes.",
  .examples = "covey import web.tar.zst web2 --storage fast\n"
              "covey import web.tar.zst test -c limits.cpu=1 -d eth0,network=lab\n"

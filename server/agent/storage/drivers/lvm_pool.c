@@ -193,13 +193,35 @@ int lvm__make_volume(const struct pool *pool, const char *name, int64_t bytes, c
     return status;
 }
 
+/* An interrupted creation leaves a directory volume without a file system. An inactive or damaged one looks the same,
+ * so the volume is removed only if the group holds no data of covey. */
+static int remove_unfinished_directory(const struct pool *pool, const char *group, const char *name, struct error *err)
+{
+    struct buf out = {0};
+    const char *thin = lvm__thin_pool(pool->spec);
+    char *device = xasprintf("/dev/%s/%s", group, name), *rest = NULL;
+    int status = RUN(&out, err, "lvs", "--noheadings", "-o", "lv_name", group);
+    for (const char *other = status || !out.data ? NULL : strtok_r(out.data, " \n", &rest); other && !status;
+         other = strtok_r(NULL, " \n", &rest)) {
+        if (strncmp(other, "covey-", strlen("covey-")) == 0 && !str_eq(other, name) && !(thin && str_eq(other, thin)))
+            status = error_set(err, STATUS_FAILED_PRECONDITION,
+                               "%s shows no file system, although its group has covey's volume \"%s\"; activate it "
+                               "with \"lvchange --activate y\", or repair it",
+                               device, other);
+    }
+    if (!status)
+        status = RUN(NULL, err, "lvremove", "--yes", device);
+    buf_free(&out);
+    free(device);
+    return status;
+}
+
 static int ensure_directory_volume(const struct pool *pool, const char *group, struct error *err)
 {
     char *name = directory_volume_name(pool), *device = xasprintf("/dev/%s/%s", group, name), *type = NULL;
     int status = STATUS_OK;
-    /* left by an interrupted attempt */
     if (volume_exists(group, name) && *(type = disks__property(device, "TYPE")) == 0)
-        status = RUN(NULL, err, "lvremove", "--yes", device);
+        status = remove_unfinished_directory(pool, group, name, err);
     if (!status && (!type || !*type))
         status =
             lvm__make_volume(pool, name, lvm__thin_pool(pool->spec) ? FOLDER_BYTES : FOLDER_BYTES_PLAIN, "ext4", err);
