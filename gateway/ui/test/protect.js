@@ -50,7 +50,9 @@ async function protection(page) {
   await fillDialog(page);
   await sees(dialog, "It would stay down");
   await closeDialog(page);
-  await button(page.locator(".toasts .warn", { hasText: "Its replicas are deleted" }), "Dismiss").click();
+  for (const hasText of ["Its replicas are deleted", "no longer backed up"]) {
+    await button(page.locator(".toasts .warn", { hasText }), "Dismiss").click();
+  }
   assert.deepEqual(await api("/instances/db/replicas"), []);
 }
 
