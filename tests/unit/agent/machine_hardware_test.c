@@ -1,11 +1,13 @@
-/* The rules behind a machine's hardware: drive IDs, sector sizes, I/O modes, the CPU, and what a state keeps. */
+/* The rules behind a machine's hardware: drive IDs, sector sizes, I/O modes, CPU, memory, and what a state keeps. */
 #include "server/agent/qemu/drive_ids.h"
 #include "server/agent/qemu/drive_sectors.h"
 #include "server/agent/qemu/drives.h"
 #include "server/agent/qemu/hardware.h"
 #include "server/agent/qemu/layout.h"
+#include "server/agent/qemu/machine.h"
 #include "server/agent/qemu/nic_features.h"
 #include "server/model/machine_cpu.h"
+#include "server/model/machine_time.h"
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -150,10 +152,54 @@ static void test_nic_features(void **state)
     json_decref(layout);
 }
 
+static void test_time_grows_with_memory(void **state)
+{
+    const int64_t gib = INT64_C(1) << 30, day_ms = INT64_C(24) * 60 * 60 * 1000;
+    assert_int_equal(machine_memory_ms(-1), 0);
+    assert_int_equal(machine_memory_ms(0), 0);
+    assert_int_equal(machine_memory_ms(gib), 1024);
+    assert_int_equal(machine_memory_ms(4096 * gib), 4096 * 1024);
+    assert_int_equal(machine_memory_ms(INT64_MAX), day_ms);
+}
+
+/* Returns the options of the memory with which a machine starts. */
+static json_t *describe_memory(bool has_huge_pages)
+{
+    json_t *limits = json_pack("{s:i, s:b}", "memory", 1 << 30, "hugepages", has_huge_pages);
+    json_t *bounds = json_pack("{s:i}", "max_cpus", 1), *options = NULL;
+    json_t *sections = board__describe(
+        &(struct board){.limits = limits, .bounds = bounds, .firmware = &(struct firmware){0}, .version = "q35"});
+    for (size_t i = 0; options == NULL && i < json_array_size(sections); i++) {
+        json_t *entries = json_object_get(json_array_get(sections, i), "entries");
+        options = json_object_get(entries, "share") != NULL ? json_incref(entries) : NULL;
+    }
+    json_decref(sections);
+    json_decref(bounds);
+    json_decref(limits);
+    assert_non_null(options);
+    return options;
+}
+
+static void test_huge_pages_are_cleared_in_parallel(void **state)
+{
+    json_t *huge = describe_memory(true), *plain = describe_memory(false);
+    assert_true(str_eq(json_string_value(json_object_get(huge, "prealloc")), "on"));
+    assert_true(str_eq(json_string_value(json_object_get(huge, "prealloc-threads")), "16"));
+    assert_null(json_object_get(plain, "prealloc"));
+    assert_null(json_object_get(plain, "prealloc-threads"));
+    json_decref(plain);
+    json_decref(huge);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_drive_ids),      cmocka_unit_test(test_sector_sizes),
-                                       cmocka_unit_test(test_io_modes),       cmocka_unit_test(test_cpu),
-                                       cmocka_unit_test(test_earlier_layout), cmocka_unit_test(test_nic_features)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_drive_ids),
+                                       cmocka_unit_test(test_sector_sizes),
+                                       cmocka_unit_test(test_io_modes),
+                                       cmocka_unit_test(test_cpu),
+                                       cmocka_unit_test(test_earlier_layout),
+                                       cmocka_unit_test(test_nic_features),
+                                       cmocka_unit_test(test_time_grows_with_memory),
+                                       cmocka_unit_test(test_huge_pages_are_cleared_in_parallel)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
