@@ -8,7 +8,8 @@ from api_level import announcing
 from applied import process_limit_file
 from background import speed_up, wait_for_background
 from harness import Cluster, Member, main, needs_covey, refused, test, wait_until
-from replicated import fails, shell
+from leftovers import power_off
+from replicated import fails, replicas, shell
 
 MIB = 1 << 20
 SECONDS = 180
@@ -118,6 +119,18 @@ def machines_detach_and_disconnect_devices() -> None:
 
 # ---- starts ----
 
+def check_last_state_after_power_loss(member: Member) -> None:
+    member.covey("launch", "busybox", "awake", "--target", member.name, *QUICK_STOP, "-c", "boot.autostart=last-state")
+    old_pid = state(member, "awake")["pid"]
+    power_off(member)
+    member.start()
+
+    def runs_again() -> bool:
+        now = state(member, "awake")
+        return bool(now["status"] == "Running" and now["pid"] != old_pid)
+    wait_until(runs_again, SECONDS, "the start after the power loss")
+
+
 @test(600)
 def protected_instances_stay_stopped() -> None:
     cluster = start_cluster(2)
@@ -151,6 +164,7 @@ def protected_instances_stay_stopped() -> None:
     moved = member.rest.get("/1.0/instances/locked")
     assert (moved["location"], moved["status"]) == (cluster[2].name, "Stopped"), moved
     assert state(member, "other")["status"] == "Running"
+    check_last_state_after_power_loss(cluster[2])
 
 
 # ---- limits ----
@@ -242,7 +256,11 @@ def manual_snapshots_have_their_own_expiry() -> None:
     member.covey("init", "--empty", "c1")
     fails(member, "snapshots.expiry.manual", "config", "set", "c1", "snapshots.expiry.manual=soon")
     member.covey("config", "set", "c1", *keys, "snapshots.schedule.stopped=true")
+    member.covey("storage", "set", "default", "volume.snapshots.expiry.manual=7H")
     member.covey("storage", "volume", "create", "default", "data", *keys)
+    member.covey("storage", "volume", "create", "default", "heir")
+    member.rest.post(f"{VOLUMES}/heir/snapshots", {"name": "manual"})
+    assert lifetime_hours(snapshots_of(member, f"{VOLUMES}/heir")["manual"]) == 7
     for path in ("/1.0/instances/c1", f"{VOLUMES}/data"):
         member.rest.post(f"{path}/snapshots", {"name": "manual"})
         wait_until(lambda path=path: "snap0" in snapshots_of(member, path), SECONDS, "the schedule", every=0.5)
@@ -250,7 +268,18 @@ def manual_snapshots_have_their_own_expiry() -> None:
         assert (lifetime_hours(found["manual"]), lifetime_hours(found["snap0"])) == (5, 2), found
 
 
-@test(400)
+def check_dependent_replica(home: Member, other: Member) -> None:
+    """c1 runs on `home`, and has the dependent disk `own`."""
+    shell(home, "c1", "echo third >/own/replicated")
+    home.covey("config", "set", "c1", "replica.members=1", "replica.schedule=0 0 1 1 *")
+    home.covey("replica", "update", "c1", seconds=SECONDS)
+    assert replicas(home, "c1")[other.name]["volumes"] == ["default/own"]
+    volumes = pathlib.Path(other.dir, "storage-pools/default/custom")
+    wait_until(lambda: other.run(["grep", "-rqx", "third", str(volumes)], check=False).returncode == 0, SECONDS,
+               "the volume's data in the replica")
+
+
+@test(600)
 def dependent_disks_follow_their_instance() -> None:
     cluster = start_cluster(2)
     member = cluster[1]
@@ -292,6 +321,7 @@ def dependent_disks_follow_their_instance() -> None:
     assert shell(member, "c1", "cat /own/file") == "first"
     fails(member, "needs a custom volume", "config", "device", "add", "c1", "host", "disk", "source=/usr", "path=/host",
           "dependent=true")
+    check_dependent_replica(cluster[2], member)
 
 
 # ---- upgrades ----

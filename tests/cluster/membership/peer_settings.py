@@ -110,7 +110,11 @@ def peer_rebalance_schedule() -> None:
     for number in range(6):
         member.covey("init", "--empty", f"c{number}", "--target", "node1")
     assert (planned(limited=False), planned(limited=True)) == (3, 1)
-    member.covey("config", "set", "cluster.rebalance.batch=2", "cluster.rebalance.interval=1")
+    member.covey("config", "set", "cluster.rebalance.batch=2", "cluster.rebalance.threshold=90")
+    assert planned(limited=True) == 1, "after one move, node2 has only 80% fewer instances than node1"
+    member.covey("config", "unset", "cluster.rebalance.threshold")
+    assert planned(limited=True) == 2
+    member.covey("config", "set", "cluster.rebalance.interval=1")
     wait_until(lambda: len(ended()) >= 2, 2 * SECONDS, "two scheduled rebalances")
     member.covey("config", "unset", "cluster.rebalance.interval")
     assert [(one["status"], len(one["metadata"]["instances"])) for one in ended()[:2]] == [

@@ -55,6 +55,12 @@ def tables(member):
     return [line for line in member.tables().splitlines() if "covey_acl/" in line]
 
 
+def logging_chains(member):
+    """The chains of the only table that write to the kernel's log, which a test's network namespace cannot reach."""
+    chains = member.shell("nft", "list", *tables(member)[0].split()).split("\tchain ")[1:]
+    return [chain.split()[0] for chain in chains if 'log prefix "covey veth' in chain]
+
+
 def exchange(client, server, address, size):
     """Whether a datagram of this size arrives, and its answer returns."""
     with server.socket(socket.SOCK_DGRAM, address, 1) as listener, \
@@ -110,7 +116,10 @@ def check_changes(member, web, db):
     assert_admits_only(web, db, OTHER_PORT)
     connect(web, db, db.ipv6)
     assert db.reach(web) == db.reach(web, web.ipv6) == "rejected"
-    assert 'log prefix "covey veth' in member.shell("nft", "list", *tables(member)[0].split())
+    assert logging_chains(member) == ["sent_rules"]
+    set_nic(rest, "db", FILTERED | {"security.acls.default.ingress.logged": "true"})
+    assert logging_chains(member) == ["received_rules"]
+    assert_admits_only(web, db, OTHER_PORT)
     set_nic(rest, "db", FILTERED | {f"security.acls.default.{way}.action": "allow" for way in ("ingress", "egress")})
     connect(db, web)
     connect(web, db, port=PORT + 2)
