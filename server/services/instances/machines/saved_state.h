@@ -25,7 +25,7 @@ int saved_state_reserve(struct sql *sql, const struct instance *instance, int64_
                         struct error *err);
 /* Records that the machine has the state of a stop. State that exists counts even if it exceeds the limit. */
 int saved_state_record(struct sql *sql, const struct instance *instance, int64_t bytes, struct error *err);
-/* After the machine has entered another project: fails if its saved state exceeds the limit there. */
+/* After the machine has entered another project or pool: fails if its saved state exceeds the limit there. */
 int saved_state_check_quota(struct sql *sql, const struct instance *instance, struct error *err);
 /* Records that the machine has no state of a stop, or no longer. Does nothing for a container. */
 int saved_state_forget(struct sql *sql, const struct instance *instance, struct error *err);
