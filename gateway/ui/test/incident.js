@@ -33,7 +33,8 @@ async function loseHost(page) {
   await sees(story, "What was lost");
   await sees(story, "Action needed");
   await sees(story.getByRole("definition").last(), "covey cluster remove --force node3");
-  assert.deepEqual(await story.getByRole("button").allInnerTexts(), ["Acknowledge"]);
+  // While the leader is slow, the report can lack the warnings that the button acknowledges.
+  await until(async () => (await story.getByRole("button").allInnerTexts()).join() === "Acknowledge");
   await until(async () => (await card(page, "Health").getByRole("article").count()) === 1);
   await picture(page, "web-ui-incident");
 

@@ -94,7 +94,7 @@ def incident_of_a_dead_host_ends_by_its_advice():
     printed(asked, "doctor")
 
     dead.start()
-    await_status(asked, "the return", lambda shown: states(shown)[dead.name] == "online")
+    await_status(asked, "the return", lambda shown: shown["leader"] and states(shown)[dead.name] == "online")
     text = wait_until(lambda: next((step["text"] for one in serious(status(asked)) for step in one["steps"]
                                     if "cluster restore" in step["text"]), None), SECONDS, "the advice to restore")
     asked.covey(*text.split('"')[1].split()[1:], "--force")
@@ -119,10 +119,14 @@ def incident_of_a_reboot_begins_when_it_is_overdue():
             problem["check"] == "member" for one in shown["planned"] for problem in one["problems"]))
     shown = reboot()
     assert states(shown)[member.name] == "rebooting" and shown["planned"][0]["title"] == f"{member.name} is rebooting"
-    wait_until(lambda: "Planned: " in printed(asked, "doctor"), SECONDS, "the doctor")
-    assert "cluster remove" not in asked.covey("doctor", check=False).stdout
+
+    def planned_report():  # Only the leader knows of the reboot, and a slow second voter costs it the quorum.
+        text = printed(asked, "doctor")
+        return text if "Planned: " in text else None
+    assert "cluster remove" not in wait_until(planned_report, SECONDS, "the doctor")
     member.start()
-    await_status(asked, "the return", lambda shown: states(shown)[member.name] == "online" and not shown["planned"])
+    await_status(asked, "the return", lambda shown: shown["leader"] and states(shown)[member.name] == "online"
+                 and not shown["planned"])
 
     reboot()
     asked.covey("config", "set", "cluster.reboot_timeout=1")
