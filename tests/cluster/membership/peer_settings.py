@@ -113,7 +113,7 @@ def peer_rebalance_schedule() -> None:
     member.covey("config", "set", "cluster.rebalance.batch=2", "cluster.rebalance.threshold=90")
     assert planned(limited=True) == 1, "after one move, node2 has only 80% fewer instances than node1"
     member.covey("config", "unset", "cluster.rebalance.threshold")
-    assert planned(limited=True) == 2
+    wait_until(lambda: planned(limited=True) == 2, SECONDS, "the default threshold")
     member.covey("config", "set", "cluster.rebalance.interval=1")
     wait_until(lambda: len(ended()) >= 2, 2 * SECONDS, "two scheduled rebalances")
     member.covey("config", "unset", "cluster.rebalance.interval")

@@ -195,11 +195,12 @@ def check_restricted_project(member, web):
         tenant.post("/1.0/instances?project=tenant", {"name": "own", "source": {"type": "image", "alias": "busybox"},
                                                       "devices": {"root": root}})
         tenant.put("/1.0/instances/own/state?project=tenant", {"action": "start"})
-        tenant.patch("/1.0/instances/own?project=tenant", {"devices": {"eth0": FILTERED}})
+        # A slow boot would still find an eth0, and its DHCP client would remove the address that is added below.
+        tenant.patch("/1.0/instances/own?project=tenant", {"devices": {"eth1": FILTERED | {"name": "eth1"}}})
         assert tenant.get(f"{ACL}?project=tenant")["used_by"] == ["/1.0/instances/own?project=tenant"]
         refused(403, "", tenant.put, f"{ACL}?project=tenant", {})
     own = Place(f"../../proc/{member.rest.get('/1.0/instances/own/state?project=tenant')['pid']}/ns/net", "10.99.0.250")
-    own.run("ip", "addr", "add", f"{own.ipv4}/24", "dev", "eth0")
+    own.run("ip", "addr", "add", f"{own.ipv4}/24", "dev", "eth1")
     assert_admits_only(web, own, OTHER_PORT)
     member.lxc("delete", "--force", "own", "--project=tenant")
 
@@ -302,7 +303,7 @@ def nic_acls_on_overlay():
     leader.lxc("move", "db", "--target", second.name)
     db = cluster.start("db")
     assert_admits_only(web, db, PORT)
-    assert not tables(first)
+    wait_until(lambda: not tables(first), SECONDS, "the removal of the former member's table")
 
     second.kill()
     wait_until(lambda: leader.rest.put(ACL, {"ingress": [admit(OTHER_PORT)]}) or True, SECONDS, "the change")

@@ -1,6 +1,5 @@
 """A member's part of a pool is created again after the loss of its disk."""
 import os
-import shutil
 
 from harness import Cluster, main, needs_covey, test, wait_until
 from moving import create_pool
@@ -9,6 +8,11 @@ from replicated import SECONDS, create, fails, replicas, shell, wait_for_updates
 
 def source(member):
     return member.rest.get(f"/1.0/storage-pools/data?target={member.name}")["config"]["source"]
+
+
+def lose(directory, name, member):
+    """In one step, because the member's background jobs create and remove files in a pool."""
+    os.rename(directory, os.path.join(member.test.dir, name))
 
 
 @test(300)
@@ -31,7 +35,7 @@ def pool_is_recreated_on_a_new_disk():
 
     recreate = ("storage", "create", "data", "dir", "--recreate", "--target", second.name)
     fails(first, "is available on this member", *recreate, f"source={new}")
-    shutil.rmtree(old)
+    lose(old, "lost-data", second)
     fails(first, "Name the member", *recreate[:-2], f"source={new}")
     fails(first, "Name the new disk", *recreate)
     fails(first, "doesn't exist", *recreate, f"source={new}")
@@ -63,7 +67,7 @@ def pool_is_recreated_on_a_new_disk():
     first.covey("storage", "create", "inner", "dir", "--target", second.name)
     first.covey("storage", "create", "inner", "dir")
     mount_point = os.path.join(first.dir, "storage-pools", "inner")
-    shutil.rmtree(mount_point)
+    lose(mount_point, "lost-inner", first)
     for directory in mount_point, old:
         os.mkdir(directory)
     first.covey("storage", "create", "inner", "dir", f"source={old}", "--recreate", "--target", first.name)
