@@ -62,8 +62,8 @@ void cluster_metrics_write(struct buf *out);
 int copy_metrics_read(struct sql *sql, void *samples, struct error *err);
 
 /* ---- slow_pools.c ---- */
-/* Replaces a result that has timed out by that of a patient question. Returns false while there is none. */
-bool slow_pool_resolve(struct pool_usage *pool, struct arena *arena);
+/* Replaces each result that has timed out by the pool's newest earlier one, and removes it if there is none. */
+void slow_pools_resolve(struct survey *survey);
 
 /* ---- ovn_targets.c ---- */
 int check_ovn_targets(struct findings *findings, struct error *err);

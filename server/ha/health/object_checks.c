@@ -115,10 +115,9 @@ int check_pools_and_replicas(struct findings *findings, struct error *err)
     if (survey_take(&survey, true, findings->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
+    slow_pools_resolve(&survey);
     for (size_t i = 0; i < survey.pool_count; i++) {
-        if (slow_pool_resolve(&survey.pools[i], findings->arena)) {
-            check_pool(findings, &survey.pools[i]);
-        }
+        check_pool(findings, &survey.pools[i]);
     }
     for (size_t i = 0; i < survey.instance_count; i++) {
         check_replicas(findings, &survey.instances[i]);

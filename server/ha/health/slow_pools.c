@@ -1,67 +1,88 @@
 /* Pools that miss the survey's short time limit. Load can cause that, so they are asked again in the background with a
- * long limit, and that result stands in for theirs until they answer in time again. Any thread. */
+ * long limit. Until they answer in time again, the newest result of either survey stands in for theirs. Any thread. */
 #include "health.h"
 
 #include "server/core/base/background_task.h"
-#include <stdlib.h>
 
 enum { PATIENT_MS = 30000 };
 
 static struct {
     pthread_mutex_t lock; /* protects the other fields */
-    struct arena *arena;  /* NULL before the first result */
+    struct arena arena;   /* initialized with the first result */
     struct pool_usage *pools;
     size_t count;
-} patient = {.lock = PTHREAD_MUTEX_INITIALIZER};
+} newest = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+/* The caller holds the lock. */
+static void remember(const struct survey *survey)
+{
+    if (newest.pools != NULL) {
+        arena_clear(&newest.arena);
+    }
+    arena_init(&newest.arena);
+    newest.count = survey->pool_count;
+    newest.pools = arena_alloc(&newest.arena, (newest.count + 1) * sizeof *newest.pools);
+    for (size_t i = 0; i < newest.count; i++) {
+        struct pool_usage *copy = &newest.pools[i];
+        *copy = survey->pools[i];
+        copy->pool = arena_strdup(&newest.arena, copy->pool);
+        copy->member = NULL;
+        copy->failure = copy->failure != NULL ? arena_strdup(&newest.arena, copy->failure) : NULL;
+    }
+}
 
 static int64_t ask_patiently(void *ud)
 {
-    struct arena *arena = xmalloc(sizeof *arena);
+    struct arena arena;
     struct survey survey;
-    arena_init(arena);
-    if (survey_take_pools(&survey, PATIENT_MS, arena, ERROR_IGNORED) == STATUS_OK) { /* or else the next round asks */
-        pthread_mutex_lock(&patient.lock);
-        struct arena *former = patient.arena;
-        patient.arena = arena;
-        patient.pools = survey.pools;
-        patient.count = survey.pool_count;
-        pthread_mutex_unlock(&patient.lock);
-        arena = former;
+    arena_init(&arena);
+    if (survey_take_pools(&survey, PATIENT_MS, &arena, ERROR_IGNORED) == STATUS_OK) { /* or else the next round asks */
+        pthread_mutex_lock(&newest.lock);
+        remember(&survey);
+        pthread_mutex_unlock(&newest.lock);
     }
-    if (arena != NULL) {
-        arena_clear(arena);
-        free(arena);
-    }
+    arena_clear(&arena);
     return BACKGROUND_DONE;
 }
 
-bool slow_pool_resolve(struct pool_usage *pool, struct arena *arena)
+/* Returns false if nothing is known about the pool. The caller holds the lock. */
+static bool recall(struct pool_usage *pool, struct arena *arena)
 {
-    static struct background_task task = {.name = "slow-pools", .run = ask_patiently};
-    const bool late = pool->timed_out;
-    bool known = !late;
-    pthread_mutex_lock(&patient.lock);
-    for (size_t i = 0; i < patient.count; i++) {
-        struct pool_usage *one = &patient.pools[i];
-        if (one->member_id != pool->member_id || !str_eq(one->pool, pool->pool)) {
+    for (size_t i = 0; i < newest.count; i++) {
+        struct pool_usage found = newest.pools[i];
+        if (found.member_id != pool->member_id || !str_eq(found.pool, pool->pool)) {
             continue;
         }
-        if (!late) {
-            one->member_id = 0; /* outdated */
-            continue;
-        }
-        struct pool_usage found = *one;
         found.pool = pool->pool;
         found.member = pool->member;
-        found.failure = one->timed_out         ? "Its storage does not answer in time."
-                        : one->failure != NULL ? arena_strdup(arena, one->failure)
-                                               : NULL;
+        if (found.timed_out) {
+            found.failure = "Its storage does not answer in time.";
+        } else if (found.failure != NULL) {
+            found.failure = arena_strdup(arena, found.failure);
+        }
         *pool = found;
-        known = true;
+        return true;
     }
-    pthread_mutex_unlock(&patient.lock);
-    if (late && !background_task_running(&task)) {
+    return false;
+}
+
+void slow_pools_resolve(struct survey *survey)
+{
+    static struct background_task task = {.name = "slow-pools", .run = ask_patiently};
+    bool any_late = false;
+    size_t known = 0;
+    pthread_mutex_lock(&newest.lock);
+    for (size_t i = 0; i < survey->pool_count; i++) {
+        struct pool_usage pool = survey->pools[i];
+        any_late = any_late || pool.timed_out;
+        if (!pool.timed_out || recall(&pool, survey->arena)) {
+            survey->pools[known++] = pool;
+        }
+    }
+    survey->pool_count = known;
+    remember(survey);
+    pthread_mutex_unlock(&newest.lock);
+    if (any_late && !background_task_running(&task)) {
         background_task_request(&task);
     }
-    return known;
 }

@@ -15,6 +15,7 @@
 struct daemon *the_daemon;
 static struct arena arena;
 static int64_t answer_ms[2]; /* how long the pool takes on the members 1 and 2 */
+static bool lacks_inodes;    /* on the member 1 */
 static struct background_task *requested;
 static bool checks_fail;
 
@@ -33,6 +34,7 @@ int __wrap_survey_take_pools(struct survey *out, int64_t timeout_ms, struct aren
         const bool late = answer_ms[i] > timeout_ms;
         out->pools[i] = (struct pool_usage){
             .pool = "slow", .member_id = i + 1, .timed_out = late, .failure = late ? "Deadline Exceeded" : NULL};
+        out->pools[i].lacks_inodes = lacks_inodes && i == 0 && !late;
     }
     return STATUS_OK;
 }
@@ -98,6 +100,25 @@ static void only_a_pool_that_never_answers_is_reported(void **state)
     }
 }
 
+static void a_late_answer_does_not_end_a_shortage(void **state)
+{
+    static const struct {
+        int64_t answer_ms;
+        bool lacks_inodes;
+    } rounds[] = {{0, true}, {3000, true}, {3000, true}, {0, false}, {3000, false}};
+    answer_ms[1] = 0;
+    for (size_t i = 0; i < sizeof rounds / sizeof *rounds; i++) {
+        struct findings findings = {.arena = &arena};
+        answer_ms[0] = rounds[i].answer_ms;
+        lacks_inodes = rounds[i].lacks_inodes;
+        assert_int_equal(check_pools_and_replicas(&findings, ERROR_IGNORED), STATUS_OK);
+        assert_int_equal(findings.count, lacks_inodes);
+        if (findings.count > 0) {
+            assert_int_equal(findings.list[0].kind, WARNING_POOL_FULL);
+        }
+    }
+}
+
 static const Covey__V1__MemberExamination *examine(void)
 {
     Covey__V1__MemberExamination *answer = NULL;
@@ -125,6 +146,7 @@ static void a_failed_check_is_a_problem_and_hides_no_other(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(only_a_pool_that_never_answers_is_reported),
+                                       cmocka_unit_test(a_late_answer_does_not_end_a_shortage),
                                        cmocka_unit_test(a_failed_check_is_a_problem_and_hides_no_other)};
     arena_init(&arena);
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);
