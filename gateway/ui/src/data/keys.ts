@@ -11,7 +11,7 @@ export async function loadKeyTables(): Promise<KeyTables> {
   return (await get<ConfigurationMetadata>(apiUrl("/metadata/configuration"))).configs;
 }
 
-/** Show a key's field only when the tables have arrived. They decide its place and control, so they would replace it. */
+/** Show a key's field only after the tables arrive. They decide its place and control, so they would replace it. */
 export function useKeyTables(): Resource<KeyTables> {
   return useLoaded("key tables", loadKeyTables);
 }
