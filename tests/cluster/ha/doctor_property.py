@@ -62,7 +62,7 @@ SHOWS = re.compile(r"\b(list|show|info|console)\b")
 
 @test(60)
 def every_condition_with_a_command_has_a_test_that_follows_it():
-    """A last resort is not the remedy, so it needs no such test."""
+    """A last resort is not the remedy, so it needs no such test. Neither does a command of the host, such as apt."""
     remedied = set()
     kinds = re.findall(r'\.check = "([^"]+)"(.*?)\.severity', read("server/model/conditions.c"), re.S)
     for check, fields in kinds:

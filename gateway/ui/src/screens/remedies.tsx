@@ -30,8 +30,8 @@ import { setState, start } from "./instance/power";
 import { ReplicasButton } from "./instance/protect";
 
 const FENCING =
-  "This applies to all instances with replicas or on shared storage. So that none runs twice, a member kills them " +
-  "when it has had no quorum, or no running daemon, for almost that long.";
+  "This applies to all instances with replicas or on shared storage. To prevent two copies from running, a member " +
+  "kills these instances if it is cut off from the cluster, or its daemon is not running, for almost that long.";
 
 interface Subject {
   /** The words after the command's own. */
