@@ -3,9 +3,11 @@
 
 #include "server/core/base/etag.h"
 #include "server/core/base/keys.h"
+#include "server/core/base/quota.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/project_name.h"
 #include "server/model/sql_values.h"
+#include "server/model/syntax.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -92,19 +94,77 @@ static void describe_offline_member(struct sql_stmt *row, Covey__V1__Warning *ou
     }
 }
 
-/* The advice after a failover whose missing writes are still in an instance on the former member. */
-static char *advise_recovery(struct sql_stmt *row, const Covey__V1__Warning *warning, struct arena *arena)
+/* The names of pools and volumes may have spaces and quotes. */
+static const char *shell_word(const char *text, struct arena *arena)
 {
+    if (plain_name_valid(text, SIZE_MAX)) {
+        return text;
+    }
+    struct buf word = {0};
+    for (const char *at = text; *at != '\0'; at++) {
+        buf_puts(&word, *at == '\'' ? "'\\''" : (char[]){*at, '\0'});
+    }
+    const char *quoted = arena_printf(arena, "'%s'", word.data);
+    buf_free(&word);
+    return quoted;
+}
+
+enum { VOLUMES_ADVISED_MAX = 4 }; /* keeps the advice readable; the warning's message names all */
+
+/* Continuations of the sentences that advise the commands for the instance. */
+struct volume_commands {
+    const char *pull, *delete;
+};
+
+/* For the volumes that the failover has left with the warning's instance. Block volumes have no files to pull. */
+static int read_volume_commands(struct sql *sql, const char *uuid, struct volume_commands *out, struct arena *arena,
+                                struct error *err)
+{
+    struct sql_stmt *row = sql_query(
+        sql,
+        "SELECT o.name, v.name, p.name, v.content_type = 0 FROM storage_volumes_config c"
+        " JOIN storage_volumes v ON v.id = c.storage_volume_id JOIN storage_pools o ON o.id = v.storage_pool_id"
+        " JOIN projects p ON p.id = v.project_id WHERE c.key = '" QUOTA_LEFT "' AND CAST(c.value AS INTEGER) ="
+        " (SELECT max(l.instance_id) FROM warnings_lost_copies l JOIN warnings w ON w.id = l.warning_id"
+        " WHERE w.uuid = ?1) ORDER BY v.name, o.name",
+        "s", uuid);
+    *out = (struct volume_commands){"", ""};
+    for (size_t count = 0; sql_next(row); count++) {
+        if (count == VOLUMES_ADVISED_MAX) {
+            out->delete = arena_printf(arena, "%s, and likewise for its other volumes", out->delete);
+            break;
+        }
+        const char *pool = shell_word(sql_text(row, 0), arena), *name = shell_word(sql_text(row, 1), arena);
+        const char *option = project_option(sql_text(row, 2), arena);
+        if (sql_int(row, 3) != 0) {
+            out->pull = arena_printf(arena, "%s or \"covey storage volume file pull %s %s/PATH .%s\"", out->pull, pool,
+                                     name, option);
+        }
+        out->delete = arena_printf(arena, "%s%s \"covey storage volume delete %s %s%s\"", out->delete,
+                                   count == 0 ? ", and then" : " and", pool, name, option);
+    }
+    return sql_done(row, err);
+}
+
+/* The advice after a failover whose missing writes are still in an instance on the former member. */
+static int advise_recovery(struct sql *sql, struct sql_stmt *row, Covey__V1__Warning *warning, struct arena *arena,
+                           struct error *err)
+{
+    struct volume_commands volumes;
+    if (read_volume_commands(sql, warning->uuid, &volumes, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const char *copy = sql_text(row, LOST_COPY), *option = project_option(warning->project, arena);
     const char *opening =
         sql_int(row, ONLINE) != 0 ? "Run" : arena_printf(arena, "When %s is back, run", warning->location);
-    return arena_printf(
+    warning->fix = arena_printf(
         arena,
-        "%s \"covey file pull %s/PATH .%s\" to copy what you need. To close this report and keep %s, run "
+        "%s \"covey file pull %s/PATH .%s\"%s to copy what you need. To close this report and keep %s, run "
         "\"covey warning ack %s\". " CONDITION_LAST_RESORT
-        "When you need nothing more from %s, run \"covey delete %s%s\". That deletes the writes that "
+        "When you need nothing more from %s, run \"covey delete %s%s\"%s. That deletes the writes that "
         "you have not copied, and the snapshots taken since the last replica update.",
-        opening, copy, option, copy, warning->uuid, copy, copy, option);
+        opening, copy, option, volumes.pull, copy, warning->uuid, copy, copy, option, volumes.delete);
+    return STATUS_OK;
 }
 
 static bool is_current(struct sql_stmt *row)
@@ -140,12 +200,12 @@ static struct warning_identity read_identity(struct sql_stmt *row, struct arena 
     return identity;
 }
 
-static Covey__V1__Warning *read_warning(struct sql_stmt *row, bool details, struct arena *arena)
+static int read_warning(struct sql *sql, struct sql_stmt *row, bool details, Covey__V1__Warning *out,
+                        struct arena *arena, struct error *err)
 {
     static const struct condition_kind unknown = {.check = "", .name = ""}; /* a newer version has stored it */
     const enum warning_kind number = (enum warning_kind)sql_int(row, KIND);
     const struct condition_kind *kind = condition_kind(number) != NULL ? condition_kind(number) : &unknown;
-    Covey__V1__Warning *out = arena_alloc(arena, sizeof *out);
     covey__v1__warning__init(out);
     out->uuid = arena_strdup(arena, sql_text(row, UUID));
     out->status = (char *)warning_status_name((enum warning_status)sql_int(row, STATUS));
@@ -166,14 +226,14 @@ static Covey__V1__Warning *read_warning(struct sql_stmt *row, bool details, stru
     if (number == WARNING_OFFLINE_MEMBER && sql_int(row, STATUS) != WARNING_RESOLVED) {
         describe_offline_member(row, out, arena);
     }
-    if (!str_empty(sql_text(row, LOST_COPY))) {
-        out->fix = advise_recovery(row, out, arena);
+    if (details && !str_empty(sql_text(row, LOST_COPY)) && advise_recovery(sql, row, out, arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (!details) {
         out->check = out->description = out->fix = (char *)"";
     }
     out->etag = etag_make(arena, &out->base, "status");
-    return out;
+    return STATUS_OK;
 }
 
 Covey__V1__Problem *warning_as_problem(const Covey__V1__Warning *warning, const struct warning_identity *identity,
@@ -221,8 +281,13 @@ int warnings_read(struct sql *sql, void *ud, struct error *err)
                     arena_grow(query->arena, query->identities, query->count, sizeof *query->identities);
                 query->identities[query->count] = read_identity(row, query->arena);
             }
+            Covey__V1__Warning *warning = arena_alloc(query->arena, sizeof *warning);
+            if (read_warning(sql, row, query->details, warning, query->arena, err) != STATUS_OK) {
+                sql_done(row, ERROR_IGNORED);
+                return (int)err->code;
+            }
             query->list = arena_grow(query->arena, query->list, query->count, sizeof(void *));
-            query->list[query->count++] = read_warning(row, query->details, query->arena);
+            query->list[query->count++] = warning;
         }
     }
     return sql_done(row, err);
