@@ -34,8 +34,9 @@ static const char *describe(const struct failover_switch *over, const struct rep
     }
     const char *volumes = name_left_volumes(&over->volumes, arena);
     if (!chosen->final) {
-        return arena_printf(arena, "%s. Later writes are missing; once %s is back, they are in instance \"%s\"%s",
-                            moved, over->was->member_name, over->left, volumes);
+        /* The text is stored, so it must stay true after the member's return. */
+        return arena_printf(arena, "%s. Later writes are missing; they are on %s, in instance \"%s\"%s", moved,
+                            over->was->member_name, over->left, volumes);
     }
     return arena_printf(arena, "%s. The old data on %s is in instance \"%s\"%s; delete it when no longer required",
                         moved, over->was->member_name, over->left, volumes);
