@@ -18,6 +18,10 @@ char *outcomes_left_stopped(const json_t *outcomes);
 /* Returns the instances of a member, or of all if it is NULL, as the keys of an object; NULL after a failure. */
 json_t *member_instances(struct covey_client *client, const char *member);
 /* Prints a warning with the keys of `set` that `except` lacks, if there are any. Both may be NULL. */
-void warn_of_instances(const char *text, json_t *set, const json_t *except);
+void warn_of_names(const char *text, json_t *set, const json_t *except);
+/* Returns the number of custom volumes for each POOL/NAME, which several members can have; NULL after a failure. */
+json_t *volumes_count_by_name(struct covey_client *client);
+/* Prints a warning with the volumes that have been deleted since that count, which may be NULL. */
+void warn_of_deleted_volumes(struct covey_client *client, json_t *before);
 
 #endif

@@ -91,9 +91,12 @@ def check_namesakes(cluster, member):
     twin = next(one for one in member.rest.get(f"{STATE}/plan?action=evacuate")["instances"] if one["name"] == "twin")
     assert twin["to"] == "node2" and "node3: has an instance of the same name" in twin["why"], twin
     member.rest.patch("/1.0/cluster/members/node1", {"config": {"scheduler.instance": "all"}})
+    for name, target in (("notes", "node2"), ("notes", "node3"), ("other", "node3")):
+        member.covey("storage", "volume", "create", "default", name, "--target", target)
     cluster[2].kill()
     lost = member.covey("cluster", "remove", "node2", "--force", "--yes").stderr
     assert "were deleted with the member" in lost and "kept" in lost and "twin" not in lost, lost
+    assert "These custom volumes were deleted with the member: default/notes\n" in lost, lost
     wait_until(lambda: places(member)["default", "twin"] == ("node3", True), 120, "the failover")
     placement = member.rest.get("/1.0/instances/twin/placement")
     assert placement["reason"] == "failover" and placement["members"][0]["why"] == "has no replica of the instance"

@@ -8,6 +8,7 @@
 #include "client/cli/core/remote.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 enum { NAMES_SHOWN_MAX = 10 }; /* in a summary; the table has all */
 
@@ -116,7 +117,50 @@ json_t *member_instances(struct covey_client *client, const char *member)
     return set;
 }
 
-void warn_of_instances(const char *text, json_t *set, const json_t *except)
+static bool add_volumes(struct covey_client *client, const char *pool, json_t *set)
+{
+    json_t *reply = NULL;
+    json_t *request = json_pack("{s:s,s:s,s:i,s:b}", "pool", pool, "type", "custom", "recursion", 1, "all-projects", 1);
+    if (client_call(client, "StorageVolumes/ListStorageVolumes", request, &reply, ERROR_IGNORED) != STATUS_OK) {
+        return false;
+    }
+    const json_t *list = json_object_get(reply, "volumes");
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        const json_t *one = json_array_get(list, i);
+        const bool is_snapshot = strchr(json_text(one, "name"), '/') != NULL;
+        if (!is_snapshot) {
+            struct buf name = {0};
+            buf_printf(&name, "%s/", pool);
+            put_name(&name, one);
+            const json_int_t count = json_integer_value(json_object_get(set, name.data));
+            json_object_set_new(set, name.data, json_integer(count + 1));
+            buf_free(&name);
+        }
+    }
+    json_decref(reply);
+    return true;
+}
+
+json_t *volumes_count_by_name(struct covey_client *client)
+{
+    json_t *reply = NULL;
+    if (client_call(client, "StoragePools/ListStoragePools", json_pack("{s:i}", "recursion", 1), &reply,
+                    ERROR_IGNORED) != STATUS_OK) {
+        return NULL;
+    }
+    json_t *set = json_object();
+    const json_t *pools = json_object_get(reply, "pools");
+    for (size_t i = 0; set != NULL && i < json_array_size(pools); i++) {
+        if (!add_volumes(client, json_text(json_array_get(pools, i), "name"), set)) {
+            json_decref(set);
+            set = NULL;
+        }
+    }
+    json_decref(reply);
+    return set;
+}
+
+void warn_of_names(const char *text, json_t *set, const json_t *except)
 {
     struct buf names = {0};
     for (void *at = json_object_iter(set); at != NULL; at = json_object_iter_next(set, at)) {
@@ -128,6 +172,25 @@ void warn_of_instances(const char *text, json_t *set, const json_t *except)
         warn(text, names.data);
     }
     buf_free(&names);
+}
+
+void warn_of_deleted_volumes(struct covey_client *client, json_t *before)
+{
+    json_t *after = json_object_size(before) > 0 ? volumes_count_by_name(client) : NULL;
+    if (after == NULL) {
+        return;
+    }
+    json_t *deleted = json_object(), *count = NULL;
+    const char *name = NULL;
+    json_object_foreach(before, name, count)
+    {
+        if (json_integer_value(json_object_get(after, name)) < json_integer_value(count)) {
+            json_object_set_new(deleted, name, json_true());
+        }
+    }
+    warn_of_names("These custom volumes were deleted with the member", deleted, NULL);
+    json_decref(deleted);
+    json_decref(after);
 }
 
 struct state_change {
