@@ -195,20 +195,20 @@ void absence__tell(struct story *story)
 
 static const char *describe_cost(const struct scene_member *member, struct arena *arena)
 {
-    const char *volumes = arena_printf(arena, "%" PRId64 " custom volume%s", member->local_volumes,
-                                       member->local_volumes == 1 ? "" : "s");
+    const char *volumes = arena_printf(arena, "the custom volume%s %s", member->local_volumes.count == 1 ? "" : "s",
+                                       name_list_join(&member->local_volumes, arena));
     const char *replicas =
         member->replicated.count == 0
             ? ""
             : arena_printf(arena, " These instances go back to their replicas, and lose all later changes: %s.",
                            name_list_join(&member->replicated, arena));
-    if (member->local.count == 0 && member->local_volumes == 0) {
+    if (member->local.count == 0 && member->local_volumes.count == 0) {
         return arena_printf(arena, "The host can then join again only as a new, empty member.%s", replicas);
     }
     const char *instances = name_list_join(&member->local, arena);
     return arena_printf(arena, "That deletes what exists only there: %s%s%s. Only backups can bring that back.%s",
-                        instances, member->local.count > 0 && member->local_volumes > 0 ? ", and " : "",
-                        member->local_volumes > 0 ? volumes : "", replicas);
+                        instances, member->local.count > 0 && member->local_volumes.count > 0 ? ", and " : "",
+                        member->local_volumes.count > 0 ? volumes : "", replicas);
 }
 
 /* The command is that for the first instance. */

@@ -22,11 +22,11 @@ struct scene_member {
     bool failed_over, restores_at_boot; /* the marks of server/cluster/failover_mark.h */
     bool failing_over, being_restored;  /* such an operation is running */
     /* These are loaded only for a member that is offline, evacuated or marked. */
-    struct name_list moved;      /* its instances that are on other members now */
-    struct name_list replicated; /* those on it that have a replica elsewhere, */
-    struct name_list shared;     /* that are on shared storage, */
-    struct name_list local;      /* and the others */
-    int64_t local_volumes;
+    struct name_list moved;         /* its instances that are on other members now */
+    struct name_list replicated;    /* those on it that have a replica elsewhere, */
+    struct name_list shared;        /* that are on shared storage, */
+    struct name_list local;         /* and the others */
+    struct name_list local_volumes; /* its custom volumes that do not fail over with an instance */
 };
 
 struct scene_condition {

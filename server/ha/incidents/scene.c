@@ -7,6 +7,7 @@
 #include "server/core/base/quota.h"
 #include "server/core/operations/operations.h"
 #include "server/ha/evacuation/rules.h"
+#include "server/ha/replicas/followers.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage_keys.h"
@@ -47,6 +48,63 @@ static void add_instance(struct name_list *names, struct sql_stmt *row, struct a
         str_eq(project, "default") ? arena_strdup(arena, name) : arena_printf(arena, "%s/%s", project, name);
 }
 
+/* A copy stays until the next update, even if its volume no longer follows the instance. */
+static int volume_follows(struct sql *sql, int64_t volume, int64_t instance_id, bool *follows, struct error *err)
+{
+    struct arena scratch;
+    struct instance *instance = NULL;
+    struct followers followers = {0};
+    arena_init(&scratch);
+    int status = instance_load_id(sql, instance_id, &scratch, &instance, err);
+    if (status == STATUS_OK) {
+        status = followers_load(sql, instance, &scratch, &followers, err);
+    }
+    *follows = false;
+    for (size_t i = 0; status == STATUS_OK && i < followers.count; i++) {
+        *follows = *follows || followers.volumes[i].id == volume;
+    }
+    arena_clear(&scratch);
+    return status;
+}
+
+#define SELECT_VOLUMES(replicated_with)                                                                                \
+    "SELECT p.name, o.name, v.name, v.id, " replicated_with " FROM storage_volumes v"                                  \
+    " JOIN storage_pools o ON o.id = v.storage_pool_id JOIN projects p ON p.id = v.project_id"                         \
+    " WHERE v.node_id = ?1 AND v.type = " SQL_VOLUME_CUSTOM " AND NOT o." POOL_REMOTE                                  \
+    " ORDER BY p.name, o.name, v.name"
+/* The instance on the member whose replica on another member includes the volume `v`. */
+#define REPLICATED_WITH                                                                                                \
+    "(SELECT max(i.id) FROM instances_replicas_parts c JOIN instances i ON i.id = c.instance_id"                       \
+    " JOIN instances_replicas r ON r.instance_id = i.id AND r.snapshot_id = 0 AND r.node_id = c.node_id"               \
+    " AND r.taken_date = c.taken_date WHERE c.kind = 1 AND c.storage_volume_id = v.id AND c.node_id <> ?1"             \
+    " AND i.node_id = ?1)"
+_Static_assert(PART_VOLUME == 1, "the number in the query");
+
+static int read_local_volumes(struct sql *sql, uint64_t member, struct name_list *names, struct arena *arena,
+                              struct error *err)
+{
+    bool has_parts = false;
+    if (replica_parts_known(sql, &has_parts, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *row =
+        sql_query(sql, has_parts ? SELECT_VOLUMES(REPLICATED_WITH) : SELECT_VOLUMES("0"), "i", (int64_t)member);
+    while (sql_next(row)) {
+        bool follows = false;
+        if (sql_int(row, 4) != 0 && volume_follows(sql, sql_int(row, 3), sql_int(row, 4), &follows, err) != STATUS_OK) {
+            sql_done(row, ERROR_IGNORED);
+            return (int)err->code;
+        }
+        if (!follows) {
+            const char *project = sql_text(row, 0);
+            const char *suffix = str_eq(project, "default") ? "" : arena_printf(arena, " (project %s)", project);
+            names->items = arena_grow(arena, names->items, names->count, sizeof(void *));
+            names->items[names->count++] = arena_printf(arena, "%s/%s%s", sql_text(row, 1), sql_text(row, 2), suffix);
+        }
+    }
+    return sql_done(row, err);
+}
+
 #define SELECT_INSTANCES(has_replica)                                                                                  \
     "SELECT p.name, i.name, i.node_id <> ?1, EXISTS (SELECT 1 FROM storage_pools o WHERE o.id = i.storage_pool_id"     \
     " AND o." POOL_REMOTE "), " has_replica " FROM instances i JOIN projects p ON p.id = i.project_id"                 \
@@ -58,10 +116,7 @@ static int read_holdings(struct sql *sql, uint64_t id, struct scene_member *memb
 {
     bool has_replicas = false;
     if (replicas_known(sql, &has_replicas, err) != STATUS_OK ||
-        sql_get_int(sql, &member->local_volumes, err,
-                    "SELECT count(*) FROM storage_volumes v JOIN storage_pools o ON o.id = v.storage_pool_id"
-                    " WHERE v.node_id = ?1 AND v.type = " SQL_VOLUME_CUSTOM " AND NOT o." POOL_REMOTE,
-                    "i", (int64_t)id) != STATUS_OK) {
+        read_local_volumes(sql, id, &member->local_volumes, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *row = sql_query(

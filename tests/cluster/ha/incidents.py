@@ -85,7 +85,7 @@ def incident_of_a_dead_host_ends_by_its_advice():
     assert '"db" moved to' in incident["lost"][0]["text"] and "moved db to" in incident["done"][0]["text"], incident
     *steps, deletion, last = incident["steps"]
     assert last["destructive"] and "only there: db-lost and web." in last["text"], last
-    assert "Later writes are missing" in incident["lost"][0]["text"], incident
+    assert f"Later writes are missing; they are on {dead.name}, in" in incident["lost"][0]["text"], incident
     assert f'When {dead.name} is back, run "covey file pull db-lost/PATH ." to copy what you need' in str(steps), steps
     assert deletion["destructive"] and '"covey delete db-lost"' in deletion["text"], deletion
     assert not any(step["destructive"] or "replica update" in step["text"] for step in steps), steps
@@ -102,6 +102,25 @@ def incident_of_a_dead_host_ends_by_its_advice():
     follow_fix(asked, ends="failover")
     await_status(asked, "the end of the incident", lambda shown: not serious(shown))
     dead.covey("stop", "--all", "--force")
+
+
+@test(300)
+def incident_of_a_dead_host_names_its_volumes():
+    needs_covey("LXD has no incidents")
+    speed_up()
+    cluster = Cluster(3, config=SHORT_OFFLINE)
+    cluster.import_image()
+    asked, dead = cluster.leader(), cluster.followers()[0]
+    replicated.create(dead, "db", "--volume", "data:/data", "--volume", "old:/old", count=1)
+    dead.covey("replica", "update", "db")
+    replicated.settle(dead)
+    dead.covey("storage", "volume", "detach", "default", "old", "db")  # its copy stays until the next update
+    dead.kill()
+    await_status(asked, "the cost of a removal", lambda shown: any(
+        "only there: the custom volume default/old. " in step["text"]
+        for one in serious(shown) for step in one["steps"]))
+    said = asked.covey("cluster", "remove", "--force", "--yes", dead.name, seconds=SECONDS).stderr
+    assert "volumes were deleted with the member: default/old\n" in said, said
 
 
 @test(600)

@@ -186,6 +186,17 @@ def attached_volume_counts(member, home):
         rest.delete(path)
 
 
+def await_advice(member, text):
+    """Ignores the shell's quotes, which the world `names` needs."""
+    def advised():
+        steps = [step["text"].replace("'", "") for one in member.rest.get("/1.0/incidents")["incidents"]
+                 for step in one["steps"]]
+        if not any(text in step for step in steps):
+            raise ValueError(steps)
+        return True
+    wait_until(advised, 30, f"the advice {text}", every=0.5)
+
+
 @test(300)
 def replica_volumes():
     cluster = start_cluster()
@@ -216,6 +227,10 @@ def replica_volumes():
     assert disk_usage(leader) == used
     wait_until(lambda: any('volumes "data-lost", "logs-lost"' in one["last_message"]
                            for one in rest.get("/1.0/warnings?recursion=1")), 30, "the warning")
+    await_advice(leader, "only there: db-lost, and the custom volumes default/logs-lost and fast/data-lost. ")
+    await_advice(leader, '"covey file pull db-lost/PATH ." or "covey storage volume file pull fast data-lost/PATH ."')
+    await_advice(leader, '"covey delete db-lost", and then "covey storage volume delete fast data-lost" and '
+                         '"covey storage volume delete default logs-lost". ')
 
     # The lost member keeps what it had.
     home.start()  # Its host has answered pings, so it was not evacuated.
