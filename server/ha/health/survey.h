@@ -28,6 +28,7 @@ struct instance_ages {
     int64_t usable_s; /* the age of the newest usable replica, if there is one */
     bool suspended;
     const char *replica_obstacle; /* why it can never have all its replicas, or NULL */
+    const char *replica_fix;      /* for that obstacle, or NULL for the default */
 };
 struct volume_age {
     const char *project, *pool, *name, *member; /* member is "" in a shared pool */

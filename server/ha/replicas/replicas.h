@@ -54,13 +54,14 @@ int replicas_refusal(struct sql *sql, const struct instance *instance, const str
 
 struct replica_shortage {
     const char *reason; /* a sentence; NULL if enough members can take a replica */
+    const char *fix;    /* of a lasting shortage; NULL if the condition's default fits */
     bool lasting;       /* it would remain if all members were online and in service */
 };
-/* Inside a transaction. The reason lives in `arena`. */
+/* Inside a transaction. The texts live in `arena`. */
 int replicas_shortage(struct sql *sql, const struct instance *instance, const struct online_members *online,
                       struct replica_shortage *out, struct arena *arena, struct error *err);
 /* The condition for a lasting shortage. It borrows the texts. */
-struct condition replicas_impossible(const char *project, const char *name, const char *reason);
+struct condition replicas_impossible(const char *project, const char *name, const char *reason, const char *fix);
 /* On the leader: clears those conditions whose instance or cause is gone. Blocks. */
 void replicas_review_impossible(void);
 

@@ -472,7 +472,7 @@ static void update_warning(const struct sending *in, const struct error *failure
     struct arena *arena = op_arena(in->op);
     const struct instance *instance = in->instance;
     const struct condition impossible =
-        replicas_impossible(instance->project, instance->name, in->targets.shortage.reason);
+        replicas_impossible(instance->project, instance->name, in->targets.shortage.reason, in->targets.shortage.fix);
     const char *reason = failure->code != STATUS_OK     ? failure->text
                          : in->targets.shortage.lasting ? NULL
                                                         : in->targets.shortage.reason;

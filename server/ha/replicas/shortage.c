@@ -3,6 +3,7 @@
 
 #include "followers.h"
 #include "server/agent/system/conditions.h"
+#include "server/model/project_name.h"
 #include "server/model/volume_source.h"
 #include "server/services/volumes/devices.h"
 
@@ -61,7 +62,7 @@ static size_t count_suitable(struct placement_query *query, struct arena *arena)
 }
 
 static int list_refusals(struct sql *sql, const struct instance *instance, const struct placement_query *query,
-                         struct buf *text, struct arena *arena, struct error *err)
+                         struct buf *text, bool *too_few, struct arena *arena, struct error *err)
 {
     size_t refused = 0;
     for (size_t i = 0; i < query->count; i++) {
@@ -79,7 +80,21 @@ static int list_refusals(struct sql *sql, const struct instance *instance, const
         buf_printf(text, "; and %zu more", refused - MEMBERS_NAMED_MAX);
     }
     buf_puts(text, refused > 0 ? ")." : ", because the cluster has too few members.");
+    *too_few = refused == 0;
     return STATUS_OK;
+}
+
+static const char *advise_small_cluster(const struct instance *instance, size_t possible, struct arena *arena)
+{
+    const char *command = arena_printf(arena, "\"covey config set %s%s replica.members=%zu\"", instance->name,
+                                       project_option(instance->project, arena), possible);
+    if (possible > 0) {
+        return arena_printf(arena, "Add a host to the cluster, or lower the number of replicas with %s.", command);
+    }
+    return arena_printf(arena,
+                        "Add a host to the cluster. " CONDITION_LAST_RESORT
+                        "To do without replicas, run %s. The instance then cannot fail over.",
+                        command);
 }
 
 int replicas_shortage(struct sql *sql, const struct instance *instance, const struct online_members *online,
@@ -102,8 +117,11 @@ int replicas_shortage(struct sql *sql, const struct instance *instance, const st
         }
         out->lasting = count_suitable(&later, &scratch) < wanted;
         struct placement_query *query = out->lasting ? &later : &now;
-        buf_printf(&text, "Only %zu of the %zu wanted replicas can be placed", count_suitable(query, &scratch), wanted);
-        status = list_refusals(sql, instance, query, &text, &scratch, err);
+        const size_t possible = count_suitable(query, &scratch);
+        bool too_few = false;
+        buf_printf(&text, "Only %zu of the %zu wanted replicas can be placed", possible, wanted);
+        status = list_refusals(sql, instance, query, &text, &too_few, &scratch, err);
+        out->fix = too_few ? advise_small_cluster(instance, possible, arena) : NULL;
         out->reason = arena_strdup(arena, text.data);
     }
     buf_free(&text);
@@ -111,14 +129,15 @@ int replicas_shortage(struct sql *sql, const struct instance *instance, const st
     return status;
 }
 
-struct condition replicas_impossible(const char *project, const char *name, const char *reason)
+struct condition replicas_impossible(const char *project, const char *name, const char *reason, const char *fix)
 {
     return (struct condition){.kind = WARNING_REPLICAS_IMPOSSIBLE,
                               .object = CONDITION_INSTANCE,
                               .project = project,
                               .name = name,
                               .by_leader = true,
-                              .cause = reason};
+                              .cause = reason,
+                              .fix = fix};
 }
 
 struct review {

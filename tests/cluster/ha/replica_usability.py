@@ -161,6 +161,14 @@ def absent_holder_is_a_passing_shortage():
     first, holder, home = start_cluster({"cluster.offline_threshold": "300"})
     create(home, "db")
     settle(first)
+    wanted = first.rest.get("/1.0/instances/db")["config"]["replica.members"]
+    first.covey("config", "set", "db", "replica.members=3")
+    problem, = wait_until(lambda: [one for one in first.rest.get("/1.0/cluster/problems")
+                                   if one["check"] == "replica-impossible"], SECONDS, "the lasting shortage", every=1)
+    assert problem["fix"].startswith("Add a host") and f"set db replica.members={wanted}" in problem["fix"], problem
+    first.covey("config", "set", "db", f"replica.members={wanted}")
+    wait_until(lambda: not problems(first, "replica-impossible"), SECONDS, "the end of that shortage", every=1)
+    settle(first)
     holder.kill()
 
     def reported():
