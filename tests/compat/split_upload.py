@@ -23,7 +23,10 @@ def form(names, quote, end):
 def split_upload():
     member = Cluster(1)[1]
     files = [f"{member.test.dir}/{name}" for name in ("metadata.tar.gz", "rootfs.tar.gz")]
-    subprocess.run([os.path.join(ROOT, "deploy", "make-busybox-image"), "--split", *files], check=True)
+    maker = os.path.join(ROOT, "deploy", "make-busybox-image")
+    usage = subprocess.run([maker, "--help"], cwd=member.test.dir, capture_output=True, text=True, check=False)
+    assert "usage:" in usage.stderr and not os.path.exists(f"{member.test.dir}/--help"), usage
+    subprocess.run([maker, "--split", *files], check=True)
     good = list(zip(("metadata", "rootfs"), files))
     cases = ((good, "", "\r\n\r\n", 202), (good, '"', "\r\n", 202), (good, '"', "\r\n\r\n", 202),
              (good[:1], '"', "\r\n", 400), (good[::-1], '"', "\r\n", 400))
