@@ -55,6 +55,11 @@ storage volume snapshot create default v1 s0
 storage volume snapshot create default v1
 storage volume snapshot list default v1 -f csv => snap0,
 storage volume snapshot restore default v1 s0
+storage volume copy default/v1 extra/v2 --target node2 => copied
+storage volume snapshot create default v1 s1
+storage volume copy default/v1 extra/v2 --refresh --target node2 => copied
+storage volume snapshot list extra v2 -f csv => s1,
+storage volume delete extra v2 => deleted
 storage volume snapshot delete default v1 s0 => deleted
 storage volume delete default v1 => deleted
 storage delete extra => deleted
@@ -118,7 +123,14 @@ operation list
 """
 
 
-def incus(cluster, program):
+def without_a_cluster(lines):
+    """The first step of a pool's or network's creation is the only one there."""
+    kept = [line for previous, line in zip(["", *lines], lines, strict=False) if not previous.endswith("pending")]
+    local = (line.replace(" --target node1 => pending", "").replace(" --target node2", "") for line in kept)
+    return [line for line in local if "cluster" not in line and "node2" not in line]
+
+
+def incus(cluster, program, clustered=True):
     """Adds a remote with a token and uses it over TLS. core.trust_password is unchanged although the client sends it
     back."""
     folder = harness.CURRENT.dir
@@ -135,14 +147,15 @@ def incus(cluster, program):
     token = run("config", "trust", "add", "here").strip().splitlines()[-1]
     run("remote", "add", "c", token)
     run("remote", "switch", "c")
-    for line in COMMANDS.strip().splitlines():
+    lines = COMMANDS.strip().splitlines()
+    for line in lines if clustered else without_a_cluster(lines):
         words, _, expected = line.partition(" => ")
         words, _, code = words.partition(" !")
         arguments = shlex.split(words.replace("FOLDER", folder).replace("IMAGE", busybox_image()))
         said = run(*arguments, code=int(code or 0))
         assert expected.strip() in said, f"incus {words}: {said}"
     password = ("--password", harness.PASSWORD, "--accept-certificate")
-    cluster[1].lxc("remote", "add", "by-password", cluster[2].core_address, *password)
+    cluster[1].lxc("remote", "add", "by-password", cluster.members[-1].core_address, *password)
     assert "core.trust_password: true" in cluster[1].lxc("config", "show").stdout
 
 
@@ -185,6 +198,16 @@ def other_clients():
     incus(cluster, "incus")
     cluster.import_image()
     ansible(cluster)
+
+
+@test(300)
+def incus_on_a_standalone_server():
+    needs_covey("it looks at how texts are given to clients of Incus")
+    cluster = Cluster(1, formed=False)
+    cluster[1].covey("admin", "init", "--auto", "--storage-backend", "dir")
+    cluster[1].covey("config", "set", f"core.https_address={cluster[1].core_address}",
+                     f"core.trust_password={harness.PASSWORD}")
+    incus(cluster, "incus", clustered=False)
 
 
 def requests_of_incus_7(member):

@@ -221,8 +221,10 @@ int volume_copy(struct rpc_call *call, const Request *request, Covey__V1__Operat
     if (str_empty(in.from->name) && !in.offered) {
         return error_invalid(err, "source.name", "No source volume name supplied");
     }
+    /* The incus client gives a standalone server's host name as the location. */
+    const char *location = daemon_clustered(the_daemon) ? in.from->location : "";
     if (target_resolve(the_daemon, request->target, &in.member, err) != STATUS_OK ||
-        target_resolve(the_daemon, in.from->location, &in.from_member, err) != STATUS_OK ||
+        target_resolve(the_daemon, location, &in.from_member, err) != STATUS_OK ||
         volume_default_member(call, request->project, &in.asked, err) != STATUS_OK) {
         return (int)err->code;
     }
