@@ -11,12 +11,14 @@
 #include "server/ha/health/health.h"
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 struct daemon *the_daemon;
 static struct arena arena;
 static int64_t answer_ms[2]; /* how long the pool takes on the members 1 and 2 */
 static bool lacks_inodes;    /* on the member 1 */
 static struct background_task *requested;
+static void (*during_survey)(void); /* runs once, after the pools have answered */
 static bool checks_fail;
 
 int __wrap_survey_take(struct survey *out, bool obstacles, struct arena *memory, struct error *err);
@@ -35,6 +37,11 @@ int __wrap_survey_take_pools(struct survey *out, int64_t timeout_ms, struct aren
         out->pools[i] = (struct pool_usage){
             .pool = "slow", .member_id = i + 1, .timed_out = late, .failure = late ? "Deadline Exceeded" : NULL};
         out->pools[i].lacks_inodes = lacks_inodes && i == 0 && !late;
+    }
+    void (*meanwhile)(void) = during_survey;
+    during_survey = NULL;
+    if (meanwhile != NULL) {
+        meanwhile();
     }
     return STATUS_OK;
 }
@@ -119,6 +126,27 @@ static void a_late_answer_does_not_end_a_shortage(void **state)
     }
 }
 
+static void ask_in_time_about_a_shortage(void)
+{
+    struct findings findings = {.arena = &arena};
+    usleep(2000); /* so that this question is the later one */
+    lacks_inodes = true;
+    assert_int_equal(check_pools_and_replicas(&findings, ERROR_IGNORED), STATUS_OK);
+}
+
+static void a_long_survey_keeps_later_answers(void **state)
+{
+    struct findings findings = {.arena = &arena};
+    answer_ms[0] = 0;
+    lacks_inodes = false;
+    during_survey = ask_in_time_about_a_shortage;
+    requested->run(NULL);
+    answer_ms[0] = 3000;
+    assert_int_equal(check_pools_and_replicas(&findings, ERROR_IGNORED), STATUS_OK);
+    assert_int_equal(findings.count, 1);
+    assert_int_equal(findings.list[0].kind, WARNING_POOL_FULL);
+}
+
 static const Covey__V1__MemberExamination *examine(void)
 {
     Covey__V1__MemberExamination *answer = NULL;
@@ -147,6 +175,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(only_a_pool_that_never_answers_is_reported),
                                        cmocka_unit_test(a_late_answer_does_not_end_a_shortage),
+                                       cmocka_unit_test(a_long_survey_keeps_later_answers),
                                        cmocka_unit_test(a_failed_check_is_a_problem_and_hides_no_other)};
     arena_init(&arena);
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);
