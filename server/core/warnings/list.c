@@ -5,11 +5,12 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/oci_rules.h"
 #include "server/model/project_name.h"
 #include "server/model/sql_values.h"
-#include "server/model/syntax.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 
 static const char *const statuses[] = {
@@ -97,16 +98,12 @@ static void describe_offline_member(struct sql_stmt *row, Covey__V1__Warning *ou
 /* The names of pools and volumes may have spaces and quotes. */
 static const char *shell_word(const char *text, struct arena *arena)
 {
-    if (plain_name_valid(text, SIZE_MAX)) {
-        return text;
-    }
-    struct buf word = {0};
-    for (const char *at = text; *at != '\0'; at++) {
-        buf_puts(&word, *at == '\'' ? "'\\''" : (char[]){*at, '\0'});
-    }
-    const char *quoted = arena_printf(arena, "'%s'", word.data);
-    buf_free(&word);
-    return quoted;
+    json_t *words = json_pack("[s]", text);
+    char *joined = command_join(words, 0);
+    const char *word = arena_strdup(arena, joined);
+    free(joined);
+    json_decref(words);
+    return word;
 }
 
 enum { VOLUMES_ADVISED_MAX = 4 }; /* keeps the advice readable; the warning's message names all */
@@ -116,44 +113,73 @@ struct volume_commands {
     const char *pull, *delete;
 };
 
-/* For the volumes that the failover has left with the warning's instance. Block volumes have no files to pull. */
-static int read_volume_commands(struct sql *sql, const char *uuid, struct volume_commands *out, struct arena *arena,
-                                struct error *err)
+/* A volume that a failover has left with a warning's instance. The pool and the name are words for a shell. */
+struct left_volume {
+    const char *warning, *pool, *name, *project_option;
+    bool has_files;
+};
+/* No index finds those of one warning, so a list of warnings reads them once, and only if it needs them. */
+struct left_volumes {
+    struct left_volume *items;
+    size_t count;
+    bool is_read;
+};
+
+static int read_left_volumes(struct sql *sql, struct left_volumes *out, struct arena *arena, struct error *err)
 {
     struct sql_stmt *row = sql_query(
         sql,
-        "SELECT o.name, v.name, p.name, v.content_type = 0 FROM storage_volumes_config c"
+        "SELECT w.uuid, o.name, v.name, p.name, v.content_type = 0 FROM storage_volumes_config c"
         " JOIN storage_volumes v ON v.id = c.storage_volume_id JOIN storage_pools o ON o.id = v.storage_pool_id"
-        " JOIN projects p ON p.id = v.project_id WHERE c.key = '" QUOTA_LEFT "' AND CAST(c.value AS INTEGER) ="
-        " (SELECT max(l.instance_id) FROM warnings_lost_copies l JOIN warnings w ON w.id = l.warning_id"
-        " WHERE w.uuid = ?1) ORDER BY v.name, o.name",
-        "s", uuid);
-    *out = (struct volume_commands){"", ""};
-    for (size_t count = 0; sql_next(row); count++) {
-        if (count == VOLUMES_ADVISED_MAX) {
-            out->delete = arena_printf(arena, "%s, and likewise for its other volumes", out->delete);
-            break;
-        }
-        const char *pool = shell_word(sql_text(row, 0), arena), *name = shell_word(sql_text(row, 1), arena);
-        const char *option = project_option(sql_text(row, 2), arena);
-        if (sql_int(row, 3) != 0) {
-            out->pull = arena_printf(arena, "%s or \"covey storage volume file pull %s %s/PATH .%s\"", out->pull, pool,
-                                     name, option);
-        }
-        out->delete = arena_printf(arena, "%s%s \"covey storage volume delete %s %s%s\"", out->delete,
-                                   count == 0 ? ", and then" : " and", pool, name, option);
+        " JOIN projects p ON p.id = v.project_id JOIN (SELECT warning_id, max(instance_id) AS instance_id"
+        " FROM warnings_lost_copies GROUP BY warning_id) l ON l.instance_id = CAST(c.value AS INTEGER)"
+        " JOIN warnings w ON w.id = l.warning_id WHERE c.key = ?1 ORDER BY v.name, o.name",
+        "s", QUOTA_LEFT);
+    out->is_read = true;
+    while (sql_next(row)) {
+        out->items = arena_grow(arena, out->items, out->count, sizeof *out->items);
+        out->items[out->count++] = (struct left_volume){.warning = arena_strdup(arena, sql_text(row, 0)),
+                                                        .pool = shell_word(sql_text(row, 1), arena),
+                                                        .name = shell_word(sql_text(row, 2), arena),
+                                                        .project_option = project_option(sql_text(row, 3), arena),
+                                                        .has_files = sql_int(row, 4) != 0};
     }
     return sql_done(row, err);
 }
 
-/* The advice after a failover whose missing writes are still in an instance on the former member. */
-static int advise_recovery(struct sql *sql, struct sql_stmt *row, Covey__V1__Warning *warning, struct arena *arena,
-                           struct error *err)
+static struct volume_commands volume_commands_for(const struct left_volumes *left, const char *warning,
+                                                  struct arena *arena)
 {
-    struct volume_commands volumes;
-    if (read_volume_commands(sql, warning->uuid, &volumes, arena, err) != STATUS_OK) {
+    struct volume_commands out = {"", ""};
+    size_t advised = 0;
+    for (size_t i = 0; i < left->count; i++) {
+        const struct left_volume *one = &left->items[i];
+        if (!str_eq(one->warning, warning)) {
+            continue;
+        }
+        if (advised == VOLUMES_ADVISED_MAX) {
+            out.delete = arena_printf(arena, "%s, and likewise for its other volumes", out.delete);
+            break;
+        }
+        if (one->has_files) {
+            out.pull = arena_printf(arena, "%s or \"covey storage volume file pull %s %s/PATH .%s\"", out.pull,
+                                    one->pool, one->name, one->project_option);
+        }
+        out.delete = arena_printf(arena, "%s%s \"covey storage volume delete %s %s%s\"", out.delete,
+                                  advised == 0 ? ", and then" : " and", one->pool, one->name, one->project_option);
+        advised++;
+    }
+    return out;
+}
+
+/* The advice after a failover whose missing writes are still in an instance on the former member. */
+static int advise_recovery(struct sql *sql, struct sql_stmt *row, struct left_volumes *left,
+                           Covey__V1__Warning *warning, struct arena *arena, struct error *err)
+{
+    if (!left->is_read && read_left_volumes(sql, left, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
+    const struct volume_commands volumes = volume_commands_for(left, warning->uuid, arena);
     const char *copy = sql_text(row, LOST_COPY), *option = project_option(warning->project, arena);
     const char *opening =
         sql_int(row, ONLINE) != 0 ? "Run" : arena_printf(arena, "When %s is back, run", warning->location);
@@ -200,12 +226,12 @@ static struct warning_identity read_identity(struct sql_stmt *row, struct arena 
     return identity;
 }
 
-static int read_warning(struct sql *sql, struct sql_stmt *row, bool details, Covey__V1__Warning *out,
-                        struct arena *arena, struct error *err)
+static Covey__V1__Warning *read_warning(struct sql_stmt *row, bool details, struct arena *arena)
 {
     static const struct condition_kind unknown = {.check = "", .name = ""}; /* a newer version has stored it */
     const enum warning_kind number = (enum warning_kind)sql_int(row, KIND);
     const struct condition_kind *kind = condition_kind(number) != NULL ? condition_kind(number) : &unknown;
+    Covey__V1__Warning *out = arena_alloc(arena, sizeof *out);
     covey__v1__warning__init(out);
     out->uuid = arena_strdup(arena, sql_text(row, UUID));
     out->status = (char *)warning_status_name((enum warning_status)sql_int(row, STATUS));
@@ -226,14 +252,11 @@ static int read_warning(struct sql *sql, struct sql_stmt *row, bool details, Cov
     if (number == WARNING_OFFLINE_MEMBER && sql_int(row, STATUS) != WARNING_RESOLVED) {
         describe_offline_member(row, out, arena);
     }
-    if (details && !str_empty(sql_text(row, LOST_COPY)) && advise_recovery(sql, row, out, arena, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     if (!details) {
         out->check = out->description = out->fix = (char *)"";
     }
     out->etag = etag_make(arena, &out->base, "status");
-    return STATUS_OK;
+    return out;
 }
 
 Covey__V1__Problem *warning_as_problem(const Covey__V1__Warning *warning, const struct warning_identity *identity,
@@ -273,6 +296,7 @@ int warnings_read(struct sql *sql, void *ud, struct error *err)
     struct sql_stmt *row =
         sql_query(sql, arena_printf(query->arena, "%s AND %s", select, order), "ssis", query->uuid, query->project,
                   (int64_t)WARNING_OFFLINE_MEMBER, list_window_from(query->window, LIST_START));
+    struct left_volumes left = {0};
     query->count = 0;
     while (sql_next(row) && list_window_take(query->window, LIST_KEY(sql_text(row, UUID)))) {
         if (!query->only_stored_conditions || is_stored_condition(row)) {
@@ -281,8 +305,9 @@ int warnings_read(struct sql *sql, void *ud, struct error *err)
                     arena_grow(query->arena, query->identities, query->count, sizeof *query->identities);
                 query->identities[query->count] = read_identity(row, query->arena);
             }
-            Covey__V1__Warning *warning = arena_alloc(query->arena, sizeof *warning);
-            if (read_warning(sql, row, query->details, warning, query->arena, err) != STATUS_OK) {
+            Covey__V1__Warning *warning = read_warning(row, query->details, query->arena);
+            if (query->details && !str_empty(sql_text(row, LOST_COPY)) &&
+                advise_recovery(sql, row, &left, warning, query->arena, err) != STATUS_OK) {
                 sql_done(row, ERROR_IGNORED);
                 return (int)err->code;
             }

@@ -67,17 +67,19 @@ static int volume_follows(struct sql *sql, int64_t volume, int64_t instance_id, 
     return status;
 }
 
-#define SELECT_VOLUMES(replicated_with)                                                                                \
-    "SELECT p.name, o.name, v.name, v.id, " replicated_with " FROM storage_volumes v"                                  \
+#define SELECT_VOLUMES(replicated)                                                                                     \
+    "SELECT p.name, o.name, v.name, v.id, f.instance_id FROM storage_volumes v"                                        \
     " JOIN storage_pools o ON o.id = v.storage_pool_id JOIN projects p ON p.id = v.project_id"                         \
+    " LEFT JOIN (" replicated ") f ON f.volume_id = v.id"                                                              \
     " WHERE v.node_id = ?1 AND v.type = " SQL_VOLUME_CUSTOM " AND NOT o." POOL_REMOTE                                  \
     " ORDER BY p.name, o.name, v.name"
-/* The instance on the member whose replica on another member includes the volume `v`. */
-#define REPLICATED_WITH                                                                                                \
-    "(SELECT max(i.id) FROM instances_replicas_parts c JOIN instances i ON i.id = c.instance_id"                       \
-    " JOIN instances_replicas r ON r.instance_id = i.id AND r.snapshot_id = 0 AND r.node_id = c.node_id"               \
-    " AND r.taken_date = c.taken_date WHERE c.kind = 1 AND c.storage_volume_id = v.id AND c.node_id <> ?1"             \
-    " AND i.node_id = ?1)"
+/* The volumes that the replicas of the member's instances include on other members. */
+#define REPLICATED                                                                                                     \
+    "SELECT c.storage_volume_id AS volume_id, max(i.id) AS instance_id FROM instances_replicas_parts c"                \
+    " JOIN instances i ON i.id = c.instance_id JOIN instances_replicas r ON r.instance_id = i.id"                      \
+    " AND r.snapshot_id = 0 AND r.node_id = c.node_id AND r.taken_date = c.taken_date"                                 \
+    " WHERE c.kind = 1 AND c.node_id <> ?1 AND i.node_id = ?1 GROUP BY c.storage_volume_id"
+#define NONE_REPLICATED "SELECT 0 AS volume_id, 0 AS instance_id"
 _Static_assert(PART_VOLUME == 1, "the number in the query");
 
 static int read_local_volumes(struct sql *sql, uint64_t member, struct name_list *names, struct arena *arena,
@@ -88,7 +90,7 @@ static int read_local_volumes(struct sql *sql, uint64_t member, struct name_list
         return (int)err->code;
     }
     struct sql_stmt *row =
-        sql_query(sql, has_parts ? SELECT_VOLUMES(REPLICATED_WITH) : SELECT_VOLUMES("0"), "i", (int64_t)member);
+        sql_query(sql, has_parts ? SELECT_VOLUMES(REPLICATED) : SELECT_VOLUMES(NONE_REPLICATED), "i", (int64_t)member);
     while (sql_next(row)) {
         bool follows = false;
         if (sql_int(row, 4) != 0 && volume_follows(sql, sql_int(row, 3), sql_int(row, 4), &follows, err) != STATUS_OK) {
