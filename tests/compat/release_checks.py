@@ -105,7 +105,7 @@ class Tree:
         return dict(re.findall(r"^(\w+) +(\S+) ", (self.path / "tests/suites/passed").read_text("utf-8"), re.MULTILINE))
 
     def share(self, **variables):
-        return int(re.match(r"share (\d) of 4", self.run(".ci/run --list", **variables))[1])
+        return int(re.match(r"share (\d) of 8", self.run(".ci/run --list", **variables))[1])
 
 
 @test(300)
