@@ -311,6 +311,12 @@ def vlans():
 
 
 @scenario(HOUR)
+def external_vlan():
+    """The user-mode kernel refuses the nftables rules of a managed bridge."""
+    in_machine(QEMU, script("devices"), "external_vlan")
+
+
+@scenario(HOUR)
 def tpm():
     in_machine(QEMU, script("devices"), "tpm")
 
