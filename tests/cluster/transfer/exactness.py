@@ -207,8 +207,9 @@ def clients_wait_for_a_frozen_update():
     """The source has no space for snapshots, so the target reads the volumes themselves."""
     cluster, subject = start_with_small_dir_pool()
     first, second = cluster
-    wanted = subject.change()
+    subject.change()
     subject.replicate()
+    wanted = subject.change()  # an update of an unchanged instance may fetch nothing
     leave_free(first, 100 * MIB)
     changes = (("storage", "volume", "file", "push", __file__, "small", "data/files/direct"),
                ("file", "push", __file__, "c1/data/files/pushed"), ("file", "delete", "c1/root/files/always"))
