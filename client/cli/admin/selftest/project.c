@@ -23,7 +23,7 @@ enum {
 };
 
 /* Reads the project's state into *found, and changes it to `to` if it is `from`. A NULL `from` matches any state. The
- * caller frees *found. ABORTED means that somebody else was faster. */
+ * caller frees *found. ABORTED means that another client was faster. */
 static int change_state(const struct selftest *test, const char *name, const char *from, const char *to, char **found,
                         struct error *err)
 {

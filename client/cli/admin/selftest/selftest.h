@@ -82,7 +82,7 @@ struct selftest {
 /* ---- calls.c: any thread ---- */
 
 /* Ends the checks early, but not the cleanup. The first reason stays: a signal's number, or SELFTEST_DISPLACED. */
-enum { SELFTEST_DISPLACED = -1 }; /* somebody else is deleting the project */
+enum { SELFTEST_DISPLACED = -1 }; /* another client is deleting the project */
 void selftest__interrupt(int reason);
 int selftest__interruption(void); /* 0 if there is none */
 /* Pauses before another attempt. Returns false instead if the deadline has passed, or the run is interrupted. */
