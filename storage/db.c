@@ -149,7 +149,7 @@ int db_open(const struct db_config *config, struct db **out, struct error *err)
     if (status == STATUS_OK)
         db->digester = digester_start(db);
     struct raft_node_config node = {
-        .dir = db->raft_dir, .id = db->id, .alone = config->alone,
+        .dir = db->raft_dir, .id = db->id, .alone = config->alone, .never_recovered = config->never_recovered,
         .callbacks = {.ud = db, .apply = db__apply, .abandoned = db__abandoned, .snapshot_begin = snapshot_begin,
                       .snapshot_write = snapshot_write, .restore = db__restore, .changed = db__changed, .send = send_frame,
                       .queued = config->callbacks.queued != NULL ? queued_bytes : NULL, .lost = raft_lost},

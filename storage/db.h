@@ -50,7 +50,7 @@ struct db_callbacks {
 struct db_config {
     const char *dir; /* <state>/database: holds global/ (Raft), global.sqlite (a cache, rebuilt at start) */
     uint64_t id;
-    bool alone; /* see raft_node_config */
+    bool alone, never_recovered; /* see raft_node_config */
     struct db_callbacks callbacks;
 };
 

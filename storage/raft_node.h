@@ -68,6 +68,7 @@ struct raft_node_config {
     const char *dir; /* database/global */
     uint64_t id;
     bool alone; /* belongs to no cluster: a log that knows other members is refused (STATUS_DATA_LOSS), and left as it is */
+    bool never_recovered; /* the cluster has had no recovery, so no member has discarded its log and kept its ID (N25) */
     struct raft_node_callbacks callbacks;
     uint64_t snapshot_bytes; /* take a snapshot after this many log bytes (0 = 16 MiB) … */
     unsigned snapshot_entries; /* … or entries (0 = 8192) */

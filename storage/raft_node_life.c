@@ -80,6 +80,7 @@ static int raft_up(struct raft_node *node, int *rv, struct error *err)
                                                         : NODE_SNAPSHOT_ENTRIES_DEFAULT);
     node->shim.mark = &node->mark;
     node->shim.alone = node->config.alone;
+    node->shim.never_recovered = node->config.never_recovered;
     raft_uv_set_auto_recovery(&node->io, false); /* G14: never discard a corrupt segment silently */
     raft_uv_set_disk_retry(&node->io, NODE_DISK_RETRY_MS);
     raft_uv_set_tracer(&node->io, &node->shim.uv_tracer);

@@ -347,11 +347,12 @@ static struct raft_server *own_server(const struct raft *raft)
 
 /* N25: a member that discarded its log after a recovery keeps its ID, so configurations from before the recovery name
  * it as a voter although it has forgotten what it acknowledged. Every term that it learns afterwards is later than
- * those configurations. Once its log reaches such a term, the log comparison refuses candidates that still use one. */
+ * those configurations. Once its log reaches such a term, the log comparison refuses candidates that still use one.
+ * Without any recovery there are no such configurations. That matters if the first term was not recorded. */
 static bool has_caught_up(const struct raft_shim *shim)
 {
     raft_term last_term = raft_shim_term_of(shim->raft, raft_shim_last_index(shim->raft));
-    return last_term != 0 && last_term >= shim->first_term;
+    return last_term != 0 && (shim->never_recovered || last_term >= shim->first_term);
 }
 
 /* N25: libraft refuses the vote of a member that has not received its promotion yet, although the candidate may need

@@ -46,6 +46,7 @@ struct raft_shim {
     uint64_t leader_heard_ms; /* N25: when the last AppendEntries of a current leader arrived */
     raft_index heard_commit; /* see raft_node_status */
     bool alone, foreign;     /* raft_node_config.alone; a log was refused for it */
+    bool never_recovered;    /* see raft_node_config */
     struct raft_mark *mark;  /* of the log; NULL where nothing is on a disk */
     unsigned cuts;           /* how often the log was cut: an append from before says nothing about its end */
     struct raft_end owed;    /* N16: this member has acknowledged a log up to here and does not have it; zero = it has.

@@ -46,6 +46,7 @@ struct member {
     pthread_rwlock_t alive; /* the network reads, start and stop write */
     _Atomic(struct raft_node *) node;
     unsigned snapshot_entries;
+    bool never_recovered;
 };
 
 static struct member members[NODES_MAX + 1];
@@ -219,7 +220,7 @@ static void member_start(uint64_t id)
     struct error err = ERROR_INIT;
     struct raft_node *node;
     struct raft_node_config config = {
-        .dir = m->dir, .id = id, .snapshot_entries = m->snapshot_entries,
+        .dir = m->dir, .id = id, .snapshot_entries = m->snapshot_entries, .never_recovered = m->never_recovered,
         .callbacks = {.ud = m, .apply = on_apply, .abandoned = on_abandoned, .snapshot_begin = on_snapshot_begin,
                       .snapshot_write = on_snapshot_write, .restore = on_restore, .changed = on_changed, .send = on_send}};
     buf_free(&m->state); /* rebuilt from snapshot and log */
@@ -937,6 +938,50 @@ static uint64_t last_stored_of(uint64_t id)
     return query.index;
 }
 
+static void *promote_second(void *ud)
+{
+    (void)raft_node_assign(members[1].node, 2, RAFT_NODE_VOTER, ERROR_IGNORED); /* it cannot be committed */
+    return NULL;
+}
+
+/* N25: the sole voter has promoted member 2, which never received that. Member 2 then starts in a later term, and
+ * without the record of its first term. The cluster has had no recovery, so member 2 cannot be replaying an old log. */
+static void test_second_voter_missed_promotion(void **state)
+{
+    struct error err = ERROR_INIT;
+    form(1, 0);
+    member_start(2);
+    must(raft_node_add(members[1].node, 2, &err), &err);
+    must(raft_node_assign(members[1].node, 2, RAFT_NODE_STANDBY, &err), &err);
+    write_many(10);
+    converge(2);
+    net.lose_changes_to = 2;
+    const uint64_t term = status_without_servers(1).term;
+    const uint64_t stored = last_stored_of(1);
+    pthread_t promotion;
+    assert_int_equal(pthread_create(&promotion, NULL, promote_second, NULL), 0);
+    WAIT(last_stored_of(1) > stored);
+    net_cut(2, true);
+    elections_begin(); /* member 1 steps down, which ends the promotion */
+    pthread_join(promotion, NULL);
+    WAIT(!members[1].leader);
+    net_cut(2, false);
+    WAIT(status_without_servers(2).term > term);
+    member_stop(1);
+    member_stop(2);
+    char *mark = xasprintf("%s/stored", members[2].dir);
+    assert_int_equal(unlink(mark), 0);
+    free(mark);
+    net.lose_changes_to = 0;
+    members[2].never_recovered = true;
+    member_start(1);
+    member_start(2);
+    elections_begin();
+    elections_end();
+    write_many(1);
+    WAIT(state_len(2) == 11 * ENTRY_BYTES && same_state(1, 2));
+}
+
 /* Member 2 is recovered. Member 1 discards its log and is restarted when it has received only the first configuration,
  * in which it is the only voter. */
 static void restart_during_replay(void)
@@ -991,7 +1036,7 @@ int main(void)
         TEST(test_replicates), TEST(test_confirm_leader), TEST(test_cut_leader_gives_up_its_proposals), TEST(test_membership),
         TEST(test_change_missed_by_a_member), TEST(test_standby_forgets_silent_leader), TEST(test_transfer_under_load), TEST(test_snapshot_to_lagging_member),
         TEST(test_snapshot_survives_loss), TEST(test_keeps_what_it_acknowledged), TEST(test_voter_that_forgot), TEST(test_log_of_a_cluster_is_not_a_lone_servers),
-        TEST(test_lost_snapshot_is_overtaken), TEST(test_leader_dies_during_promotion),
+        TEST(test_lost_snapshot_is_overtaken), TEST(test_leader_dies_during_promotion), TEST(test_second_voter_missed_promotion),
         TEST(test_replay_continues_after_restart), TEST(test_replaying_member_can_be_recovered),
     };
     log_init("raft_cluster_test", LOG_LEVEL_INFO);
