@@ -87,6 +87,7 @@ static const struct rule {
     {FORCED_STOPS | KIND(FORCE_RESTART), STOPS, JOB_COEXISTS, true},
     {FORCED_STOPS, INSPECTIONS, JOB_COEXISTS, true},
     {KIND(FORCE_STOP), KIND(RESTART) | READERS, JOB_COEXISTS, true},
+    {KIND(FORCE_STOP), KIND(MIGRATE) | KIND(RESTORE) | KIND(RECOVER), JOB_COEXISTS_IN_SHUTDOWN, true},
     {INSPECTIONS, INSPECTIONS | KIND(CHECK), JOB_COEXISTS},
     /* The same sweep finds a pending change. The start itself waits for that, and so keeps its place in the order. */
     {KIND(DUE_START), KIND(APPLY), JOB_COEXISTS},

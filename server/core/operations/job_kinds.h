@@ -74,7 +74,8 @@ struct job_kind_info {
 enum job_relation {
     JOB_WAITS,
     JOB_COEXISTS,
-    JOB_COEXISTS_ON_MEMBER, /* if both claims name the same member */
+    JOB_COEXISTS_ON_MEMBER,   /* if both claims name the same member */
+    JOB_COEXISTS_IN_SHUTDOWN, /* while the holder only waits for the guest; see job_begin_shutdown() */
 };
 
 const struct job_kind_info *job_kind_info(enum job_kind kind);

@@ -27,7 +27,7 @@ struct entry {
 struct job {
     enum rank rank;
     uint64_t arrival;
-    bool is_granted;
+    bool is_granted, is_in_shutdown;
     bool awaits_automatic;      /* a user's wait, whose last check found automatic work in the way */
     int64_t began_ms, until_ms; /* of its wait */
     pthread_cond_t changed;
@@ -59,6 +59,15 @@ static void add_entry(struct entry *entry)
     DL_APPEND(object->entries, entry);
 }
 
+static void wake_waiters(const struct object *object)
+{
+    for (const struct entry *entry = object->entries; entry != NULL; entry = entry->next) {
+        if (!entry->job->is_granted) {
+            pthread_cond_signal(&entry->job->changed);
+        }
+    }
+}
+
 static void remove_entry(struct entry *entry)
 {
     struct object *object = entry->object;
@@ -67,21 +76,26 @@ static void remove_entry(struct entry *entry)
     }
     entry->object = NULL;
     DL_DELETE(object->entries, entry);
-    for (const struct entry *other = object->entries; other != NULL; other = other->next) {
-        if (!other->job->is_granted) {
-            pthread_cond_signal(&other->job->changed);
-        }
-    }
+    wake_waiters(object);
     if (object->entries == NULL) {
         HASH_DEL(table.objects, object); // NOLINT(clang-analyzer-core.NullDereference): it misreads uthash
         free(object);
     }
 }
 
-static bool must_wait(const struct job_claim *requested, const struct job_claim *held)
+static bool must_wait(const struct entry *requested, const struct entry *held)
 {
-    const enum job_relation relation = job_kind_relation(requested->kind, held->kind);
-    return relation == JOB_WAITS || (relation == JOB_COEXISTS_ON_MEMBER && requested->member != held->member);
+    switch (job_kind_relation(requested->claim.kind, held->claim.kind)) {
+    case JOB_COEXISTS:
+        return false;
+    case JOB_COEXISTS_ON_MEMBER:
+        return requested->claim.member != held->claim.member;
+    case JOB_COEXISTS_IN_SHUTDOWN:
+        return !held->job->is_in_shutdown;
+    case JOB_WAITS:
+    default:
+        return true;
+    }
 }
 
 static bool goes_before(const struct job *first, const struct job *second)
@@ -92,16 +106,16 @@ static bool goes_before(const struct job *first, const struct job *second)
 static bool blocks(const struct entry *other, const struct entry *own, int64_t now_ms)
 {
     if (other->job == own->job) { /* as in a refresh of an object from itself */
-        return other->claim.kind != own->claim.kind && must_wait(&own->claim, &other->claim);
+        return other->claim.kind != own->claim.kind && must_wait(own, other);
     }
     if (other->job->is_granted) {
-        return must_wait(&own->claim, &other->claim);
+        return must_wait(own, other);
     }
     /* An expired job's thread may wake later than those of the jobs behind it. */
     if (now_ms >= other->job->until_ms && !other->job->awaits_automatic) {
         return false;
     }
-    return own->job->rank != RANK_URGENT && goes_before(other->job, own->job) && must_wait(&other->claim, &own->claim);
+    return own->job->rank != RANK_URGENT && goes_before(other->job, own->job) && must_wait(other, own);
 }
 
 /* Returns NULL if the job can begin. Prefers a running job, which explains the wait better than a waiting one. */
@@ -298,6 +312,29 @@ void job_release(struct job *job, enum job_kind kind)
         }
     }
     pthread_mutex_unlock(&table.lock);
+}
+
+void job_begin_shutdown(struct job *job)
+{
+    pthread_mutex_lock(&table.lock);
+    job->is_in_shutdown = true;
+    for (size_t i = 0; i < job->count; i++) {
+        if (job->entries[i].object != NULL) {
+            wake_waiters(job->entries[i].object);
+        }
+    }
+    pthread_mutex_unlock(&table.lock);
+}
+
+int job_end_shutdown(struct job *job, int64_t instance, struct error *err)
+{
+    AUTO(job_end) struct job *alone = NULL;
+    struct job_claim claim = {.kind = JOB_INSPECT, .id = instance};
+    struct job_request request = {.claims = &claim, .count = 1, .wait = JOB_WAIT_AUTOMATIC, .within = job};
+    pthread_mutex_lock(&table.lock);
+    job->is_in_shutdown = false;
+    pthread_mutex_unlock(&table.lock);
+    return job_begin(&request, &alone, err);
 }
 
 bool job_has(const struct job *job, enum job_kind kind, int64_t id)

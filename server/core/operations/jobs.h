@@ -59,6 +59,11 @@ struct job *job_try(enum job_kind kind, int64_t id);
 void job_end(struct job **job);
 /* Gives up the claims of one kind early. */
 void job_release(struct job *job, enum job_kind kind);
+/* Admits the kinds with JOB_COEXISTS_IN_SHUTDOWN, while the job does nothing but wait for its guest to shut down. */
+void job_begin_shutdown(struct job *job);
+/* Admits no more of them, and waits like automatic work for those that run on the instance. After a failure, they may
+ * still be running. Blocks. */
+int job_end_shutdown(struct job *job, int64_t instance, struct error *err);
 /* Whether the caller's own job has this claim. */
 bool job_has(const struct job *job, enum job_kind kind, int64_t id);
 

@@ -361,7 +361,7 @@ static int write_restarts(struct sql *sql, void *ud, struct buf *result, struct 
 }
 
 /* The trial comes first, so that a refusal does not interrupt the service. */
-static int stop_present(struct run *run, struct error *err)
+static int stop_present(struct run *run, struct job *job, struct error *err)
 {
     struct recovery *recovery = &run->recovery;
     struct arena *arena = recovery->arena;
@@ -378,7 +378,7 @@ static int stop_present(struct run *run, struct error *err)
         return (int)err->code;
     }
     if (runs) {
-        if (instance_shut_down(now->member, spec, instance_shutdown_s(&now->expanded.config), true, err) != STATUS_OK) {
+        if (instance_shut_down(job, now, spec, false, err) != STATUS_OK) {
             return (int)err->code;
         }
         instance_status_note(the_daemon, now->member, now->project, now->name, CODE_STOPPED);
@@ -395,7 +395,7 @@ static int switch_over(struct run *run, struct error *err)
     }
     AUTO(job_end) struct job *job = NULL;
     if (job_begin_one(JOB_RECOVER, present->id, JOB_WAIT_USER, &job, err) != STATUS_OK ||
-        stop_present(run, err) != STATUS_OK) {
+        stop_present(run, job, err) != STATUS_OK) {
         return (int)err->code;
     }
     return store_with_volumes_locked(run, err);

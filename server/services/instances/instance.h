@@ -109,9 +109,9 @@ static inline bool instance_stays_stopped(const struct instance *instance)
     return instance->power.stored && (power_stopped_by_user(instance->power.state) ||
                                       (instance->power.state == POWER_OFF && config_restore_unconfirmed()));
 }
-/* Clean stop, by force when that fails or timeout_s is 0. Writes nothing to the database. `leads` is false for a member
- * that stops its own instances. */
-int instance_shut_down(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, bool leads,
+/* Clean stop within boot.host_shutdown_timeout, by force when that fails or with `kills`. Writes nothing to the database.
+ * A user's forced stop may run beside the caller's `job` meanwhile; the instance then stays stopped. */
+int instance_shut_down(struct job *job, const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec, bool kills,
                        struct error *err);
 int64_t instance_shutdown_s(const struct settings *config); /* the time limit that its configuration gives a stop of the host */
 void instance_event(const char *action, const struct instance *instance, const struct caller *requestor, const char *context_json);

@@ -116,7 +116,7 @@ static void check_pair(enum job_kind held, enum job_kind requested, uint64_t mem
 {
     const bool same_object = job_kind_object(held) == job_kind_object(requested);
     const enum job_relation relation = same_object ? job_kind_relation(requested, held) : JOB_COEXISTS;
-    const bool waits = relation == JOB_WAITS || (relation == JOB_COEXISTS_ON_MEMBER && member != 0);
+    const bool waits = relation == JOB_COEXISTS_ON_MEMBER ? member != 0 : relation != JOB_COEXISTS;
     struct job *holder = hold(held, ID);
     struct job_request request = {
         .claims = &(struct job_claim){requested, ID, member}, .count = 1, .wait = JOB_WAIT_NONE};
@@ -149,12 +149,19 @@ static void each_kind_is_requested_during_each_other(void **state)
     }
 }
 
+/* A job that waits for a shutdown does not touch the data. */
+static bool is_excluded(enum job_kind requested, enum job_kind held)
+{
+    const enum job_relation relation = job_kind_relation(requested, held);
+    return relation == JOB_WAITS || relation == JOB_COEXISTS_IN_SHUTDOWN;
+}
+
 static void expect_exclusion(const enum job_kind *these, const enum job_kind *those)
 {
     for (const enum job_kind *one = these; *one != JOB_KINDS; one++) {
         for (const enum job_kind *other = those; *other != JOB_KINDS; other++) {
-            assert_int_equal(job_kind_relation(*one, *other), JOB_WAITS);
-            assert_int_equal(job_kind_relation(*other, *one), JOB_WAITS);
+            assert_true(is_excluded(*one, *other));
+            assert_true(is_excluded(*other, *one));
         }
     }
 }
@@ -187,6 +194,44 @@ static void the_table_protects_data(void **state)
     expect_exclusion(KINDS(JOB_VOLUME_CHANGE_OWNERS), KINDS(JOB_VOLUME_KEEP_OWNERS));
     expect_exclusion(KINDS(JOB_VOLUME_PIN), KINDS(JOB_VOLUME_HAND_OVER));
     expect_exclusion(KINDS(JOB_VOLUME_UPDATE), KINDS(JOB_VOLUME_UPDATE));
+}
+
+static void a_shutdown_admits_only_forced_stops(void **state)
+{
+    for (const enum job_kind *kind = KINDS(JOB_MIGRATE, JOB_RESTORE, JOB_RECOVER); *kind != JOB_KINDS; kind++) {
+        struct waiter early = {.claims = {{.kind = JOB_FORCE_STOP, .id = ID}}};
+        struct error err = ERROR_INIT;
+        AUTO(job_end) struct job *holder = hold(*kind, ID);
+        assert_true(arrive(&early));
+        job_begin_shutdown(holder);
+        expect_turn(&early);
+        for (enum job_kind other = 0; other < JOB_FIRST_VOLUME_KIND; other++) {
+            const bool coexists = job_kind_relation(other, *kind) == JOB_COEXISTS;
+            assert_int_equal(is_free(other, ID), coexists || other == JOB_FORCE_STOP);
+        }
+        assert_int_equal(job_end_shutdown(holder, ID, &err), STATUS_OK);
+        assert_false(is_free(JOB_FORCE_STOP, ID));
+    }
+}
+
+static void *end_shutdown(void *ud)
+{
+    own_waiter = ud;
+    job_end_shutdown(own_waiter->job, ID, &own_waiter->err);
+    own_waiter->has_returned = true;
+    return NULL;
+}
+
+static void a_shutdown_ends_after_its_forced_stops(void **state)
+{
+    struct waiter move = {.job = hold(JOB_MIGRATE, ID)};
+    job_begin_shutdown(move.job);
+    struct job *stop = hold(JOB_FORCE_STOP, ID);
+    assert_int_equal(pthread_create(&move.thread, NULL, end_shutdown, &move), 0);
+    assert_true(sleeps(&move, 1));
+    assert_false(is_free(JOB_FORCE_STOP, ID));
+    job_end(&stop);
+    expect_turn(&move);
 }
 
 /* ---- the order ---- */
@@ -378,6 +423,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_kind_is_requested_during_each_other),
         cmocka_unit_test(the_table_protects_data),
+        cmocka_unit_test(a_shutdown_admits_only_forced_stops),
+        cmocka_unit_test(a_shutdown_ends_after_its_forced_stops),
         cmocka_unit_test(waiters_are_served_in_order),
         cmocka_unit_test(the_reconciler_does_not_turn_a_due_start_away),
         cmocka_unit_test(shared_claims_do_not_starve_a_waiter),

@@ -138,8 +138,7 @@ static int send_stop(struct held *held, enum held_stop_kind kind, int64_t code, 
                                 power_route(instance->member, held->spec, &held->arena, SAVED_STATE_MS), err);
     }
     const bool kills = kind == HELD_KILL || (code == CODE_FROZEN && held->priority != STOP_MANUAL);
-    return instance_shut_down(instance->member, held->spec, kills ? 0 : instance_shutdown_s(&instance->expanded.config),
-                              true, err);
+    return instance_shut_down(held->job, instance, held->spec, kills, err);
 }
 
 int held_stop(struct held *held, enum held_stop_kind kind, struct error *err)

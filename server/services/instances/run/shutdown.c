@@ -48,21 +48,48 @@ static int call_stop(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, i
     return status;
 }
 
-int instance_shut_down(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, bool leads,
-                       struct error *err)
+/* Returns whether the guest has shut down in time. */
+static bool stop_cleanly(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, bool leads)
 {
-    struct error clean = ERROR_INIT;
+    struct error why = ERROR_INIT;
+    if (call_stop(member, spec, timeout_s, leads, &why) == STATUS_OK) {
+        return true;
+    }
+    log_info("instances.stop", "instance=%s project=%s error=\"%s\"", spec->name, spec->project, why.text);
+    return false;
+}
+
+/* The host then refuses the calls of the operation, because their generation is older. */
+static bool was_stopped_by_user(uint64_t member, const Covey__Internal__V1__InstanceSpec *spec)
+{
+    struct arena arena;
+    struct power_report host = {0};
+    arena_init(&arena);
+    const bool stopped = power_ask_host(member, spec, &arena, &host, ERROR_IGNORED) == STATUS_OK && host.final_stop;
+    arena_clear(&arena);
+    return stopped;
+}
+
+int instance_shut_down(struct job *job, const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec,
+                       bool kills, struct error *err)
+{
+    const int64_t timeout_s = kills ? 0 : instance_shutdown_s(&instance->expanded.config);
     if (timeout_s == 0) {
-        return call_stop(member, spec, 0, leads, err);
+        return call_stop(instance->member, spec, 0, true, err);
     }
-    if (call_stop(member, spec, timeout_s, leads, &clean) == STATUS_OK) {
-        return STATUS_OK;
-    }
-    log_info("instances.stop", "instance=%s project=%s error=\"%s\"", spec->name, spec->project, clean.text);
-    if (leads && leads_still(err) != STATUS_OK) {
+    job_begin_shutdown(job);
+    crash_point("shutdown:begun");
+    const bool is_clean = stop_cleanly(instance->member, spec, timeout_s, true);
+    if (job_end_shutdown(job, instance->id, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return call_stop(member, spec, 0, leads, err);
+    if (is_clean) {
+        return STATUS_OK;
+    }
+    if (leads_still(err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return was_stopped_by_user(instance->member, spec) ? STATUS_OK : call_stop(instance->member, spec, 0, true, err);
 }
 
 /* ---- all instances of this member ---- */
@@ -225,7 +252,10 @@ static void *stop_worker(void *ud)
         if (stop->save_as_run != NULL && stop_with_state(in, &spec, stop->save_as_run)) {
             continue;
         }
-        if (instance_shut_down(daemon_id(in->daemon), &spec, stop->timeout_s, false, &err) != STATUS_OK) {
+        if (stop->timeout_s > 0 && stop_cleanly(daemon_id(in->daemon), &spec, stop->timeout_s, false)) {
+            continue;
+        }
+        if (call_stop(daemon_id(in->daemon), &spec, 0, false, &err) != STATUS_OK) {
             log_error("instances.stop", "instance=%s project=%s error=\"%s\"", spec.name, spec.project, err.text);
         }
     }

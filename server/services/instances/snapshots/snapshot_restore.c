@@ -183,6 +183,7 @@ static const Covey__V1__InstanceSnapshot *choose_settings(const struct instance 
 
 struct restoring {
     struct op *op;
+    struct job *job; /* on the instance */
     int64_t instance_id, snapshot_id;
     bool ran; /* when the request arrived; a later run may find the instance stopped */
     bool stateful, disk_only, with_volumes;
@@ -277,8 +278,7 @@ static int stop_instance(struct restoring *in, struct error *err)
     if (!in->is_mixed && due_start_record(in->op, in->instance_id, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = instance_shut_down(in->instance->member, in->spec, instance_shutdown_s(&in->instance->expanded.config),
-                                    true, err);
+    const int status = instance_shut_down(in->job, in->instance, in->spec, false, err);
     if (status == STATUS_OK) {
         instance_status_note(the_daemon, in->instance->member, in->instance->project, in->instance->name, CODE_STOPPED);
     }
@@ -324,6 +324,11 @@ static int start_from_state(struct restoring *in, struct error *err)
     struct arena *arena = op_arena(in->op);
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_restoring, in, NULL, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (in->ran && instance_stays_stopped(in->instance)) {
+        op_warn(in->op, "A user has stopped the instance meanwhile, so it does not continue from the saved state.");
+        discard_state(in);
+        return STATUS_OK;
     }
     in->spec->operation = (char *)op_uuid(in->op);
     machine_spec_set(in->spec, MACHINE_RUN_KEY, snapshot_run(in->snapshot), arena);
@@ -450,6 +455,7 @@ static int restore_run(struct op *op, struct error *err)
     if (job_begin_one(JOB_RESTORE, in.instance_id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
         return in.is_mixed ? fail_mixed(&in, err) : (int)err->code;
     }
+    in.job = job;
     int status = restore_locked(&in, err);
     if (status != STATUS_OK && in.is_mixed) {
         status = fail_mixed(&in, err);
