@@ -248,6 +248,13 @@ json_t *client_json(const ProtobufCMessage *message, struct error *err)
     return json;
 }
 
+int client_map_status(int status, struct error *err)
+{
+    if (status == STATUS_CANCELLED && err->cause == CAUSE_UNSAID)
+        status = err->code = STATUS_UNAVAILABLE;
+    return status;
+}
+
 static int call_message(struct covey_client *client, const struct method *method, const ProtobufCMessage *request, ProtobufCMessage **response,
                         struct arena *arena, const struct covey_options *options, struct error *err)
 {
@@ -268,6 +275,7 @@ static int call_message(struct covey_client *client, const struct method *method
             break;
         }
         status = rpc_unary(client->channel, method->service, method->name, request, response, arena, &rpc, &why);
+        status = client_map_status(status, &why);
         retry = first && authorization.value != NULL && status == STATUS_UNAUTHENTICATED;
         if (status != STATUS_OK && !retry) {
             *err = why;

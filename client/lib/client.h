@@ -55,6 +55,9 @@ struct client_authorization {
  * same one means that the server has refused the token. */
 int client_authorize(struct covey_client *client, struct client_authorization *authorization,
                      struct rpc_options *options, struct error *err);
+/* gRPC reports a call that a stopping daemon has dropped as CANCELLED. This makes it UNAVAILABLE, like a broken
+ * connection, so that waits continue after the restart. Returns the status. */
+int client_map_status(int status, struct error *err);
 /* rpc_open() with the client's token. */
 struct rpc_call *client_open(struct covey_client *client, const struct method *method, const ProtobufCMessage *request,
                              int64_t timeout_ms, struct error *err);
@@ -62,6 +65,7 @@ int client_stream_open(struct covey_client *client, const char *method, json_t *
                        struct error *err);
 int client_stream_send(struct covey_stream *stream, json_t *message, struct error *err); /* consumes message */
 int client_stream_receive(struct covey_stream *stream, ProtobufCMessage **message, struct error *err); /* valid until the next receive */
+int client_stream_status(struct covey_stream *stream, struct error *err); /* waits for the end of the call */
 int client_attach(struct covey_client *client, const char *operation, const char *secret, struct covey_stream **stream, struct error *err);
 int client_attach_write(struct covey_stream *stream, const void *data, size_t len, struct error *err);
 int client_attach_end(struct covey_stream *stream, struct error *err);

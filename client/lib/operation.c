@@ -137,7 +137,7 @@ int covey_watch(struct covey_client *client, const char *types, const char *proj
         ProtobufCMessage *message;
         status = client_stream_receive(stream, &message, &e);
         if (status == STATUS_OUT_OF_RANGE) { /* the server never ends a watch without a reason */
-            status = rpc_status(stream->call, &e);
+            status = client_stream_status(stream, &e);
             if (!status)
                 status = error_set(&e, STATUS_UNAVAILABLE, "the event stream ended");
         }

@@ -57,6 +57,8 @@ int client_stream_receive(struct covey_stream *stream, ProtobufCMessage **messag
     return status;
 }
 
+int client_stream_status(struct covey_stream *stream, struct error *err) { return client_map_status(rpc_status(stream->call, err), err); }
+
 void covey_stream_cancel(struct covey_stream *stream) { rpc_cancel(stream->call); }
 
 void covey_stream_free(struct covey_stream *stream)
@@ -109,7 +111,7 @@ int covey_stream_receive(struct covey_stream *stream, char **message, struct cov
 int covey_stream_status(struct covey_stream *stream, struct covey_error *err)
 {
     struct error e = ERROR_INIT;
-    return covey__result(rpc_status(stream->call, &e), &e, err);
+    return covey__result(client_stream_status(stream, &e), &e, err);
 }
 
 /* ---- data streams ---- */
@@ -132,7 +134,7 @@ int client_attach(struct covey_client *client, const char *operation, const char
     if (!status)
         status = client_stream_receive(*stream, &hello, err);
     if (status == STATUS_OUT_OF_RANGE) { /* ended before the hello: the final status says why */
-        status = rpc_status((*stream)->call, err);
+        status = client_stream_status(*stream, err);
         if (!status)
             status = error_set(err, STATUS_UNAVAILABLE, "the server closed the stream before confirming it");
     }

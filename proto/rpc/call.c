@@ -418,9 +418,23 @@ int rpc_half_close(struct rpc_call *call)
     return STATUS_OK;
 }
 
+/* A daemon that stopped has dropped a call on which this one depended. The client has not cancelled anything, and may
+ * try again as after a broken connection. */
+static bool was_dropped(const struct rpc_call *call, int status, const struct error *err)
+{
+    return status == STATUS_CANCELLED && err != NULL && err->cause == CAUSE_UNSAID && call->method != NULL &&
+           str_prefix(call->method->service, "covey.v1.");
+}
+
 void server__finish_raw(struct rpc_call *call, grpc_byte_buffer *buffer, int status, const struct error *err)
 {
+    struct error unavailable;
     covey_assert(call->is_server);
+    if (was_dropped(call, status, err)) {
+        unavailable = *err;
+        status = unavailable.code = STATUS_UNAVAILABLE;
+        err = &unavailable;
+    }
     if (call_stats__record(call, status))
         call_observer__finished(call, status, buffer);
     if (call->bunch != NULL) {

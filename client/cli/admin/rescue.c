@@ -151,7 +151,7 @@ static int receive_file(struct covey_stream *stream, const char *path, int64_t *
         ProtobufCMessage *message;
         status = client_stream_receive(stream, &message, err);
         if (status == STATUS_OUT_OF_RANGE) { /* the end of the messages: the call's own outcome decides */
-            status = rpc_status(stream->call, err);
+            status = client_stream_status(stream, err);
             break;
         }
         if (!status) {

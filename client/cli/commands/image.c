@@ -289,7 +289,7 @@ static int download(struct cli *cli, struct covey_stream *stream, const char *wh
     }
     cli_progress_end(&progress);
     if (status == STATUS_OUT_OF_RANGE) {
-        status = rpc_status(stream->call, err);
+        status = client_stream_status(stream, err);
         if (!status && (!files || left[0] || left[1]))
             status = error_set(err, STATUS_DATA_LOSS, "The image is shorter than the server announced");
     }

@@ -129,7 +129,7 @@ static int print_events(struct covey_client *client, json_t *request, const char
             status = print_event(format, event, err);
         json_decref(event);
     }
-    if (status == STATUS_OUT_OF_RANGE && !(status = rpc_status(stream->call, err)))
+    if (status == STATUS_OUT_OF_RANGE && !(status = client_stream_status(stream, err)))
         status = error_set(err, STATUS_UNAVAILABLE, "the event stream ended");
     covey_stream_free(stream);
     return status;
@@ -280,7 +280,7 @@ static int run_stream(struct cli *cli, struct covey_client *client, const struct
         status = print_response(reply, JSON_COMPACT, err);
     }
     if (status == STATUS_OUT_OF_RANGE)
-        status = rpc_status(stream->call, err);
+        status = client_stream_status(stream, err);
     covey_stream_free(stream);
     return status;
 }

@@ -136,7 +136,7 @@ int cli_read_file(struct cli *cli, struct covey_client *client, const char *meth
         buf_add(out, part->data.len ? (const void *)part->data.data : "", part->data.len);
     }
     if (status == STATUS_OUT_OF_RANGE)
-        status = rpc_status(stream->call, err);
+        status = client_stream_status(stream, err);
     covey_stream_free(stream);
     return status;
 }

@@ -163,7 +163,7 @@ int cli_upload_end(struct covey_stream *stream, int status, struct error *sendin
         answer = client_json(message, sending);
     }
     /* If the server refuses the upload, the write fails too. Report the call's status, which has the reason. */
-    const int final = answer == NULL ? rpc_status(stream->call, err) : STATUS_OK;
+    const int final = answer == NULL ? client_stream_status(stream, err) : STATUS_OK;
     if (answer == NULL && (final == STATUS_OK || final == STATUS_CANCELLED || err->text[0] == '\0')) {
         *err = *sending;
     }

@@ -156,6 +156,10 @@ async function openTransport(dial) {
   return createGrpcTransport({ baseUrl, sessionManager, interceptors: [retry, reportLoss] });
 }
 
+// gRPC cancels, without a reason, the calls that a stopping daemon has not begun.
+const wasLost = ({ code, rawMessage }) =>
+  code === Code.Unavailable || code === Code.Unknown || (code === Code.Canceled && ["", "CANCELLED"].includes(rawMessage));
+
 // All attempts carry one request ID, so the cluster applies a write only once.
 const retry = (next) => async (request) => {
   if (request.stream) return next(request);
@@ -165,7 +169,7 @@ const retry = (next) => async (request) => {
     try {
       return await next(request);
     } catch (error) {
-      if (error.code !== Code.Unavailable && error.code !== Code.Unknown) throw error;
+      if (!wasLost(error)) throw error;
       if (performance.now() - began > REQUEST_ID_MS) throw error;
       await sleep(pause, undefined, { signal: request.signal });
     }

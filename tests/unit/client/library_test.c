@@ -16,6 +16,10 @@ static void calls(void **state)
     assert_int_equal(covey_call(client, "covey.v1.Profiles/GetProfile", "{}", &reply, NULL, &err), COVEY_NOT_FOUND);
     assert_string_equal(err.text, "Profile not found");
     assert_null(reply);
+    fake_set("GetProfile", STATUS_CANCELLED, "CANCELLED"); /* as gRPC ends the calls of a server that stops */
+    assert_int_equal(covey_call(client, "Profiles/GetProfile", "{}", &reply, NULL, &err), COVEY_UNAVAILABLE);
+    fake_set("GetProfile", STATUS_CANCELLED, "A user has cancelled the operation");
+    assert_int_equal(covey_call(client, "Profiles/GetProfile", "{}", &reply, NULL, &err), COVEY_CANCELLED);
     assert_int_equal(covey_call(client, "Profiles/Nothing", "{}", &reply, NULL, &err), COVEY_NOT_FOUND);
     assert_int_equal(covey_call(client, "Profiles/GetProfile", "{\"name\":[3]}", &reply, NULL, &err), COVEY_INVALID_ARGUMENT);
     assert_non_null(strstr(err.text, "name"));

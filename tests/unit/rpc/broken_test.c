@@ -92,6 +92,14 @@ static void stop_is_told(void **state)
     assert_string_equal(err.text, "the daemon stopped before it answered");
 }
 
+/* The handler has called another member, which stopped. Clients repeat a call only after UNAVAILABLE. */
+static void stop_of_another_member_is_no_cancellation(void **state)
+{
+    struct error err = ERROR_INIT;
+    assert_int_equal(get(w.to_local, "dropped", NULL, NULL, &err), STATUS_UNAVAILABLE);
+    assert_string_equal(err.text, "node2 stopped before it answered");
+}
+
 /* A caller that cancels its own call is not told that the daemon stopped. */
 static void own_end_is_told(void **state)
 {
@@ -108,6 +116,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(death_is_told),
         cmocka_unit_test(stop_is_told),
+        cmocka_unit_test(stop_of_another_member_is_no_cancellation),
         cmocka_unit_test(own_end_is_told),
     };
     return cmocka_run_group_tests(tests, world_setup, world_teardown);

@@ -113,6 +113,8 @@ static int get_profile(struct rpc_call *call, const ProtobufCMessage *request, P
     }
     if (strcmp(req->name, "not-leader") == 0 && atomic_fetch_sub(&w.not_leader_left, 1) > 0)
         return error_not_leader(err, 3);
+    if (strcmp(req->name, "dropped") == 0)
+        return error_because(err, CAUSE_UNSAID, STATUS_CANCELLED, "node2 stopped before it answered");
     if (strcmp(req->name, "wait") == 0) {
         atomic_fetch_add(&w.waits_begun, 1);
         WAIT_FOR(rpc_call_cancelled(call));

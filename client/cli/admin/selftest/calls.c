@@ -85,7 +85,7 @@ static int read_command(struct covey_stream *stream, struct arena *arena, const 
         ProtobufCMessage *message = NULL;
         const int status = client_stream_receive(stream, &message, err);
         if (status != STATUS_OK) {
-            const int final = rpc_status(stream->call, err);
+            const int final = client_stream_status(stream, err);
             return final != STATUS_OK ? final : error_set(err, STATUS_INTERNAL, "The command has no exit status");
         }
         const Covey__V1__RunCommandResponse *part = (const Covey__V1__RunCommandResponse *)message;

@@ -45,7 +45,7 @@ static int receive_backup(struct cli *cli, struct covey_stream *stream, struct b
     }
     cli_progress_end(&progress);
     if (status == STATUS_OUT_OF_RANGE) {
-        status = rpc_status(stream->call, err);
+        status = client_stream_status(stream, err);
         if (status == STATUS_OK && done != size) {
             return error_set(err, STATUS_DATA_LOSS, "The backup is shorter than the server announced");
         }

@@ -232,7 +232,7 @@ static int start_import(struct cli *cli, struct covey_client *client, json_t *re
     cli_progress_end(&progress);
     if (status == STATUS_OUT_OF_RANGE) {
         *err = (struct error)ERROR_INIT;
-        status = rpc_status(stream->call, err);
+        status = client_stream_status(stream, err);
     }
     covey_stream_free(stream);
     return status;

@@ -191,7 +191,7 @@ static int copy_relay(struct cli *cli, struct covey_client *from, struct covey_c
     }
     cli_progress_end(&progress);
     json_decref(header);
-    if (status == STATUS_OUT_OF_RANGE && (status = rpc_status(source->call, &sending)) != STATUS_OK) {
+    if (status == STATUS_OUT_OF_RANGE && (status = client_stream_status(source, &sending)) != STATUS_OK) {
         rpc_cancel(target->call); /* the other server would wait for the rest */
     }
     covey_stream_free(source);

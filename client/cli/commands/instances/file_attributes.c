@@ -62,7 +62,7 @@ static int exchange(struct covey_stream *stream, uint8_t type, const struct buf 
         buf_add(reply, data.len > 0 ? (const void *)data.data : "", data.len);
     }
     if (status == STATUS_OUT_OF_RANGE) {
-        return rpc_status(stream->call, err) != STATUS_OK
+        return client_stream_status(stream, err) != STATUS_OK
                    ? (int)err->code
                    : error_set(err, STATUS_UNAVAILABLE, "The server has ended the SFTP session");
     }

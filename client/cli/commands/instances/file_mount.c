@@ -55,7 +55,7 @@ static int forward_responses(const struct sftp_link *link, struct error *err)
             done += n > 0 ? (size_t)n : 0;
         }
     }
-    return status == STATUS_OUT_OF_RANGE ? rpc_status(link->stream->call, err) : status;
+    return status == STATUS_OUT_OF_RANGE ? client_stream_status(link->stream, err) : status;
 }
 
 int sftp_stream_forward(struct covey_stream *stream, int socket, struct error *err)
@@ -83,7 +83,7 @@ int sftp_stream_open(const struct sftp_target *target, struct covey_stream **str
         status = client_stream_receive(*stream, &ready, err);
     }
     if (status == STATUS_OUT_OF_RANGE) {
-        status = rpc_status((*stream)->call, err);
+        status = client_stream_status(*stream, err);
     }
     if (status != STATUS_OK) {
         covey_stream_free(*stream);

@@ -43,7 +43,7 @@ static int download_open(struct cli *cli, const struct file_place *place, const 
     }
     status = client_stream_receive(in->stream, &message, err);
     if (status == STATUS_OUT_OF_RANGE) {
-        status = rpc_status(in->stream->call, err);
+        status = client_stream_status(in->stream, err);
     }
     const Covey__V1__ExportImageResponse *first = (const Covey__V1__ExportImageResponse *)message;
     const bool known = first != NULL && first->n_files > 0 && first->files[0]->attributes != NULL;
@@ -86,7 +86,7 @@ static int download_finish(struct cli *cli, struct download *in, const char *pat
     cli_progress_end(&progress);
     free(what);
     if (status == STATUS_OUT_OF_RANGE) {
-        status = rpc_status(in->stream->call, err);
+        status = client_stream_status(in->stream, err);
     }
     covey_stream_free(in->stream);
     in->stream = NULL;

@@ -83,7 +83,7 @@ static int path_exists(struct cli *cli, const struct file_place *place, const ch
     status = client_stream_receive(stream, &message, &missing);
     *is = status == STATUS_OK;
     if (status == STATUS_OUT_OF_RANGE) {
-        status = rpc_status(stream->call, &missing);
+        status = client_stream_status(stream, &missing);
     }
     covey_stream_free(stream);
     if (status != STATUS_OK && status != STATUS_NOT_FOUND) {

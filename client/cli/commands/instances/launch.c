@@ -534,7 +534,9 @@ static int start_as_persistent(struct launch *launch, const json_t *instance, bo
     }
     const int status = start_and_watch(launch, name, instance, started, err);
     if (patch_instance(launch, name, "ephemeral", json_true(), &why) != STATUS_OK) {
-        return error_set(err, why.code, "Instance \"%s\" is no longer ephemeral: %s", name, why.text);
+        return status != STATUS_OK
+                   ? error_hint(err, "the instance \"%s\" is no longer ephemeral: %s", name, why.text)
+                   : error_set(err, why.code, "Instance \"%s\" is no longer ephemeral: %s", name, why.text);
     }
     if (*started && has_exited(launch, name, false)) {
         delete_instance(launch, name, &why); /* fails if the server is deleting or restarting it */

@@ -59,7 +59,7 @@ static int print_stream(struct covey_client *client, json_t *request, struct fol
         terminal_write_raw(stdout, part->data.len > 0 ? (const void *)part->data.data : "", part->data.len);
     }
     if (status == STATUS_OUT_OF_RANGE) {
-        status = rpc_status(stream->call, err);
+        status = client_stream_status(stream, err);
     }
     follower->cut_off = follower->cut_off || (follower->connected && status != STATUS_ABORTED);
     covey_stream_free(stream);

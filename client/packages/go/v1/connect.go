@@ -256,6 +256,12 @@ func openChannel(ctx context.Context, dial func(context.Context, string) (net.Co
 		grpc.WithUnaryInterceptor(retry))
 }
 
+// wasLost includes the calls that a stopping daemon has not begun, which gRPC cancels without a reason.
+func wasLost(result *status.Status) bool {
+	wasDropped := result.Code() == codes.Canceled && (result.Message() == "" || result.Message() == "CANCELLED")
+	return wasDropped || result.Code() == codes.Unavailable || result.Code() == codes.Unknown
+}
+
 // retry gives all attempts one request ID, so the cluster applies a write only once.
 func retry(ctx context.Context, method string, request, response interface{}, channel *grpc.ClientConn,
 	invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
@@ -271,8 +277,7 @@ func retry(ctx context.Context, method string, request, response interface{}, ch
 	began := time.Now()
 	for attempt := 0; ; attempt++ {
 		err := invoke(ctx, method, request, response, channel, options...)
-		code := status.Code(err)
-		if code != codes.Unavailable && code != codes.Unknown || attempt == retries || time.Since(began) > requestIDLife {
+		if !wasLost(status.Convert(err)) || attempt == retries || time.Since(began) > requestIDLife {
 			return err
 		}
 		select {

@@ -218,6 +218,12 @@ def _identity(config: Path) -> tuple[bytes, bytes]:
     return key_path.read_bytes(), path.read_bytes()
 
 
+def _was_lost(call: Any) -> bool:
+    """gRPC cancels, without a reason, the calls that a stopping daemon has not begun."""
+    was_dropped = call.code() == grpc.StatusCode.CANCELLED and call.details() in ("", "CANCELLED")
+    return was_dropped or call.code() in RETRIED
+
+
 class _Retry(grpc.UnaryUnaryClientInterceptor):  # type: ignore[misc]
     """All attempts carry one request ID, so the cluster applies a write only once."""
 
@@ -228,7 +234,7 @@ class _Retry(grpc.UnaryUnaryClientInterceptor):  # type: ignore[misc]
         began, timeout = time.monotonic(), details.timeout
         call = continuation(details, request)
         for pause in RETRY_SECONDS:
-            if not call.done() or call.code() not in RETRIED:  # waiting for a future would block its caller
+            if not call.done() or not _was_lost(call):  # waiting for a future would block its caller
                 break
             elapsed = time.monotonic() + pause - began
             if elapsed >= min(REQUEST_ID_SECONDS, timeout or REQUEST_ID_SECONDS):
