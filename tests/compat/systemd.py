@@ -81,6 +81,7 @@ def check_units(host, answers):
         host("systemctl kill -s KILL covey-gateway")
         wait_until(answers, 60, "the next gateway")
     assert host("systemctl is-enabled covey covey-gateway covey-shutdown").stdout.split() == ["enabled"] * 3
+    assert "remote-fs.target" in host("systemctl show -P After covey").stdout.split()  # disks may be on NFS or iSCSI
     host("systemctl stop covey")
     assert not answers()
     host("systemctl start covey.socket covey-gateway.socket")
