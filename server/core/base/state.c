@@ -344,7 +344,7 @@ int state_open_database(struct daemon *daemon, struct error *err)
         .dir = dir,
         .id = daemon_id(daemon),
         .alone = !daemon_clustered(daemon),
-        .never_recovered = state_own_epoch(daemon) == 1,
+        .never_recovered = daemon_clustered(daemon) && state_own_epoch(daemon) == 1,
         .callbacks = {.ud = daemon, .status = on_status, .leads = on_leads, .told = on_told, .settled = on_settled, .applied = on_applied, .digest = on_digest, .send = transport__send, .queued = transport__queued,
                       .lost = on_lost, .full = on_full},
     };
