@@ -328,6 +328,9 @@ static void images(void **state)
     expect(run_input(NULL, "cd $T && $C -q image export abc && cat image.tar.xz"), 0, "bytes", "");
     expect(run_input(NULL, "cd $T && rm -f x.tar.xz; $C image export short x; ls x*"), 2, "", NULL);
     expect_in(run_input(NULL, "$C image export evil"), 1, "", "invalid file name");
+    /* The target must not be left waiting for the rest. */
+    fake_set("GetImage", 0, "{\"fingerprint\":\"broken\",\"size\":5}");
+    expect_in(run_input(NULL, "timeout 60 $C image copy broken local: --target-project other --mode relay"), 1, "", "The image cannot be read");
 }
 
 /* What stands at a name that the user gives is written into, unless it is a plain file; half a file does not stay. */

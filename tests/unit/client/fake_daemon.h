@@ -256,6 +256,8 @@ static int fake_export(struct rpc_call *call, const ProtobufCMessage *request, P
     part.n_files = 1;
     part.files = files;
     int status = rpc_send(call, &part.base, err);
+    if (strcmp(codec_get_string(request, "fingerprint"), "broken") == 0)
+        return error_set(err, STATUS_INTERNAL, "The image cannot be read");
     Covey__V1__ExportImageResponse data = COVEY__V1__EXPORT_IMAGE_RESPONSE__INIT;
     data.data.data = (uint8_t *)"bytes";
     data.data.len = strcmp(codec_get_string(request, "fingerprint"), "short") == 0 ? 3 : 5;

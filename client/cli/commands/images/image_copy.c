@@ -183,7 +183,8 @@ static int copy_relay(struct cli *cli, struct covey_client *from, struct covey_c
     json_object_set_new(header, "project", json_string(cli_project(cli, to)));
     json_object_set(header, "fingerprint", json_object_get(image, "fingerprint"));
     json_object_set(header, "properties", json_object_get(image, "properties"));
-    while (status == STATUS_OK && (status = client_stream_receive(source, &message, &sending)) == STATUS_OK) {
+    int received = STATUS_OK;
+    while (status == STATUS_OK && (received = client_stream_receive(source, &message, &sending)) == STATUS_OK) {
         const Covey__V1__ExportImageResponse *part = (const Covey__V1__ExportImageResponse *)message;
         status = relay_part(target, part, &header, &sending);
         done += (int64_t)part->data.len;
@@ -191,7 +192,7 @@ static int copy_relay(struct cli *cli, struct covey_client *from, struct covey_c
     }
     cli_progress_end(&progress);
     json_decref(header);
-    if (status == STATUS_OUT_OF_RANGE && (status = client_stream_status(source, &sending)) != STATUS_OK) {
+    if (received != STATUS_OK && (status = client_stream_status(source, &sending)) != STATUS_OK) {
         rpc_cancel(target->call); /* the other server would wait for the rest */
     }
     covey_stream_free(source);
