@@ -16,7 +16,7 @@ def follow(channel: grpc.Channel, position: int) -> Iterator[Any]:
                 position = event.number
                 yield event.lifecycle
         except grpc.RpcError as error:
-            if error.code() != grpc.StatusCode.UNAVAILABLE:
+            if error.code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED):
                 raise
         time.sleep(1)
 

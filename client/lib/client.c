@@ -275,6 +275,8 @@ static int call_message(struct covey_client *client, const struct method *method
             break;
         }
         status = rpc_unary(client->channel, method->service, method->name, request, response, arena, &rpc, &why);
+        if (method->write && status == STATUS_CANCELLED && why.cause == CAUSE_UNSAID)
+            status = why.code = STATUS_UNKNOWN; /* it may have been carried out */
         status = client_map_status(status, &why);
         retry = first && authorization.value != NULL && status == STATUS_UNAUTHENTICATED;
         if (status != STATUS_OK && !retry) {

@@ -51,7 +51,7 @@ int client_stream_receive(struct covey_stream *stream, ProtobufCMessage **messag
 {
     *message = NULL;
     arena_clear(&stream->arena);
-    const int status = rpc_recv(stream->call, message, &stream->arena, err);
+    const int status = client_map_status(rpc_recv(stream->call, message, &stream->arena, err), err);
     if (status == STATUS_OK)
         client_warnings_read_response(*message);
     return status;

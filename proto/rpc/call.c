@@ -418,8 +418,8 @@ int rpc_half_close(struct rpc_call *call)
     return STATUS_OK;
 }
 
-/* A daemon that stopped has dropped a call on which this one depended. The client has not cancelled anything, and may
- * try again as after a broken connection. */
+/* A daemon that stopped has dropped a call on which this one depended. The client has not cancelled anything. A
+ * unary write may have been carried out; other calls end as after a broken connection. */
 static bool was_dropped(const struct rpc_call *call, int status, const struct error *err)
 {
     return status == STATUS_CANCELLED && err != NULL && err->cause == CAUSE_UNSAID && call->method != NULL &&
@@ -428,12 +428,13 @@ static bool was_dropped(const struct rpc_call *call, int status, const struct er
 
 void server__finish_raw(struct rpc_call *call, grpc_byte_buffer *buffer, int status, const struct error *err)
 {
-    struct error unavailable;
+    struct error dropped;
     covey_assert(call->is_server);
     if (was_dropped(call, status, err)) {
-        unavailable = *err;
-        status = unavailable.code = STATUS_UNAVAILABLE;
-        err = &unavailable;
+        const bool is_unary = !call->method->client_streaming && !call->method->server_streaming;
+        dropped = *err;
+        status = dropped.code = call->method->write && is_unary ? STATUS_UNKNOWN : STATUS_UNAVAILABLE;
+        err = &dropped;
     }
     if (call_stats__record(call, status))
         call_observer__finished(call, status, buffer);

@@ -51,8 +51,8 @@ static int stop_for_change(struct cli *cli, struct covey_client *client, const j
     if (*json_text(json_object_get(instance, "config"), "volatile.container.oci") != '\0' &&
         str_eq(json_text(instance, "status"), "Running")) {
         const int status = cli_change_and_wait(cli, client, name, "stop", APPLICATION_STOP_SECONDS, false, err);
-        if (status == STATUS_OK || status == STATUS_CANCELLED) {
-            return status;
+        if (status == STATUS_OK || status == STATUS_CANCELLED || status == STATUS_UNAVAILABLE || status == STATUS_UNKNOWN) {
+            return status; /* without an answer, the application may still be saving its data */
         }
         *err = (struct error)ERROR_INIT;
     }

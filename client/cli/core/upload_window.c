@@ -13,7 +13,7 @@ static int finish_oldest(struct upload_window *window, struct error *result)
     if (oldest.label != NULL) {
         cli_progress(window->cli, &progress, oldest.label, 1, 1); /* all of it has been sent */
     }
-    const int status = rpc_status(oldest.call, result);
+    const int status = client_map_status(rpc_status(oldest.call, result), result);
     cli_progress_end(&progress);
     rpc_call_unref(oldest.call);
     free(oldest.label);

@@ -49,7 +49,8 @@ func follow(ctx context.Context, events covey.EventsClient, position uint64, han
 				}
 			}
 		}
-		if err != io.EOF && status.Code(err) != codes.Unavailable {
+		isLost := status.Code(err) == codes.Unavailable || status.Code(err) == codes.Canceled && ctx.Err() == nil
+		if err != io.EOF && !isLost {
 			log.Fatal(err)
 		}
 		time.Sleep(time.Second)

@@ -21,7 +21,7 @@ async function* follow(position) {
           if (event.lifecycle) yield event.lifecycle;
         }
       } catch (error) {
-        if (ConnectError.from(error).code !== Code.Unavailable) throw error;
+        if (![Code.Unavailable, Code.Canceled].includes(ConnectError.from(error).code)) throw error;
       }
     }
   } finally {

@@ -18,6 +18,8 @@ static void calls(void **state)
     assert_null(reply);
     fake_set("GetProfile", STATUS_CANCELLED, "CANCELLED"); /* as gRPC ends the calls of a server that stops */
     assert_int_equal(covey_call(client, "Profiles/GetProfile", "{}", &reply, NULL, &err), COVEY_UNAVAILABLE);
+    fake_set("DeleteProfile", STATUS_CANCELLED, "CANCELLED");
+    assert_int_equal(covey_call(client, "Profiles/DeleteProfile", "{}", &reply, NULL, &err), COVEY_UNKNOWN);
     fake_set("GetProfile", STATUS_CANCELLED, "A user has cancelled the operation");
     assert_int_equal(covey_call(client, "Profiles/GetProfile", "{}", &reply, NULL, &err), COVEY_CANCELLED);
     assert_int_equal(covey_call(client, "Profiles/Nothing", "{}", &reply, NULL, &err), COVEY_NOT_FOUND);
