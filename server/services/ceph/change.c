@@ -539,6 +539,23 @@ static int revoke_keys(struct change *change, const char *host, struct error *er
     return is_up ? fail_metadata_server(server, err) : STATUS_OK;
 }
 
+/* The removal renumbers the other monitors, and `ceph` may then hang although its command has taken effect. After a
+ * failure, Ceph's list of monitors therefore decides. */
+static int remove_monitor(struct change *change, const struct ceph_monitor *monitor, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    struct ceph_state after = {0};
+    if (CEPH_COMMAND(&why, "mon", "rm", monitor->name) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (ceph_state_read_daemons(CEPH_COMMAND_MS, &change->arena, &after, ERROR_IGNORED) == STATUS_OK &&
+        ceph_state_find_monitor(&after, monitor->member) == NULL) {
+        return STATUS_OK;
+    }
+    *err = why;
+    return error_prefix(err, "Ceph has not confirmed the removal of the monitor %s", monitor->name);
+}
+
 /* Removes what Ceph has under the host's names. Its keys can outlast its monitor, which the administrator may have
  * removed, or a new monitor with the same address may have replaced. */
 static int forget_host(struct change *change, struct error *err)
@@ -562,7 +579,7 @@ static int forget_host(struct change *change, struct error *err)
     if (revoke_keys(change, monitor->name, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return CEPH_COMMAND(err, "mon", "rm", monitor->name);
+    return remove_monitor(change, monitor, err);
 }
 
 static int remove_host(struct change *change, struct error *err)

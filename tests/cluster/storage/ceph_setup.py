@@ -1,4 +1,5 @@
 """The Ceph that covey sets up. One cluster goes through all steps, because forming it is the dearest of them."""
+import contextlib
 import functools
 import json
 import re
@@ -262,13 +263,29 @@ def monitors(member):
     return sorted(one["member"] for one in shown)
 
 
+@contextlib.contextmanager
+def failing_monitor_removal(lab, takes_effect):
+    """`ceph mon rm` fails on every host, before or after Ceph has executed the command."""
+    wrappers = [host.root / "usr/local/sbin/ceph" for host in lab]
+    effect = '/usr/bin/ceph "$@"' if takes_effect else ""
+    for wrapper in wrappers:
+        draft = wrapper.with_suffix(".new")
+        draft.write_text(f'#!/bin/sh\n[ "$1 $2" = "mon rm" ] || exec /usr/bin/ceph "$@"\n{effect}\nexit 1\n')
+        draft.chmod(0o755)
+        draft.rename(wrapper)
+    yield
+    for wrapper in wrappers:
+        wrapper.unlink()
+
+
 def host_is_added_and_a_live_one_removed(lab):
     new = lab.add()
     lab.form_with_ceph([new], storage={})
     assert len(osds(new, new)) == 1 and monitors(new) == ["node1", "node2", "node3"]
     lab[1].covey("cluster", "rename", "node3", "renamed")
     lab[3].name = "renamed"
-    assert "Start a monitor and a manager on node4" in change(lab[1], "remove-host", "renamed", "--yes")
+    with failing_monitor_removal(lab, takes_effect=True):
+        assert "Start a monitor and a manager on node4" in change(lab[1], "remove-host", "renamed", "--yes")
     assert osds(new, lab[3]) == [] and monitors(lab[2]) == ["node1", "node2", "node4"]
     assert not list(lab[3].path("/var/lib/ceph").glob("*/ceph-*"))
     assert "ceph-" not in lab[3].systemctl("list-units", "--type=service", "--state=running").stdout
@@ -289,6 +306,8 @@ def dead_host_is_replaced(lab):
     assert run_inside(lab[1], "c2", "cat /last") == "synced\n"
     lab[1].covey("delete", "c2", "--force")
     name = re.search(r"covey ceph remove-host ([\w-]+)", current_doctor(lab)).group(1)
+    with failing_monitor_removal(lab, takes_effect=False):
+        is_refused(lab[1], "has not confirmed the removal of the monitor", "ceph", "remove-host", name, "--yes")
     change(lab[1], "remove-host", name, "--yes")
     assert "cannot survive the loss of a host" in current_doctor(lab)
     write_and_check(lab)
