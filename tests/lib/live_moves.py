@@ -30,6 +30,13 @@ def _guest_ticks(pid):
     return ticks
 
 
+def _start_time(pid):
+    """In clock ticks since the boot, or 0 if the process has exited."""
+    with contextlib.suppress(OSError), open(f"/proc/{pid}/stat", encoding="utf-8") as file:
+        return int(file.read().rpartition(")")[2].split()[19])
+    return 0
+
+
 @contextlib.contextmanager
 def never_twice(cluster, name):
     """Fails if a QEMU executes the guest after a later one has begun to."""
@@ -38,7 +45,7 @@ def never_twice(cluster, name):
     def observe():
         while not ended.wait(0.1):
             pids = [pid for member in cluster if (pid := qemu_pid(member, name))]
-            order.extend(pid for pid in pids if pid not in order)
+            order.extend(sorted(set(pids) - set(order), key=_start_time))  # one sample can find source and target
             later_runs = False
             for pid in reversed(order):
                 ticks[pid] = max(ticks.get(pid, 0), _guest_ticks(pid) if pid in pids else 0)
