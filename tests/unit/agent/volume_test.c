@@ -925,6 +925,33 @@ static void test_release(void **state)
     OK(world_call("DeleteVolume", &one->base, NULL));
 }
 
+/* A fenced member cannot unmap a device while a process uses its file system. The next mount needs a new device. */
+static void test_fenced_device(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_of(driver);
+    Volume *one = volume(pool, CUSTOM, "fenced");
+    OK(world_call("CreateVolume", &one->base, NULL));
+    write_text(one, "a", "before");
+    const int user = open(file_of(one, "a"), O_RDONLY | O_CLOEXEC);
+    assert_int_equal(syncfs(user), 0);
+    shell(arena_printf(
+        &w.arena,
+        "set -e; pool=%s root=%s; image=$pool/$(rbd image-meta get $pool/covey-volumes custom/fenced | cut -d' ' -f1);"
+        " number=$(findmnt -nvo SOURCE $root | tr -dc 0-9); umount --lazy $root;"
+        " ceph osd blocklist add $(cat /sys/bus/rbd/devices/$number/client_addr);"
+        " rbd lock rm $image $(rbd lock ls $image | grep covey- | (read locker id rest; echo $id $locker));"
+        " other=$(rbd device map -o noshare $image); mount $other $root; printf after >$root/rootfs/a;"
+        " umount $root; rbd device unmap $other",
+        pool->name, file_of(one, "")));
+    FAILS(STATUS_FAILED_PRECONDITION, "outdated device", world_call("GetVolumeUsage", &one->base, NULL));
+    close(user);
+    OK(world_call("GetVolumeUsage", &one->base, NULL));
+    has_text(one, "a", "after");
+    OK(world_call("DeleteVolume", &one->base, NULL));
+}
+
 /* An operation that fails in a full pool leaves nothing behind. */
 static void finds_no_room(int status, Volume *made)
 {
@@ -1325,6 +1352,7 @@ int main(int argc, char **argv)
         ON(test_slow_mount, 2, "lvm"),
         ON(test_slow_mount, 3, "zfs"),
         ON(test_release, 4, "ceph"),
+        ON(test_fenced_device, 4, "ceph"),
         ON(test_full, 1, "btrfs"),
         ON(test_full, 3, "zfs"),
         cmocka_unit_test(test_reason_of_tool),

@@ -173,10 +173,9 @@ static int add_lock(const struct ceph_image *image, const char *id, struct error
     return RBD(image, NULL, err, "lock", "add", image->path, id);
 }
 
-static int lock_image(const struct ceph_image *image, const char *id, bool fresh, struct error *err)
+/* Sets *held if this member has the image's lock. Fails if a member that is not fenced has the lock instead. */
+static int check_lock(const struct ceph_image *image, const char *id, bool *held, struct error *err)
 {
-    if (fresh)
-        return add_lock(image, id, err);
     json_t *locks = QUERY(image, "rbd", err, "lock", "ls", image->path), *first = json_array_get(locks, 0);
     const char *holder = json_string_value(json_object_get(first, "id"));
     bool broken = false;
@@ -185,13 +184,12 @@ static int lock_image(const struct ceph_image *image, const char *id, bool fresh
         return (int)err->code;
     }
     holder = broken ? NULL : holder;
-    int status = !locks    ? (int)err->code
-                 : !holder ? add_lock(image, id, err)
-                 : str_eq(holder, id)
-                     ? STATUS_OK
-                     : error_set(err, STATUS_FAILED_PRECONDITION,
-                                 "Another member is using the volume: image %s is locked by %s from %s", image->path,
-                                 holder, json_string_value(json_object_get(first, "address")));
+    *held = holder && str_eq(holder, id);
+    int status = locks ? STATUS_OK : (int)err->code;
+    if (holder && !*held)
+        status = error_set(err, STATUS_FAILED_PRECONDITION,
+                           "Another member is using the volume: image %s is locked by %s from %s", image->path, holder,
+                           json_string_value(json_object_get(first, "address")));
     json_decref(locks);
     return status;
 }
@@ -259,11 +257,49 @@ static int map_device(const struct ceph_image *image, char **device, struct erro
     return status;
 }
 
+bool ceph__device_is_mounted(const char *device)
+{
+    return RUN(NULL, ERROR_IGNORED, "findmnt", "--noheadings", "--source", device) == STATUS_OK;
+}
+
+int ceph__unmap_device(const struct ceph_image *image, const char *device, struct error *err)
+{
+    return RBD(image, NULL, err, "device", "unmap", "--device-type", device_type(), device);
+}
+
+static int unmap_unless_mounted(const struct ceph_image *image, const char *device, struct error *err)
+{
+    char *found = NULL;
+    int status = device ? STATUS_OK : find_device(image, &found, err);
+    device = device ? device : found;
+    if (!status && device && ceph__device_is_mounted(device))
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "The device %s of image %s is still mounted on this member",
+                           device, image->path);
+    if (!status && device)
+        status = ceph__unmap_device(image, device, err);
+    free(found);
+    return status;
+}
+
+/* Sets *device if the image is already mapped under this member's lock. A device that has outlasted its lock is never
+ * reused: Ceph may have blocklisted its client, and its cache lacks the writes of other members. */
+static int lock_existing(const struct ceph_image *image, const char *id, char **device, struct error *err)
+{
+    bool held = false;
+    if (check_lock(image, id, &held, err))
+        return (int)err->code;
+    if (held)
+        return find_device(image, device, err);
+    if (unmap_unless_mounted(image, NULL, err))
+        return error_prefix(err, "Failed to remove this member's outdated device of image %s", image->path);
+    return add_lock(image, id, err);
+}
+
 static int map_locked(const struct host *host, const struct ceph_image *image, bool fresh, char **device,
                       struct error *err)
 {
     char id[CEPH_NAME_BYTES];
-    if (ceph__host(host, id, err) || lock_image(image, id, fresh, err) || (!fresh && find_device(image, device, err)))
+    if (ceph__host(host, id, err) || (fresh ? add_lock(image, id, err) : lock_existing(image, id, device, err)))
         return (int)err->code;
     if ((*device || !map_device(image, device, err)) && !ceph__record_client(image, id, *device, err) &&
         !ceph__check_unfenced(image, id, err))
@@ -293,30 +329,6 @@ int ceph__record_mapping(const struct ceph_image *image, const char *owner, stru
     path_lock__release(&own);
     free(device);
     return failed ? (int)err->code : STATUS_OK;
-}
-
-bool ceph__device_is_mounted(const char *device)
-{
-    return RUN(NULL, ERROR_IGNORED, "findmnt", "--noheadings", "--source", device) == STATUS_OK;
-}
-
-int ceph__unmap_device(const struct ceph_image *image, const char *device, struct error *err)
-{
-    return RBD(image, NULL, err, "device", "unmap", "--device-type", device_type(), device);
-}
-
-static int unmap_unless_mounted(const struct ceph_image *image, const char *device, struct error *err)
-{
-    char *found = NULL;
-    int status = device ? STATUS_OK : find_device(image, &found, err);
-    device = device ? device : found;
-    if (!status && device && ceph__device_is_mounted(device))
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "The device %s of image %s is still mounted on this member",
-                           device, image->path);
-    if (!status && device)
-        status = ceph__unmap_device(image, device, err);
-    free(found);
-    return status;
 }
 
 int ceph__unmap(const struct host *host, const struct ceph_image *image, const char *device, const char *owner,
