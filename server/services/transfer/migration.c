@@ -236,13 +236,15 @@ static MigrationSession *new_sending_session(const struct transfer *transfer, co
 {
     struct migration_peer peer = {.url = target->operation, .certificate = target->certificate};
     settings_from_map(&peer.secrets, target->websockets, target->n_websockets, op_arena(transfer->op));
-    return new_session(transfer->op, transfer->from, &peer);
+    MigrationSession *session = new_session(transfer->op, transfer->from, &peer);
+    session->sends = true;
+    return session;
 }
 
 int migration_await_receiver(struct transfer *transfer, const Covey__V1__MigrationTarget *target, struct error *err)
 {
-    MigrationSession *session = new_sending_session(transfer, target);
-    session->sends = transfer->peer_waits = true;
+    const MigrationSession *session = new_sending_session(transfer, target);
+    transfer->peer_waits = true;
     return agent_open_migration(to_agent_as_leader(transfer->from, op_arena(transfer->op), OPEN_MS), session, NULL,
                                 err);
 }
@@ -279,7 +281,6 @@ int migration_send(const struct transfer *transfer, const Covey__V1__MigrationTa
     struct arena *arena = op_arena(transfer->op);
     Covey__Internal__V1__SendMigrationRequest request = COVEY__INTERNAL__V1__SEND_MIGRATION_REQUEST__INIT;
     request.session = new_sending_session(transfer, target);
-    request.session->sends = transfer->peer_waits;
     request.custom = custom;
     request.volume = transfer->volume.source;
     request.settings = settings_of(&transfer->volume, arena);

@@ -37,9 +37,11 @@ void transfer_add_offered(struct transfer *transfer);
 
 /* ---- sending: the transfer has a member as its source, and no destination. These block. ---- */
 
-/* Waits for the other server without sending anything. Optional: migration_send() also connects. */
+/* Waits for the other server without sending anything. Claim the source only afterwards: a client abandons the
+ * operation when the receiver refuses the copy, and a receiver waits only seconds for its connection. If
+ * migration_send() does not follow, call migration_cancel(). */
 int migration_await_receiver(struct transfer *transfer, const Covey__V1__MigrationTarget *target, struct error *err);
-/* Sends the volume and its snapshots. */
+/* Sends the volume and its snapshots to that receiver. */
 int migration_send(const struct transfer *transfer, const Covey__V1__MigrationTarget *target, bool custom,
                    struct error *err);
 

@@ -86,10 +86,12 @@ static int send_volume(struct sending *in, struct error *err)
         }
         return (int)err->code;
     }
+    const uint64_t connected = in->transfer.from;
     AUTO(job_end) struct job *job = NULL;
     /* The job before may have changed the volume. */
     if (job_begin_one(JOB_VOLUME_COPY, in->volume->id, JOB_WAIT_USER, &job, err) != STATUS_OK ||
         daemon_read(the_daemon, DB_LINEARIZABLE, read_offered, in, NULL, err) != STATUS_OK) {
+        migration_cancel(connected, op_uuid(in->transfer.op));
         return (int)err->code;
     }
     return migration_send(&in->transfer, in->request->push, true, err);

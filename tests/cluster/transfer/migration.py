@@ -248,4 +248,42 @@ def between_servers():
     assert read(one, "back", "/root/text") == "first" and snapshots(one, "back") == ["s1", "s2"]
 
 
+@test(120)
+def unused_offer_claims_nothing():
+    """Until a receiver connects, the source can be copied, moved and deleted. A late receiver gets an error."""
+    one, other, alone = Cluster(3, formed=False)
+    one.bootstrap()
+    other.join(one)
+    alone.bootstrap()
+    add_remotes(one, {"here": one, "there": alone})
+    one.lxc("init", "--empty", "c1", "--target", one.name)
+    write(one, "c1", "/text", "first")
+    certificate = one.rest.get("/1.0")["environment"]["certificate"]
+
+    def new_offer():
+        return one.rest.post("/1.0/instances/c1", {"migration": True}, wait=False)
+
+    def error_of_late_pull(offer):
+        url = f"/1.0/operations/{offer['id']}"
+        source = {"type": "migration", "mode": "pull", "operation": f"https://{one.core_address}{url}",
+                  "secrets": offer["metadata"], "certificate": certificate}
+        pull = alone.rest.post("/1.0/instances", {"name": "late", "source": source}, wait=False)
+        wait_until(lambda: alone.rest.get(f"/1.0/operations/{pull['id']}")["status"] == "Failure", 30, "the refusal")
+        assert alone.rest.get("/1.0/instances") == ["/1.0/instances/c1"]
+        return wait_until(lambda: one.rest.get(url)["err"], 30, "the end of the offer")
+
+    new_offer()  # lxc leaves one behind when the receiver refuses a copy
+    one.lxc("copy", "here:c1", "there:c1")
+    assert read(alone, "c1", "/text") == "first"
+
+    offer = new_offer()
+    one.lxc("move", "c1", "--target", other.name)
+    assert "moved to another member" in error_of_late_pull(offer)
+    assert read(one, "c1", "/text") == "first"
+
+    offer = new_offer()
+    one.lxc("delete", "c1")
+    assert "not found" in error_of_late_pull(offer)
+
+
 main()

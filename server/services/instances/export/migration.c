@@ -29,32 +29,46 @@ static int read_volume_settings(struct sql *sql, void *ud, struct error *err)
                                 &transfer->volume.config, &transfer->volume.description, err);
 }
 
+static int claim_and_send(struct sending *in, const Covey__V1__RenameInstanceRequest *request, struct error *err)
+{
+    struct arena *arena = op_arena(in->transfer.op);
+    Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
+    source.source = request->old_name;
+    source.instance_only = request->instance_only || request->container_only;
+    struct job_request claims = {.wait = JOB_WAIT_USER};
+    AUTO(job_end) struct job *job = NULL;
+    if (copy_source_add_claim(&claims, JOB_SEND, request->project, &source, arena, err) != STATUS_OK ||
+        job_begin(&claims, &job, err) != STATUS_OK ||
+        copy_source_open(&in->transfer, request->project, &source, job, &in->from, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in->transfer.from != op_member(in->transfer.op)) {
+        return error_set(err, STATUS_ABORTED, "The instance has moved to another member: start the migration again");
+    }
+    for (size_t i = 0; i < in->from.other_count; i++) {
+        transfer_add_snapshot(&in->transfer, root_transfer_snapshot(&in->from.others[i], in->from.spec, arena));
+    }
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_volume_settings, in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return migration_send(&in->transfer, request->push, false, err);
+}
+
 static int send_run(struct op *op, struct error *err)
 {
     struct sending in = {0};
-    Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
     const Covey__V1__RenameInstanceRequest *request =
         (const Covey__V1__RenameInstanceRequest *)op_request(op, &covey__v1__rename_instance_request__descriptor, err);
-    if (request == NULL) {
-        return (int)err->code;
-    }
-    source.source = request->old_name;
-    source.instance_only = request->instance_only || request->container_only;
     transfer_init(&in.transfer, op);
-    struct job_request claims = {.wait = JOB_WAIT_USER};
-    AUTO(job_end) struct job *job = NULL;
-    if (copy_source_add_claim(&claims, JOB_SEND, request->project, &source, op_arena(op), err) != STATUS_OK ||
-        job_begin(&claims, &job, err) != STATUS_OK ||
-        copy_source_open(&in.transfer, request->project, &source, job, &in.from, err) != STATUS_OK) {
+    in.transfer.from = op_member(op);
+    if (request == NULL || migration_await_receiver(&in.transfer, request->push, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < in.from.other_count; i++) {
-        transfer_add_snapshot(&in.transfer, root_transfer_snapshot(&in.from.others[i], in.from.spec, op_arena(op)));
+    const int status = claim_and_send(&in, request, err);
+    if (status != STATUS_OK) {
+        migration_cancel(op_member(op), op_uuid(op));
     }
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_volume_settings, &in, NULL, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return migration_send(&in.transfer, request->push, false, err);
+    return status;
 }
 
 static const struct op_kind send_kind = {
