@@ -244,7 +244,6 @@ static MigrationSession *new_sending_session(const struct transfer *transfer, co
 int migration_await_receiver(struct transfer *transfer, const Covey__V1__MigrationTarget *target, struct error *err)
 {
     const MigrationSession *session = new_sending_session(transfer, target);
-    transfer->peer_waits = true;
     return agent_open_migration(to_agent_as_leader(transfer->from, op_arena(transfer->op), OPEN_MS), session, NULL,
                                 err);
 }
