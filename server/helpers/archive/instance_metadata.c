@@ -17,6 +17,9 @@
 enum { TEMPLATE_FILES_MAX = 1000, FILE_NAME_BYTES_MAX = 255 };
 #define DESCRIPTION "metadata.yaml"
 #define TEMPLATES "templates"
+/* A file while it is being written. A crash can leave the draft behind, so it has the name of a marker file, which
+ * exports and images omit. The next write removes it. */
+#define DRAFT "/" VOLUME_MARKS "draft"
 
 int helper__query_volume(const json_t *in, helper_query work, void *ud, json_t *out, struct error *err)
 {
@@ -40,27 +43,39 @@ static int read_regular(const char *path, size_t max, struct buf *out, struct er
     return helper__read_small(file, path, max, out, err);
 }
 
-/* Replaces the file atomically. */
+/* Serializes changes until the returned descriptor is closed. Returns -1 on failure. */
+static int lock_metadata(struct error *err)
+{
+    const int lock = open("/", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (lock >= 0 && flock(lock, LOCK_EX) == 0) {
+        return lock;
+    }
+    error_errno(err, errno, "Failed to lock the metadata");
+    if (lock >= 0) {
+        close(lock);
+    }
+    return -1;
+}
+
+/* Replaces the file atomically. The caller holds lock_metadata(). */
 static int write_atomically(const char *path, const void *data, size_t len, struct error *err)
 {
-    char *half = xasprintf("%s" FILE_HALF_SUFFIX, path);
-    unlink(half); /* a killed attempt may have left a file of any type */
-    int file = open(half, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0644);
+    unlink(DRAFT); /* a killed attempt may have left one */
+    int file = open(DRAFT, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0644);
     bool ok = file >= 0;
     for (size_t done = 0; ok && done < len;) {
         ssize_t n = write(file, (const char *)data + done, len - done);
         ok = n >= 0 || errno == EINTR;
         done += n > 0 ? (size_t)n : 0;
     }
-    ok = ok && fsync(file) == 0 && rename(half, path) == 0;
+    ok = ok && fsync(file) == 0 && rename(DRAFT, path) == 0;
     int status = ok ? file_sync_parent(path, err) : error_errno(err, errno, "Failed to write %.200s", path);
     if (file >= 0) {
         close(file);
     }
     if (!ok) {
-        unlink(half);
+        unlink(DRAFT);
     }
-    free(half);
     return status;
 }
 
@@ -138,12 +153,11 @@ static int write_description(void *ud, json_t *out, struct error *err)
     char etag[65];
     struct buf yaml = {0};
     json_t *present = NULL, *merged = NULL, *checked = NULL;
-    int lock = open(".", O_RDONLY | O_DIRECTORY | O_CLOEXEC); /* serializes changes */
-    int status =
-        lock < 0 || flock(lock, LOCK_EX) < 0 ? error_errno(err, errno, "Failed to lock the metadata") : STATUS_OK;
-    if (status == STATUS_OK) {
-        status = helper__read_description(&present, err);
+    const int lock = lock_metadata(err);
+    if (lock < 0) {
+        return (int)err->code;
     }
+    int status = helper__read_description(&present, err);
     if (status == STATUS_OK) {
         make_etag(present, etag);
         if (!str_empty(if_match) && !str_eq(if_match, etag)) {
@@ -161,9 +175,7 @@ static int write_description(void *ud, json_t *out, struct error *err)
     if (status == STATUS_OK) {
         status = write_atomically(DESCRIPTION, yaml.data, yaml.len, err);
     }
-    if (lock >= 0) {
-        close(lock);
-    }
+    close(lock);
     buf_free(&yaml);
     json_decref(present);
     json_decref(merged);
@@ -186,8 +198,8 @@ static int enter_templates(struct error *err)
 
 static int check_name(const char *name, struct error *err)
 {
-    bool good = !str_empty(name) && strlen(name) <= FILE_NAME_BYTES_MAX - strlen(FILE_HALF_SUFFIX) &&
-                !strchr(name, '/') && !str_eq(name, ".") && !str_eq(name, "..") && str_plain(name);
+    bool good = !str_empty(name) && strlen(name) <= FILE_NAME_BYTES_MAX && !strchr(name, '/') && !str_eq(name, ".") &&
+                !str_eq(name, "..") && str_plain(name);
     return good ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid template filename: \"%.100s\"", name);
 }
 
@@ -253,6 +265,10 @@ static int read_template(void *ud, json_t *out, struct error *err)
 static int write_template(void *ud, json_t *out, struct error *err)
 {
     const json_t *in = ud;
+    const int lock = lock_metadata(err);
+    if (lock < 0) {
+        return (int)err->code;
+    }
     size_t len = 0;
     uint8_t *data = base64_decode(helper__text(in, "data"), &len);
     int status = data ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "The template's data is not base64");
@@ -263,12 +279,16 @@ static int write_template(void *ud, json_t *out, struct error *err)
         status = error_errno(err, errno, "Failed to create the templates directory");
     }
     if (status == STATUS_OK) {
+        status = file_sync_parent(TEMPLATES, err);
+    }
+    if (status == STATUS_OK) {
         status = enter_templates(err);
     }
     if (status == STATUS_OK) {
         status = write_atomically(helper__text(in, "name"), data, len, err);
     }
     free(data);
+    close(lock);
     return status;
 }
 

@@ -1,0 +1,69 @@
+"""Writing a template changes that template and nothing else."""
+import concurrent.futures
+import io
+import pathlib
+import tarfile
+
+from harness import Cluster, main, test, volumes_in
+
+INSTANCE = "/1.0/instances/c1"
+TEMPLATES = f"{INSTANCE}/metadata/templates"
+
+
+def write(member, name, data):
+    member.rest.post(f"{TEMPLATES}?path={name}", data, headers={"Content-Type": "application/octet-stream"})
+
+
+def read_all(member):
+    return {name: member.rest.request("GET", f"{TEMPLATES}?path={name}").body for name in member.rest.get(TEMPLATES)}
+
+
+def exported_names(member, backup):
+    member.rest.post(f"{INSTANCE}/backups", {"name": backup})
+    archive = member.rest.request("GET", f"{INSTANCE}/backups/{backup}/export").body
+    with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
+        return sorted(tar.getnames())
+
+
+def member_with_instance():
+    member = Cluster(1).members[0]
+    member.rest.post("/1.0/instances", {"name": "c1", "source": {"type": "none"}})
+    return member
+
+
+@test(60)
+def template_write_keeps_other_templates():
+    member = member_with_instance()
+    templates = {"motd.tmp": b"first", "instance.draft": b"second", "motd": b"third", "n" * 255: b"fourth"}
+    written = {}
+    for name, data in templates.items():
+        write(member, name, data)
+        written[name] = data
+        assert read_all(member) == written, read_all(member)
+
+
+@test(60)
+def template_writes_take_turns():
+    member = member_with_instance()
+    writes = [(name, name.encode() * 10_000) for name in "ab" * 20]
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda one: write(member, *one), writes))
+    assert read_all(member) == dict(writes)
+
+
+@test(60)
+def template_draft_of_a_crash_stays_hidden():
+    member = member_with_instance()
+    write(member, "motd", b"old")
+    before = exported_names(member, "before")
+    containers = f"{member.dir}/storage-pools/default/containers"
+    (volume,) = volumes_in(containers)
+    draft = pathlib.Path(containers, volume, "instance.draft")
+    draft.write_bytes(b"unfinished")
+    assert read_all(member) == {"motd": b"old"}
+    assert exported_names(member, "after") == before
+    write(member, "motd", b"new")
+    assert read_all(member) == {"motd": b"new"} and not draft.exists()
+
+
+main()
