@@ -14,7 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { TEMPLATE_FILES_MAX = 1000, FILE_NAME_BYTES_MAX = 255 };
+enum { TEMPLATE_FILES_MAX = 10000, FILE_NAME_BYTES_MAX = 255 };
 #define DESCRIPTION "metadata.yaml"
 #define TEMPLATES "templates"
 /* A file while it is being written. A crash can leave the draft behind, so it has the name of a marker file, which
@@ -210,7 +210,6 @@ static int by_name(const void *a, const void *b)
 
 static int list_templates(void *ud, json_t *out, struct error *err)
 {
-    char *names[TEMPLATE_FILES_MAX];
     size_t count = 0;
     json_t *list = json_array();
     json_object_set_new(out, "names", list);
@@ -225,7 +224,8 @@ static int list_templates(void *ud, json_t *out, struct error *err)
     if (!folder) {
         return error_errno(err, errno, "Failed to list the templates");
     }
-    for (struct dirent *entry; count < TEMPLATE_FILES_MAX && (entry = readdir(folder));) {
+    char **names = xcalloc(TEMPLATE_FILES_MAX + 1, sizeof *names);
+    for (struct dirent *entry; count <= TEMPLATE_FILES_MAX && (entry = readdir(folder));) {
         struct stat st;
         if (lstat(entry->d_name, &st) == 0 && S_ISREG(st.st_mode) && utf8_valid(entry->d_name, strlen(entry->d_name))) {
             names[count++] = xstrdup(entry->d_name);
@@ -236,6 +236,11 @@ static int list_templates(void *ud, json_t *out, struct error *err)
     for (size_t i = 0; i < count; i++) {
         json_array_append_new(list, json_string(names[i]));
         free(names[i]);
+    }
+    free(names);
+    if (count > TEMPLATE_FILES_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The instance has more than %d templates, too many to list",
+                         TEMPLATE_FILES_MAX);
     }
     return STATUS_OK;
 }
