@@ -123,8 +123,11 @@ def join_one(world, member, target, how, kill_after):
         world.unclear.append(member)
         return
     world.unclear.append(member)
+    killer = None
     if kill_after is not None:
-        threading.Timer(kill_after, member.kill).start()
+        world.note(f"kill {member.name} {kill_after:.2f} s after its join begins")
+        killer = threading.Timer(kill_after, member.kill)
+        killer.start()
     begin = time.monotonic()
     try:
         result = member.admin("init", "--preseed", stdin=json.dumps(document), check=False, seconds=JOIN_SECONDS)
@@ -137,6 +140,8 @@ def join_one(world, member, target, how, kill_after):
             world.refusals[("join", result.returncode, said[:230])] += 1
     except subprocess.TimeoutExpired:
         world.found(f"join of {member.name} through {target.name} by {how} does not end")
+    if killer is not None:
+        killer.join()  # otherwise, a fast join ends the round and the kill comes after the repair
 
 
 def joins(world):
