@@ -24,3 +24,6 @@ covey_unit_test(storage/request_ids covey_storage_sql)
 covey_unit_test(storage/gather covey_storage)
 covey_unit_test(storage/db covey_storage)
 covey_unit_test(storage/told covey_storage)
+covey_unit_test(storage/raft_start covey_storage)
+target_link_options(test_storage_raft_start PRIVATE
+  "LINKER:--wrap=raft_start,--wrap=raft_node_propose,--wrap=snapshot_pack")

@@ -94,6 +94,8 @@ static int raft_up(struct raft_node *node, int *rv, struct error *err)
         raft_shim_free(&node->shim);
         return rc;
     }
+    /* N30: libraft's own seed comes from the clocks. Two voters with one seed split the vote in every term. */
+    raft_seed(&node->raft, random_u32());
     raft_shim_configure(&node->shim);
     node->running = true;
     *rv = raft_start(&node->raft);

@@ -89,13 +89,14 @@ static void seed_send(void *ud, uint64_t peer, const Covey__Internal__V1__RaftFr
 /* Entries without effect until the node has taken its snapshot. */
 static int seed_run(struct seed *seed, struct raft_node *node, struct error *err)
 {
-    enum { SEED_STEPS_MAX = 200, SEED_STEP_MS = 100 };
+    enum { SEED_SECONDS_MAX = 300, SEED_STEP_MS = 100 };
+    const int64_t end_ms = time_mono_ms() + SEED_SECONDS_MAX * 1000;
     struct entry entry = {.kind = ENTRY_DIGEST, .time_ns = time_unix_ns(), .body = (const uint8_t *)""};
     struct buf data = {0};
     struct raft_node_status status = {0};
     unsigned proposed = 0;
     entry_encode(&entry, &data);
-    for (int step = 0; step < SEED_STEPS_MAX && status.snapshot_index == 0; step++) {
+    while (status.snapshot_index == 0 && time_mono_ms() < end_ms) {
         struct timespec deadline;
         time_deadline(&deadline, SEED_STEP_MS);
         pthread_mutex_lock(&seed->lock);
@@ -106,7 +107,7 @@ static int seed_run(struct seed *seed, struct raft_node *node, struct error *err
             raft_node_propose(node, data.data, data.len, seed);
         }
         pthread_mutex_lock(&seed->lock);
-        while ((propose ? seed->ended < proposed : !seed->leader) && pthread_cond_timedwait(&seed->changed, &seed->lock, &deadline) == 0)
+        while ((!seed->leader || seed->ended < proposed) && pthread_cond_timedwait(&seed->changed, &seed->lock, &deadline) == 0)
             ;
         if (propose) /* the snapshot is written on another thread */
             pthread_cond_timedwait(&seed->changed, &seed->lock, &deadline);
@@ -117,7 +118,7 @@ static int seed_run(struct seed *seed, struct raft_node *node, struct error *err
     buf_free(&data);
     bool done = status.snapshot_index > 0;
     raft_node_status_free(&status);
-    return done ? STATUS_OK : error_set(err, STATUS_INTERNAL, "The database was not written in time");
+    return done ? STATUS_OK : error_set(err, STATUS_INTERNAL, "The database was not written in time (%d s): check the disk and its free space", SEED_SECONDS_MAX);
 }
 
 /* The entries that led to the snapshot do not make its state: whoever has no copy must get the snapshot and never them. */
