@@ -154,7 +154,8 @@ static grpc_call *call_create(struct rpc_channel *channel, const struct method *
 }
 
 /* The text tells this end from one that the server made. */
-static void cancel(grpc_call *call) { grpc_call_cancel_with_status(call, GRPC_STATUS_CANCELLED, "the call was cancelled", NULL); }
+static const char own_cancellation[] = "the call was cancelled";
+static void cancel(grpc_call *call) { grpc_call_cancel_with_status(call, GRPC_STATUS_CANCELLED, own_cancellation, NULL); }
 
 static bool is_unresolved(const char *text)
 {
@@ -219,6 +220,8 @@ static void status_to_error(const struct rpc_channel *channel, grpc_status_code 
     }
     error_set(err, status > GRPC_STATUS_UNAUTHENTICATED ? STATUS_UNKNOWN : (enum status)status, "%.*s", len,
               (const char *)GRPC_SLICE_START_PTR(details));
+    if (err->code == STATUS_CANCELLED && !md_has(trailing, "covey-answered") && strstr(err->text, own_cancellation) != NULL)
+        error_set(err, STATUS_CANCELLED, "%s", own_cancellation); /* newer cores add words of their own */
     err->cause = cause_of(err->text, err->code);
     if (err->code == STATUS_CANCELLED && err->cause == CAUSE_UNSAID) /* a server drops calls when it stops */
         error_because(err, CAUSE_UNSAID, STATUS_CANCELLED, "%s stopped before it answered", channel->peer);
