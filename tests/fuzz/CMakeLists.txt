@@ -101,4 +101,5 @@ covey_fuzz_fake_host(host_records tool__run_for dir_make file_write_atomic ceph_
 covey_fuzz(client_input covey_cli)
 covey_fuzz_fake_host(client_input socket getaddrinfo getifaddrs if_nametoindex getpwuid stat statvfs unlink unlinkat
   rename fts_open posix_spawnp isatty poll dir_make file_write_atomic identity_load_or_create identity_load
-  client_server_certificate web_init rest_open rpc_open rpc_init client_connect_local rpc_unary)
+  client_server_certificate web_init rest_open rpc_open rpc_init client_connect_local rpc_unary mkostemp mkstemps
+  mkdtemp mkdirat)
