@@ -213,6 +213,9 @@ static void name_peer(const struct rpc_channel *channel, struct error *err)
 static void status_to_error(const struct rpc_channel *channel, grpc_status_code status, grpc_slice details, const grpc_metadata_array *trailing,
                             struct error *err)
 {
+    if (status == GRPC_STATUS_CANCELLED && !md_has(trailing, "covey-answered") &&
+        memmem(GRPC_SLICE_START_PTR(details), GRPC_SLICE_LENGTH(details), own_cancellation, strlen(own_cancellation)) != NULL)
+        details = grpc_slice_from_static_string(own_cancellation); /* newer cores add words of their own */
     int len = (int)GRPC_SLICE_LENGTH(details);
     if (status == GRPC_STATUS_OK) {
         *err = (struct error)ERROR_INIT;
@@ -220,8 +223,6 @@ static void status_to_error(const struct rpc_channel *channel, grpc_status_code 
     }
     error_set(err, status > GRPC_STATUS_UNAUTHENTICATED ? STATUS_UNKNOWN : (enum status)status, "%.*s", len,
               (const char *)GRPC_SLICE_START_PTR(details));
-    if (err->code == STATUS_CANCELLED && !md_has(trailing, "covey-answered") && strstr(err->text, own_cancellation) != NULL)
-        error_set(err, STATUS_CANCELLED, "%s", own_cancellation); /* newer cores add words of their own */
     err->cause = cause_of(err->text, err->code);
     if (err->code == STATUS_CANCELLED && err->cause == CAUSE_UNSAID) /* a server drops calls when it stops */
         error_because(err, CAUSE_UNSAID, STATUS_CANCELLED, "%s stopped before it answered", channel->peer);
