@@ -14,7 +14,7 @@
 #include <signal.h>
 
 enum {
-    COVEY_API_LEVEL = 8,  /* grows with every change of how members talk; docs/design/upgrade.md */
+    COVEY_API_LEVEL = 9,  /* grows with every change of how members talk; docs/design/upgrade.md */
     COVEY_API_HOLDER = 2, /* from this level on a member runs calls for what it holds (ROUTE_HOLDER) */
     COVEY_API_SERVING = 3, /* from this level on a member leaves volumes alone that hold another one's images or backups */
     COVEY_API_SHARING = 4, /* from this level on a member applies security.shifted and security.unmapped of volumes */
@@ -24,6 +24,7 @@ enum {
     COVEY_API_APPLICATIONS = 6, /* from this level on a member runs containers from OCI images */
     COVEY_API_0_3 = 7,          /* from this level on a member has the methods and fields that version 0.3 added */
     COVEY_API_0_4 = 8,          /* from this level on a member has the methods and fields that version 0.4 added */
+    COVEY_API_0_5 = 9,          /* from this level on a member has the methods and fields that version 0.5 added */
     COVEY_API_FLOOR =
         1, /* the oldest level that can serve beside this one: raised to the level of an incompatible change */
     LEADER_WAIT_MS = 10000, /* how long a call waits for a leader before it fails */
