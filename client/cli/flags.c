@@ -161,6 +161,7 @@ const struct flag flag_table[] = {
     {"backup-database", "database", 0, NULL, "Back up the cluster database"},
     {"backup-no-snapshots", "no-snapshots", 0, NULL, "Omit the snapshots"},
     {"backup-no-volumes", "no-volumes", 0, NULL, "Omit the custom volumes that an instance attaches"},
+    {"read-all", "read-all", 0, NULL, "Read all files, including those that appear to be unchanged"},
     {"backup-cluster", "cluster", 0, "id", "ID of the cluster that wrote the backups, or its beginning"},
     {"backup-before", "before", 0, "time", "Ignore the backups from this RFC 3339 time on"},
     {"recover-in-place", "in-place", 0, NULL, "Replace the instance and the volumes that exist"},

@@ -74,6 +74,13 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                               .fix = "Create new backups, and run \"covey warning ack {uuid}\".",
                               .severity = WARNING_HIGH,
                               .event = true},
+    [WARNING_SILENT_CHANGE] = {.check = "silent-change",
+                               .name = "Files have changed without a recorded write",
+                               .fix = "Check the named files and the disks of their storage pool. Restore a damaged "
+                                      "file from an earlier backup. Then run \"covey warning ack {uuid}\".",
+                               .severity = WARNING_HIGH,
+                               .names_object = true,
+                               .event = true},
     [WARNING_AUDIT] = {.check = "audit",
                        .name = "Audit log cannot be written",
                        .fix = "Free disk space in the member's state directory, or repair its disk.",

@@ -81,6 +81,7 @@ enum warning_kind {
     WARNING_BACKUP_MAINTENANCE = 81, /* a repository is not verified or pruned as scheduled */
     WARNING_REPLICA_EMPTIED = 90,    /* a root or volume is empty, and a snapshot has its last contents */
     WARNING_REPLICA_UNVERIFIED = 91,
+    WARNING_SILENT_CHANGE = 92, /* a backup has found files that differ although their times show no write */
     WARNING_SCHEDULE_NEVER_FIRES = 95,
     WARNING_BACKUP_FUTURE = 96,  /* a target has backups whose time lies in the future */
     WARNING_BACKUP_EMPTIED = 97, /* a root or volume has become empty, and its last backup with contents is kept */

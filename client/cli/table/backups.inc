@@ -70,7 +70,7 @@
  .description = "The target's prune_schedule does the same. New backups wait meanwhile.",
  .examples = "covey backup prune offsite"},
 {"backup create", "", "[<remote>:]<backup-target> [<name>...]", 1, -1,
- "backup-database,backup-no-snapshots,backup-no-volumes,target,compression",
+ "backup-database,backup-no-snapshots,backup-no-volumes,read-all,target,compression",
  "Send backups to a target now", run_backup_create,
  .description = "Each name is an instance, or POOL/VOLUME for a custom volume. The custom volumes that an instance "
                 "attaches are backed up with it, at one instant. Retention never deletes these backups.",
