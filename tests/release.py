@@ -22,6 +22,7 @@ import suites  # noqa: E402
 RECORD = suites.DIRECTORY / "passed"
 UNFINISHED = pathlib.Path(ROOT, "build", "shards")
 NEVER = "-"
+FIXED, UNFIXED = "passed after a change", "passed only when repeated"
 MINUTES_MAX = 80  # of a shard on a new machine with two cores
 # With one of these, a pass would not show that this commit's own build passes all tests of the shard.
 SHORTCUTS = ("COVEY_BUILD", "COVEY_PEER", "COVEY_PREFIX", "COVEY_SKIP_BUILD", "COVEY_SKIP_DEPS", "COVEY_TEST_PASSED")
@@ -40,21 +41,26 @@ def clean_commit():
 
 
 def last_pass(shard):
-    """The commit and the minutes."""
-    found = re.search(rf"^{shard} +(\S+) +(\S+)$", RECORD.read_text(encoding="utf-8"), re.MULTILINE)
-    return found.groups() if found else (NEVER, NEVER)
+    """The commit, the minutes and the remarks."""
+    found = re.search(rf"^{shard} +(\S+) +(\S+) *(.*)$", RECORD.read_text(encoding="utf-8"), re.MULTILINE)
+    return found.groups() if found else (NEVER, NEVER, "")
 
 
-def record_pass(shard, commit, minutes):
-    text = re.sub(rf"^({shard} +).*$", rf"\g<1>{commit} {minutes}", RECORD.read_text(encoding="utf-8"),
-                  flags=re.MULTILINE)
+def record_pass(shard, commit, minutes, remarks):
+    text = re.sub(rf"^({shard} +).*$", lambda line: f"{line[1]}{commit} {minutes} {remarks}".rstrip(),
+                  RECORD.read_text(encoding="utf-8"), flags=re.MULTILINE)
     RECORD.write_text(text, encoding="utf-8")
+
+
+def have_same_files(first, second):
+    """Whether two results of clean_commit() differ at most in the record."""
+    return bool(first and second) and git("diff", "--quiet", first, second, *EXCEPT_RECORD) is not None
 
 
 def age(shard):
     """The number of commits since the last pass, without those that only change the record. It is infinite if the shard
     has never passed, or if that commit is not in the history."""
-    commit, _ = last_pass(shard)
+    commit, _, _ = last_pass(shard)
     if commit == NEVER or git("merge-base", "--is-ancestor", commit, "HEAD") is None:
         return math.inf
     return int(git("rev-list", "--count", f"{commit}..HEAD", *EXCEPT_RECORD))
@@ -62,23 +68,30 @@ def age(shard):
 
 def steps(shard):
     section = suites.shards()[shard]
-    return ([f"tests/run --shard {shard}"] if section.patterns else []) + section.commands
+    return ([f"tests/run --shard {shard}"] if section.takes else []) + section.commands
 
 
 @dataclasses.dataclass
 class Progress:
-    """What has passed of a shard so far, for --resume. The runner keeps the single tests in a file of its own."""
+    """What has passed of a shard so far, for --resume. The runner keeps the single tests in files of its own."""
     shard: str
     commit: str | None  # of the first attempt
     obstacle: str = ""  # why the pass cannot be recorded
     seconds: float = 0  # of all attempts
     passed_steps: list[str] = dataclasses.field(default_factory=list)
+    failures: dict[str, str | None] = dataclasses.field(default_factory=dict)  # the commit of each one's last failure
+    repeats: dict[str, str] = dataclasses.field(default_factory=dict)  # FIXED or UNFIXED, for those that passed later
 
     @classmethod
     def begin(cls, shard, resume):
+        """A new beginning remembers what has failed on the same files, so that it hides no unreliable test."""
         progress = cls(shard, clean_commit())
-        if resume and progress.file("json").exists():
-            return cls(**json.loads(progress.file("json").read_text(encoding="utf-8")))
+        if progress.file("json").exists():
+            earlier = cls(**json.loads(progress.file("json").read_text(encoding="utf-8")))
+            if resume:
+                return earlier
+            progress.failures = {name: commit for name, commit in earlier.failures.items()
+                                 if have_same_files(commit, progress.commit)}
         UNFINISHED.mkdir(parents=True, exist_ok=True)
         progress.forget()
         return progress
@@ -86,11 +99,28 @@ class Progress:
     def file(self, ending):
         return UNFINISHED / f"{self.shard}.{ending}"
 
+    def tests_in(self, ending):
+        lines = self.file(ending).read_text(encoding="utf-8").splitlines() if self.file(ending).exists() else []
+        return [line.split()[1] for line in lines]
+
+    def note_results(self, commit, passed, failed):
+        """Takes the names of tests or commands."""
+        for name in self.failures.keys() & set(passed) - self.repeats.keys():
+            self.repeats[name] = UNFIXED if have_same_files(self.failures[name], commit) else FIXED
+        self.failures |= dict.fromkeys(failed, commit)
+
+    def remarks(self, last_commit):
+        remarks = [] if have_same_files(self.commit, last_commit) else [f"began on {self.commit}"]
+        for kind in FIXED, UNFIXED:
+            if names := sorted(name for name, found in self.repeats.items() if found == kind):
+                remarks.append(f"{kind}: {', '.join(names)}")
+        return "; ".join(remarks)
+
     def save(self):
         self.file("json").write_text(json.dumps(dataclasses.asdict(self)), encoding="utf-8")
 
     def forget(self):
-        for ending in "json", "tests":
+        for ending in "json", "tests", "failed":
             self.file(ending).unlink(missing_ok=True)
 
 
@@ -112,6 +142,17 @@ def find_obstacle(commit):
     return "" if commit is not None and commit == clean_commit() else "the files were not those of one commit"
 
 
+def run_tests(step, progress, commit):
+    """Runs the shard's tests that have not passed yet. The results also count if the run is interrupted."""
+    progress.file("failed").unlink(missing_ok=True)
+    try:
+        return run_step(step, COVEY_TEST_PASSED=str(progress.file("tests")),
+                        COVEY_TEST_FAILED=str(progress.file("failed")))
+    finally:
+        progress.note_results(commit, progress.tests_in("tests"), progress.tests_in("failed"))
+        progress.save()
+
+
 def run_steps(progress):
     """Runs the steps that have not passed yet, and returns those that fail."""
     commit, failed = clean_commit(), []
@@ -119,8 +160,12 @@ def run_steps(progress):
     progress.save()
     for step in [one for one in steps(progress.shard) if one not in progress.passed_steps]:
         began = time.monotonic()
-        variables = {"COVEY_TEST_PASSED": str(progress.file("tests"))} if step.startswith("tests/run --shard") else {}
-        (progress.passed_steps if run_step(step, **variables) else failed).append(step)
+        if step.startswith("tests/run --shard"):
+            passed = run_tests(step, progress, commit)
+        else:
+            passed = run_step(step)
+            progress.note_results(commit, [step] if passed else [], [] if passed else [step])
+        (progress.passed_steps if passed else failed).append(step)
         progress.seconds += time.monotonic() - began
         progress.obstacle = progress.obstacle or find_obstacle(commit)
         progress.save()
@@ -141,21 +186,24 @@ def run_shard(shard, resume):
     if failed:
         print(f"Commit a fix, and repeat only what has failed with: tests/run --release --resume {shard}")
         return failed
+    for name in sorted(name for name, kind in progress.repeats.items() if kind == UNFIXED):
+        print(f"{name} has failed and passed on the same files. That is a defect of the test or of covey; find it.")
     if progress.obstacle:
         print(f"The pass is not recorded, because {progress.obstacle}.")
     else:
-        record_pass(shard, progress.commit, minutes)
+        record_pass(shard, clean_commit(), minutes, progress.remarks(clean_commit()))
     progress.forget()
     return []
 
 
 def print_table():
     width = max(map(len, suites.shards()))
-    print(f"{'SHARD':{width}}  LAST PASS     MINUTES  COMMITS SINCE")
+    print(f"{'SHARD':{width}}  LAST PASS     MINUTES  COMMITS SINCE  REMARKS")
     for shard in suites.shards():
-        commit, minutes = last_pass(shard)
+        commit, minutes, remarks = last_pass(shard)
         since = age(shard)
-        print(f"{shard:{width}}  {commit:12}  {minutes:>7}  {NEVER if since == math.inf else since:>13}")
+        row = f"{shard:{width}}  {commit:12}  {minutes:>7}  {NEVER if since == math.inf else since:>13}  {remarks}"
+        print(row.rstrip())
 
 
 def main():

@@ -7,6 +7,7 @@ import argparse
 import collections
 import compileall
 import contextlib
+import dataclasses
 import os
 import re
 import shutil
@@ -33,32 +34,58 @@ NEEDS_MICROMAMBA = "is missing; see deploy/deps"  # ends the reason of a skip fo
 VM_SHARD_JOBS = 2
 
 
-def is_selected(name, options):
+def is_selected(test, options):
     if options.ci:
-        return suites.ci_share(name) in (suites.ALWAYS, options.ci)
+        return suites.ci_share(test) in (suites.ALWAYS, options.ci)
     if options.shard:
-        return suites.shard_of(name) == options.shard
+        return suites.shard_of(test) == options.shard
     if options.suite == "quick":
-        return suites.is_quick(name)
+        return suites.is_quick(test)
     if options.suite == "vm":
-        return name.startswith("vm/")
-    return options.suite is None or suites.suite_of(name) == options.suite
+        return test.name.startswith("vm/")
+    return options.suite is None or suites.suite_of(test) == options.suite
+
+
+def with_prefix(tests, prefixes):
+    return [test for test in tests if f"{test.name}$".startswith(prefixes)]
 
 
 def select(options):
-    prefixes = tuple(options.prefixes)
-    if not prefixes and options.suite == "quick":
-        prefixes = ("unit/", *(f"{name}$" for name in read_patterns("quick")))
-    prefixes = prefixes or ("",)
-    tests = find_tests(options.build, options.world, prefixes, options.list)
+    """Exits if a prefix, or the selection as a whole, has no test."""
+    prefixes = tuple(options.prefixes) or ("",)
+    cost = "quick" if options.suite == "quick" and not options.prefixes else None
+    found = with_prefix(find_tests(options.build, options.world, prefixes, options.list, cost), prefixes)
+    tests = [test for test in found if is_selected(test, options)]
     for prefix in prefixes:
-        if not any(f"{test.name}$".startswith(prefix) for test in tests):
-            sys.exit(f"runner: no test has a name that begins with {prefix}")
-    tests = [test for test in tests if f"{test.name}$".startswith(prefixes) and is_selected(test.name, options)]
-    for test in tests:
-        test.background = matches(test.name, read_patterns("background"))
+        if with_prefix(tests, prefix):
+            continue
+        if not prefix:
+            sys.exit("runner: this selection has no tests")
+        if with_prefix(found, prefix):
+            sys.exit(f"runner: this selection has no test whose name begins with {prefix}; "
+                     f"`tests/run --explain {prefix}` shows where those tests run")
+        sys.exit(f"runner: no test has a name that begins with {prefix}")
     # A long test that starts last would run on an otherwise idle machine.
     return sorted(tests, key=lambda test: -test.seconds)
+
+
+def describe_places(test):
+    """The command, the runs of CI and the shard that include the test."""
+    suite, share, shard = suites.suite_of(test), suites.ci_share(test), suites.shard_of(test)
+    command = f"tests/run --{suite}" if suite else f"tests/run --world {suites.world_of(test.name)}"
+    runs = {suites.ALWAYS: "every run", None: "never"}.get(share, f"share {share}")
+    return f"{'tests/run' if suites.is_quick(test) else command}; CI: {runs}; shard: {shard or 'none'}"
+
+
+def explain(test):
+    traits = [f"cost {test.traits.cost}"]
+    traits += [f"needs {test.traits.needs}"] if test.traits.needs else []
+    traits += ["every CI run"] if test.traits.every_ci_run else []
+    print(f"{test.name}\n  declares  {', '.join(traits)} ({test.source})\n  runs in   {describe_places(test)}")
+    for world in suites.WORLDS:
+        if not suites.world_of(test.name) and suites.is_in_world(world, test):
+            repeat = dataclasses.replace(test, name=f"{world}/{test.name}")
+            print(f"  repeats   {describe_places(repeat)} (tests/suites/worlds/{world})")
 
 
 class Times:
@@ -81,11 +108,12 @@ class Times:
             print(f"the tests' times are not recorded: {error}")
 
 
-class PassedTests:
-    """The tests of one build that need not run again, in the file that COVEY_TEST_PASSED names."""
+class TestRecord:
+    """Tests of one build, in the file that a variable names: COVEY_TEST_PASSED has those that need not run again, and
+    COVEY_TEST_FAILED collects those that fail."""
 
-    def __init__(self, build):
-        self.path, self.build = os.environ.get("COVEY_TEST_PASSED") or os.devnull, os.path.basename(build)
+    def __init__(self, variable, build):
+        self.path, self.build = os.environ.get(variable) or os.devnull, os.path.basename(build)
         with open(self.path, "a+", encoding="utf-8") as file:
             file.seek(0)
             self.lines = set(file)
@@ -199,7 +227,9 @@ def parse_options():
     parser.add_argument("--world", choices=suites.WORLDS, action="append", default=[],
                         help="adds the tests with that prefix; a world's own build is beside the build directory")
     parser.add_argument("--list", action="store_true", help="only print the names of the selected tests")
+    parser.add_argument("--explain", action="store_true", help="only print where the selected tests run, and why")
     options = parser.parse_intermixed_args()
+    options.list = options.list or options.explain
     if not (options.prefixes or options.suite or options.ci or options.shard):
         options.suite = "quick"
     return options
@@ -215,7 +245,8 @@ def job_count(options, tests):
 
 
 def run(options, report):
-    passed, runnable = PassedTests(options.build), []
+    passed, failed = TestRecord("COVEY_TEST_PASSED", options.build), TestRecord("COVEY_TEST_FAILED", options.build)
+    runnable = []
     for test in select(options):
         if test in passed:
             report.passed_earlier += 1
@@ -233,8 +264,11 @@ def run(options, report):
     with contextlib.closing(Times(options.build)) as times:
         for result in scheduler.run(runnable):
             times.add(result)
+            failures = len(report.failed)
             if report.add(result):
                 passed.add(result.test)
+            elif len(report.failed) > failures:
+                failed.add(result.test)
 
 
 def main():
@@ -242,7 +276,11 @@ def main():
     os.environ["COVEY_CI_SHARE"] = str(options.ci or "")  # for tests/lint
     compileall.compile_dir(MODULES, quiet=1)  # otherwise every test would compile the harness again
     if options.list:
-        print(*sorted(test.name for test in select(options)), sep="\n")
+        for test in sorted(select(options), key=lambda test: test.name):
+            if options.explain:
+                explain(test)
+            else:
+                print(test.name)
         return 0
     report = Report(strict=bool(options.shard or os.environ.get("CI")),
                     excuses_conda=not options.shard and not shutil.which("micromamba"))

@@ -131,7 +131,7 @@ def leader_dies_during_order(cluster, authority):
     return before["fingerprint"]
 
 
-@test(600)
+@test(600, cost="slow")
 def acme_certificate():
     needs_covey("LXD 5.0 has no ACME")
     speed_up(5)

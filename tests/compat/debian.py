@@ -87,7 +87,7 @@ def templates_are_changed(member, name):
     assert "note.tpl" not in member.rest.get("/1.0/instances/renamed/metadata/templates")
 
 
-@test(1200, real_network=True)
+@test(1200, real_network=True, cost="long", needs="packages")
 def debian_both_forms():
     # Use tmpfs, because some disks take half a minute to remove two root file systems.
     subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=0711,size=3g", "tmpfs", harness.CURRENT.dir], check=True)

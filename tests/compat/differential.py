@@ -83,7 +83,7 @@ def differential_tables():
     assert sorted(rows) == sorted([*DIFFERENCES, *OMISSIONS]), set(rows) ^ {*DIFFERENCES, *OMISSIONS}
 
 
-@test(600)
+@test(600, cost="long")
 def differential_acceptance():
     shared = os.path.join(harness.CURRENT.dir, "shared")
     os.mkdir(shared)
@@ -99,7 +99,7 @@ def differential_acceptance():
     assert not wrong, "\n" + "\n".join(wrong)
 
 
-@test(600)
+@test(600, cost="long")
 def differential_omissions():
     """What an omitted field means: in PUT and PATCH of each resource, and for new objects in each kind of project."""
     certificate = harness.client_certificate()
@@ -112,7 +112,7 @@ def differential_omissions():
     assert not wrong, "\n" + "\n".join(wrong)
 
 
-@test(300)
+@test(300, cost="costly")
 def differential_behaviour():
     by_lxd, by_covey = on_both(differential_effects.observe)
     wrong = [f"{what}: LXD: {by_lxd.get(what)!r}; covey: {by_covey.get(what)!r}"

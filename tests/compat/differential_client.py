@@ -136,7 +136,7 @@ def check_init_auto(member):
     assert not any(network["managed"] for network in member.rest.get("/1.0/networks?recursion=1"))
 
 
-@test(300)
+@test(300, cost="long")
 def differential_client():
     needs_covey("it compares two clients")
     cluster = Cluster(2, formed=False)

@@ -133,7 +133,7 @@ def observe(rest):
     return seen
 
 
-@test(400)
+@test(400, cost="costly")
 def containers_observe_the_same_network():
     cluster = HostCluster(1)
     cluster.import_image()

@@ -11,7 +11,7 @@ def run(member, *arguments, **options):
     return member.run([lxd(), *arguments], **options)
 
 
-@test(200)
+@test(200, cost="long")
 def dropin_cluster():
     cluster = Cluster(3, config={"cluster.offline_threshold": "11"})
     one = cluster[1]

@@ -88,7 +88,7 @@ def in_node(folder, sources):
     return ["node", os.path.join(folder, "launch.mjs")], {"PROTO": PROTO}
 
 
-@test(600, real_network=True)
+@test(600, real_network=True, cost="long", needs="packages")
 def examples():
     """The programs of 0.3 are built with this version's definition. Of this version's own, only that in C is here;
     grpc_clients.py runs the others."""
@@ -114,7 +114,7 @@ def examples():
         assert cluster[3].rest.get(f"/1.0/instances/{name}/state")["status"] == "Running"
 
 
-@test(800)
+@test(800, cost="long", needs="packages")
 def library():
     """By pkg-config, find_package and FetchContent; the last one without what only the server needs."""
     needs_covey("covey's own library")

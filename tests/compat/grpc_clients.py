@@ -79,7 +79,7 @@ def check_whole_runs(clients, host):
             assert lines.count(f"event: instance-{action}") == 1, lines
 
 
-@test(900, real_network=True)
+@test(900, real_network=True, cost="long")
 def client_packages_fail_over():
     """A token names only the leader. It is killed during a watch, stays down for a new connection, and its successor
     is killed during a launch."""
@@ -130,7 +130,7 @@ def issued_certificate():
     return base
 
 
-@test(900, real_network=True)
+@test(900, real_network=True, cost="long", needs="packages")
 def client_packages_connect():
     """Each way to connect, and each refusal. The clients have other addresses than the members use for each other."""
     clients = install_clients()
@@ -176,7 +176,7 @@ def client_packages_connect():
         client.connects(COVEY_TOKEN=new_token(leader, client.language))
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_programming():
     program, = (block.text for block in blocks("programming.md") if block.file == "launch.py")
@@ -199,7 +199,7 @@ def guide_programming():
     leader.kill()
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_grpcurl():
     if not os.access(GRPCURL, os.X_OK):

@@ -124,7 +124,7 @@ def check_uninstalling(reader):
         assert not traces(number), f"node{number} still has:\n{traces(number)}"
 
 
-@test(2400, real_network=True)
+@test(2400, real_network=True, cost="long", every_ci_run=True)
 @follows_guide
 def guide():
     needs_covey("covey's own guide")

@@ -20,7 +20,7 @@ def read(reader, path):
     return reader.covey("file", "pull", path, "-")
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_forming():
     reader = Reader(formed=False)
@@ -29,7 +29,7 @@ def guide_forming():
     assert reader.covey("config", "get", "cluster.shutdown_action") == "evacuate\n"
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_forming_by_hand():
     reader = Reader(2, formed=False)
@@ -37,7 +37,7 @@ def guide_forming_by_hand():
     reader.hosts.wait_online()
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_instances():
     reader = Reader()
@@ -50,7 +50,7 @@ def guide_instances():
     assert reader.instance("db")["status"] == "Running"
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_snapshots():
     reader = Reader()
@@ -58,7 +58,7 @@ def guide_snapshots():
     assert reader.covey("list", "--format", "csv", "--columns", "ns") == "old,STOPPED\nweb,RUNNING\nweb2,STOPPED\n"
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_storage():
     reader = Reader()
@@ -66,7 +66,7 @@ def guide_storage():
     reader.covey("storage", "volume", "file", "pull", "fast", "data/here", "-")
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_placement():
     reader = Reader()
@@ -76,7 +76,7 @@ def guide_placement():
     assert "node3" in reader.follow("scriptlet.md")
 
 
-@test(400)
+@test(400, cost="long")
 @follows_guide
 def guide_members():
     reader = Reader(4)
@@ -92,7 +92,7 @@ def guide_members():
     assert sorted(reader.first.members()) == ["node1", "rack2-db1"]
 
 
-@test(600)
+@test(600, cost="long")
 @follows_guide
 def guide_high_availability():
     reader, page = Reader(), "high-availability.md"
@@ -118,7 +118,7 @@ def guide_high_availability():
     assert [(reader.home / name).read_text() for name in ("orders", "orders.db")] == ["late", "later"]
 
 
-@test(600)
+@test(600, cost="long")
 @follows_guide
 def guide_recovery():
     reader, page = Reader(), "recovery.md"
@@ -167,7 +167,7 @@ def restore_new_cluster(reader, key):
     assert reader.instance("web")["status"] == "Running" and read(reader, "web/data/note") == "saved"
 
 
-@test(900)
+@test(900, cost="long")
 @follows_guide
 def guide_backups():
     use_restic()

@@ -19,7 +19,7 @@ def use_bios(reader):
     reader.covey("profile", "set", "default", *(f"{key}={value}" for key, value in machines.BIOS.items()))
 
 
-@test(900)
+@test(900, cost="long", needs="machine")
 @follows_guide
 def guide_machines():
     machines.need_machines()
@@ -52,7 +52,7 @@ def machine_host():
     return reader
 
 
-@test(600)
+@test(600, cost="long", needs="machine")
 @follows_guide
 def guide_machine_devices():
     reader = machine_host()
@@ -90,7 +90,7 @@ def write_proxmox_backups(home):
         subprocess.run(["zstd", "-q", "-o", home / name], input=content, check=True)
 
 
-@test(600)
+@test(600, cost="long", needs="machine")
 @follows_guide
 def guide_importing():
     reader = machine_host()

@@ -43,7 +43,7 @@ def check_published(reader):
         wait_until(lambda fetch=fetch: reader.hosts.outside.run("sh", "-c", fetch) == "up\n", SECONDS, address, 0.5)
 
 
-@test(400)
+@test(400, cost="long")
 @follows_guide
 def guide_networks():
     reader = Reader()
@@ -57,7 +57,7 @@ def guide_networks():
     check_published(reader)
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_bgp():
     reader = Reader(2)
@@ -71,7 +71,7 @@ def guide_bgp():
     assert "Established" in reader.follow("bgp.md")
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_dns_zones():
     reader = Reader(2, image=False)
@@ -83,7 +83,7 @@ def guide_dns_zones():
     assert "status: NOERROR" in reader.follow("dns-zones.md")
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_maas():
     reader = Reader(2)
@@ -96,14 +96,14 @@ def guide_maas():
     assert "web.maas" in str(server.records()), server.records()
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_clients():
     reader = Reader()
     assert '"/1.0/instances/web"' in reader.follow("clients.md")
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_access():
     reader = Reader()
@@ -114,7 +114,7 @@ def guide_access():
     assert "/ui/" in reader.follow("web-ui.md")
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_acme():
     reader, domain = Reader(1, image=False), "cloud.example.net"
@@ -130,7 +130,7 @@ def guide_acme():
         wait_until(is_trusted, SECONDS, "the certificate", every=0.5)
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_alerts():
     reader = Reader(1, image=False)
@@ -146,7 +146,7 @@ def guide_alerts():
     assert server.mails[0].recipients == ["ops@example.net"]
 
 
-@test(300)
+@test(300, cost="long")
 @follows_guide
 def guide_monitoring():
     reader = Reader(image=False)

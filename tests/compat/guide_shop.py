@@ -25,7 +25,7 @@ def order(reader, item):
     return reader.hosts.outside.run("sh", "-c", f"curl --noproxy '*' -sm20 {NETWORK}.50/{item} || true")
 
 
-@test(1500)
+@test(1500, cost="long")
 @follows_guide
 def guide_shop():
     reader = Reader(2, image=False)

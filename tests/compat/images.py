@@ -111,7 +111,7 @@ def by_covey(member, other, fingerprint):
         rest.delete("/1.0/images/" + image["fingerprint"])
 
 
-@test(240)
+@test(240, cost="long")
 def images_of_others():
     """Images from another `/1.0` server: copied in each mode, launched, updated, and expired when unused."""
     needs_covey("it looks at files of each member")

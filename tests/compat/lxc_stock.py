@@ -98,7 +98,7 @@ def runner(member, conf):
     return lxc
 
 
-@test(240)
+@test(240, cost="quick")
 def lxc_stock_local():
     cluster = Cluster(3)
     conf = os.path.join(harness.CURRENT.dir, "conf")
@@ -106,7 +106,7 @@ def lxc_stock_local():
         commands(runner(member, conf), "")
 
 
-@test(240)
+@test(240, cost="slow")
 def lxc_stock_remote():
     cluster = Cluster(3)
     conf = os.path.join(harness.CURRENT.dir, "conf")

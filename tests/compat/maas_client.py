@@ -10,7 +10,7 @@ SOURCE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "maas_client.g
 LIBRARY = "/usr/share/gocode/src/github.com/juju/gomaasapi"
 
 
-@test(240)
+@test(240, cost="long")
 def maas_server_suits_real_client():
     needs_covey("no daemon takes part")
     directory = harness.CURRENT.dir

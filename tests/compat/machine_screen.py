@@ -69,7 +69,7 @@ def check_sessions(member):
         assert third.wait(SECONDS) == 0
 
 
-@test(300)
+@test(300, cost="costly")
 def machine_screen():
     cluster = Cluster(2)
     member = cluster[1]

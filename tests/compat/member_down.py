@@ -259,7 +259,7 @@ def check_changes(member: Member) -> None:
     assert member.covey("backup", "target", "test", "second", check=False).returncode == 1
 
 
-@test(1800)
+@test(1800, cost="long")
 def member_down_reading_commands() -> None:
     cluster = start_cluster()
     asked = cluster[1]
@@ -280,7 +280,7 @@ def member_down_reading_commands() -> None:
     check_changes(asked)
 
 
-@test(1800)
+@test(1800, cost="long")
 def member_down_web_ui() -> None:
     cluster = start_cluster()
     wait_until_offline(cluster)

@@ -245,7 +245,7 @@ def check_stubborn_original(site):
     assert "nothing left to migrate" in site.migrate(*POOL).stdout
 
 
-@test(600)
+@test(600, cost="long")
 def migrate_application():
     """The application answers as before, with --pool as the only option. What goes wrong is reported."""
     needs_covey("the other servers are the sources")

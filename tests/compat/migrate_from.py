@@ -197,7 +197,7 @@ def migrate_from_lxd():
     assert "/1.0/instances/web" in member.covey("query", "old:/1.0/instances").stdout
 
 
-@test(400)
+@test(400, cost="long")
 def migrate_from_incus():
     """From btrfs to a clustered destination with dir, and runs that are killed while they create ACLs and networks."""
     source, (member, _), _ = start_servers("incus", 2, "btrfs")
@@ -218,7 +218,7 @@ def migrate_from_incus():
     member.covey("start", "web")
 
 
-@test(300)
+@test(300, cost="long")
 def migrate_plan_names_unsupported_keys():
     source, (member,), _ = start_servers("incus", 1)
     source.client("config", "set", "instances.nic.host_name=mac")
@@ -355,7 +355,7 @@ def check_rollbacks(source, source_host, member, flags):
     shell(member.covey, "stuck", "test -e /root/late")
 
 
-@test(500)
+@test(500, cost="long")
 def migrate_from_resumes():
     """Refusals, a kill at every step of a cutover, and failures that return the original to service."""
     source, (member,), hosts = start_servers("lxd", 1)
@@ -385,7 +385,7 @@ def migrate_from_resumes():
     check_rollbacks(source, hosts[2], member, flags)
 
 
-@test(300)
+@test(300, cost="long")
 def migrate_from_cluster():
     """An LXD cluster, whose volumes, forwards and network settings belong to a member. The remote is the other one."""
     source, (member, _), hosts = start_servers("lxd", 2)

@@ -8,7 +8,7 @@ from oci_images import runtime_config
 from peer_daemons import PeerDaemon
 
 
-@test(300)
+@test(300, cost="long")
 def migrate_oci():
     needs_covey("Incus is the source")
     hosts = HostCluster(1)

@@ -273,7 +273,7 @@ def check_issuer_removed(cluster, provider):
     assert b"OIDC is not configured" in cluster[2].tls().request("GET", "/oidc/login").body
 
 
-@test(400)
+@test(400, cost="costly")
 def oidc_tokens():
     """Settings, good and bad tokens over REST and gRPC, browser logins, key rotation, and a provider that is down."""
     cluster, provider = set_up(2)
@@ -283,7 +283,7 @@ def oidc_tokens():
     provider.close()
 
 
-@test(180)
+@test(180, cost="long")
 def oidc_upgrade():
     """An earlier version would take an account for an unknown certificate, so OIDC waits for the last member."""
     needs_covey("OIDC")
@@ -435,7 +435,7 @@ def check_opaque_tokens(cluster, user):
     assert client.get("/1.0/projects") == ["/1.0/projects/shop"]
 
 
-@test(400)
+@test(400, cost="long")
 def oidc_clients():
     """The stock incus and covey through a member that is not the leader: logins, renewals, and opaque tokens."""
     cluster, provider = set_up(2)
@@ -517,7 +517,7 @@ def oidc_behind_haproxy():
     provider.close()
 
 
-@test(900, real_network=True)
+@test(900, real_network=True, cost="long", needs="packages")
 def oidc_incus_7():
     """This version adds PKCE, and requests the scopes that the server names."""
     script = os.path.join(os.path.dirname(__file__), "fetch-incus-client.sh")

@@ -92,7 +92,7 @@ def check_logins(member: harness.Member) -> None:
     harness.refused(403, "blocked", program.get, "/1.0/profiles")
 
 
-@test(300, real_network=True)
+@test(300, real_network=True, cost="long", needs="packages")
 def oidc_glewlwyd() -> None:
     needs_covey("OIDC")
     member, directory = Cluster(1, formed=False)[1], pathlib.Path(harness.CURRENT.dir, "glewlwyd")

@@ -59,7 +59,7 @@ def check_audit_log(member, shown):
     assert "eyJ" not in json.dumps(records), "a token in the audit log"
 
 
-@test(600)
+@test(600, cost="long")
 @follows_guide
 def oidc_guide():
     """From a client ID to a team in its project, its actions in the audit log, and a renewal with a member down."""

@@ -191,7 +191,7 @@ def ansible(cluster):
     assert second.count("changed=0") == 2 and "changed: [" not in second, second
 
 
-@test(480)
+@test(480, cost="slow")
 def other_clients():
     needs_covey("it looks at how texts are given to clients of Incus")
     cluster = Cluster(2)
@@ -200,7 +200,7 @@ def other_clients():
     ansible(cluster)
 
 
-@test(300)
+@test(300, cost="slow")
 def incus_on_a_standalone_server():
     needs_covey("it looks at how texts are given to clients of Incus")
     cluster = Cluster(1, formed=False)
@@ -248,7 +248,7 @@ def volume_files_of_incus_7(cluster, program):
     assert sorted(cluster[1].rest.get(url)) == ["link", "note"]
 
 
-@test(900, real_network=True)
+@test(900, real_network=True, cost="long", needs="packages")
 def incus_7():
     needs_covey("LXD 5.0 does not suit this client")
     script = os.path.join(os.path.dirname(__file__), "fetch-incus-client.sh")

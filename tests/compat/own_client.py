@@ -120,7 +120,7 @@ def check_pinned_certificate(near):
     assert result.returncode == 1 and "certificate" in result.stderr, result
 
 
-@test(240)
+@test(240, cost="slow")
 def own_client():
     needs_covey("it tests covey's client")
     cluster = Cluster(2, formed=False)

@@ -41,7 +41,7 @@ def missing_hardening(program):
     return [name for name, pattern in marks.items() if not re.search(pattern, text)]
 
 
-@test(900)
+@test(900, cost="long", every_ci_run=True)
 def package_hardening():
     """Every program and library is hardened, and no file contains the path of the checkout."""
     needs_covey("covey's own packages")
@@ -185,7 +185,7 @@ def check_refused_installations(repository, host):
     host(f"head -c -8 install | sh || true; test ! -e {SOURCE}; test ! -e /usr/bin/covey")
 
 
-@test(2400, real_network=True)
+@test(2400, real_network=True, cost="long", needs="packages")
 def repository_upgrade():
     """The installer sets a host up with 0.3. `apt upgrade` then brings this version, and a container keeps running."""
     needs_covey("covey's own repository")
@@ -218,7 +218,7 @@ def repository_upgrade():
     assert "apt upgrade" in host(f"curl -fsSL {URL}/install | sh").stdout.splitlines()[-1]
 
 
-@test(900, real_network=True)
+@test(900, real_network=True, cost="long", needs="packages")
 def client_archive():
     """A user without privileges installs the client on a host that has none of its libraries, and manages a server."""
     needs_covey("covey's own archive")
@@ -259,7 +259,7 @@ def check_gateway_tasks(host, state):
         assert host(f"{guest}/config/user.name").stdout == name
 
 
-@test(1800, real_network=True)
+@test(1800, real_network=True, cost="long", needs="packages")
 def gateway_confined():
     """The gateway does all of its work under the restrictions of its unit, also in another state directory."""
     needs_covey("covey's own units")

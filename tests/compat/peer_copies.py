@@ -226,7 +226,7 @@ def run_migration_tool(peer, member):
     assert shell(member.lxc, "migrated", "stat -c %u:%g /bin; test ! -e /root/node") == ["0:0"]
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def machine_from_vmdk():
     """incus-migrate converts a VMDK file, and sends the raw disk. It sends a VHDX file as it is, which is refused."""
     needs_covey("the tool is that of Incus")
@@ -269,12 +269,12 @@ def move_in(kind):
     run_migration_tool(peer, member)
 
 
-@test(600)
+@test(600, cost="costly")
 def copies_from_lxd():
     move_in("lxd")
 
 
-@test(600)
+@test(600, cost="slow")
 def copies_from_incus():
     move_in("incus")
 

@@ -148,7 +148,7 @@ def check_volumes(peer, member):
     return digest
 
 
-@test(900)
+@test(900, cost="long", needs="machine")
 def machines_from_lxd():
     machines.need_machines()
     cluster = NetworkCluster(1)
@@ -174,7 +174,7 @@ def machines_from_lxd():
     member.covey("stop", "-f", "v1")
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def disk_volumes_from_incus():
     needs_covey("the other server is the peer")
     member = NetworkCluster(1)[1]

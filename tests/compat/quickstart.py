@@ -97,7 +97,7 @@ class Demo:
                                       if after[key] != self.before[key]}
 
 
-@test(600, alone=True)
+@test(600, alone=True, cost="slow", every_ci_run=True)
 def quickstart():
     output("ip", "route", "add", "10.201.77.0/24", "dev", "host0")  # the demo must choose another subnet
     demo = Demo()
@@ -133,7 +133,7 @@ def quickstart():
     demo.run("status", code=3)
 
 
-@test(600, alone=True)
+@test(600, alone=True, cost="long", needs="packages")
 def quickstart_earlier_layout():
     """Earlier versions ran the members on the loopback addresses. This demo was interrupted before node3 joined."""
     demo = Demo(home_mode=0o755)
@@ -157,7 +157,7 @@ def quickstart_earlier_layout():
     demo.remove()
 
 
-@test(900, alone=True, real_network=True)
+@test(900, alone=True, real_network=True, cost="long", needs="packages")
 def quickstart_debian():
     """Only building the image, which is then cached, uses the real network."""
     image = os.path.join(harness.CURRENT.dir, "debian.tar.gz")
@@ -170,7 +170,7 @@ def quickstart_debian():
     demo.remove()
 
 
-@test(900, alone=True)
+@test(900, alone=True, cost="long", needs="machine")
 def quickstart_machine():
     machines.need_machines()
     demo = Demo()

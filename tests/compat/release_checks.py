@@ -27,32 +27,35 @@ build_targets() { build_stage "$1"; }
 build_on_debian13() { build_stage debian13; }
 for name in configure install_ui_tools need_root quiet use_ccache; do eval "$name() { :; }"; done
 """
-SCENARIOS = """import os, sys
+SCENARIOS = """import json, os, sys
 {functions}
 def main():
     if sys.argv[1] != "--list":
         os.execv("../tests/scenario", ["scenario", sys.argv[1]])
-    print("\\n".join(name + " 60" for name in {names}))
+    for name, traits in {traits}.items():
+        print(json.dumps(dict(name=name, seconds=60, alone=False, traits=traits)))
 main()
 """
+TRAITS = {"quick": {"cost": "quick"}, "usual": {}, "moved": {"cost": "costly"}, "slow": {"cost": "slow"},
+          "heavy": {"cost": "long", "needs": "weight"}, **{name: {"cost": "long"} for name in LONG},
+          "long_0": {"cost": "long", "every_ci_run": True}}
 SUITES = {
-    "quick": "cluster/quick", "slow": "cluster/slow", "by-name": "cluster/long_*\ncluster/heavy", "background": "",
     "allowed-skips": "", "passed": "heavy - -\nordinary - -\nothers - -\n",
-    "ci": "[always]\nlint/*\ncluster/long_0\n[share 2]\nslow asan/*\n[rotating]\ncluster/moved\n",
-    "shards": "[heavy]\nlong cluster/h*\n$ tests/soak/run 5\n[ordinary]\ncluster/*\n[others]\nvm/*\n"
-              + "".join(f"{world}/*\n" for world in WORLDS),
+    "shards": "[heavy]\nneeds weight\n$ tests/soak/run 5\n[ordinary]\nneeds nothing\n[others]\nneeds kernel\n"
+              + "".join(f"world {world}\n" for world in WORLDS),
     **{f"worlds/{world}": "ci cluster/quick\nall cluster/heavy\n" for world in WORLDS}}
 
 
-def scenarios(*names):
-    return SCENARIOS.format(functions="".join(f"def {name}(): pass\n" for name in names), names=names)
+def scenarios(traits):
+    functions = (f"def {name}(cost={own.get('cost')!r}): pass\n" for name, own in traits.items())
+    return SCENARIOS.format(functions="".join(functions), traits=traits)
 
 
 class Tree:
     def __init__(self):
         self.path = pathlib.Path(harness.CURRENT.dir, "tree")
-        self.write("tests/cluster/tiny.py", scenarios("quick", "usual", "moved", "slow", "heavy", *LONG))
-        self.write("tests/vm/tiny.py", scenarios("in_vm"))
+        self.write("tests/cluster/tiny.py", scenarios(TRAITS))
+        self.write("tests/vm/tiny.py", scenarios({"in_vm": {"cost": "long", "needs": "kernel"}}))
         self.write("tests/lib/on-debian13", '#!/bin/sh\nexec "$@"\n')
         self.write("tests/lib/prepare.sh", PREPARE)
         self.write("tests/lib/user_host.py", "")
@@ -66,7 +69,7 @@ class Tree:
             self.write(f"build/{build}/CTestTestfile.cmake", "add_test(one /bin/true)" if build == "release" else "")
         # Nothing else is on the PATH, so that a test decides whether the machine has micromamba.
         (self.path / "build/bin").mkdir()
-        for name in "awk bash cat ctest dirname git grep mkdir mktemp rm sed tail tee timeout tr".split():
+        for name in "awk bash cat ctest dirname git grep mkdir mktemp nice rm sed sh tail tee timeout tr".split():
             (self.path / "build/bin" / name).symlink_to(shutil.which(name))
         self.git("init", "-q")
         self.commit()
@@ -104,6 +107,9 @@ class Tree:
     def passes(self):
         return dict(re.findall(r"^(\w+) +(\S+) ", (self.path / "tests/suites/passed").read_text("utf-8"), re.MULTILINE))
 
+    def remarks(self, shard):
+        return re.search(rf"^{shard} +\S+ \d+ ?(.*)", (self.path / "tests/suites/passed").read_text("utf-8"), re.M)[1]
+
     def share(self, **variables):
         return int(re.match(r"share (\d) of 8", self.run(".ci/run --list", **variables))[1])
 
@@ -125,9 +131,25 @@ def runner_selects_suites():
     for arguments in "--ci 9", "--ci", "--shard none", "--release none", "--main --slow", "--world":
         tree.run(f"tests/run {arguments}", status=2)
         assert tree.ran == [], arguments
+    for arguments in "--main cluster/slow", "--main cluster/usual cluster/slow --list", "--shard heavy cluster/usual":
+        assert "tests/run --explain cluster/" in tree.run(f"tests/run {arguments}", status=1), arguments
+        assert tree.scenarios_ran() == [], arguments
 
 
-@test(600)
+@test(120)
+def runner_explains_where_a_test_runs():
+    tree = Tree()
+    lines = tree.run("tests/run --explain cluster/heavy cluster/long_0").splitlines()
+    assert lines[:4] == ["cluster/heavy", "  declares  cost long, needs weight (tests/cluster/tiny.py)",
+                         "  runs in   tests/run --long; CI: never; shard: heavy",
+                         "  repeats   tests/run --world asan; CI: never; shard: others (tests/suites/worlds/asan)"]
+    assert lines[-1] == "  runs in   tests/run --long; CI: every run; shard: none", lines
+    share = re.search(r"--slow; CI: share (\d); shard: ordinary", tree.run("tests/run --explain cluster/slow"))[1]
+    assert "cluster/slow" in tree.run(f"tests/run --ci {share} --list").split() and tree.ran == []
+    assert "no test has a name" in tree.run("tests/run --explain cluster/missing", status=1)
+
+
+@test(600, cost="long")
 def ci_rotates_through_all_shares():
     tree, ran = Tree(), {}
     for number in range(8):  # eight commits between two runs would keep a share that followed their number
@@ -137,9 +159,10 @@ def ci_rotates_through_all_shares():
         share = int(re.search(r"^share .*: \.ci/run --share (\d)\n\d+ passed, 0 failed\n\Z", output, re.MULTILINE)[1])
         ran[share] = tree.scenarios_ran()
         assert tree.ran.count("lint tidy") == tree.ran.count("lint format") == 1, tree.ran
-        assert ("build asan -DCOVEY_WERROR=ON" in tree.ran) == (share == 2), tree.ran
+        assert ("build asan -DCOVEY_WERROR=ON" in tree.ran) == (share == 1), tree.ran
         assert "build release" not in tree.ran, "warnings are errors from the first build on"
-    every_time, in_turns = ["quick", "usual", "long_0"], ["moved", "slow", "asan/quick", *LONG[1:]]
+    every_time, in_turns = ["quick", "usual", "long_0"], ["moved", "slow", *LONG[1:]]
+    in_turns += [f"{world}/quick" for world in WORLDS]
     assert sorted(sum(ran.values(), [])) == sorted(every_time * 8 + in_turns), ran
     assert tree.share() == share, "a commit keeps its share"
     assert {tree.share(COVEY_CI_RUN=str(number)) for number in range(7, 15)} == set(range(1, 9))
@@ -152,7 +175,7 @@ def ci_rotates_through_all_shares():
     assert tree.share() == failing != share, "a share is repeated until it passes"
 
 
-@test(300)
+@test(300, cost="long")
 def ci_counts_every_failure():
     tree = Tree()
     tree.write("build/exit-usual", "77")
@@ -164,7 +187,7 @@ def ci_counts_every_failure():
     assert tree.run(".ci/run", status=1).endswith("\n0 passed, 1 failed\n") and tree.ran == ["deps vm"], tree.ran
 
 
-@test(300)
+@test(300, cost="long")
 def release_shards_record_their_passes():
     tree = Tree()
     first = tree.git("rev-parse", "--short=12", "HEAD")
@@ -181,6 +204,7 @@ def release_shards_record_their_passes():
     assert tree.scenarios_ran() == sorted(["moved", "slow", *LONG[1:]]), tree.ran
     recorded = {"heavy": first, "ordinary": second, "others": first}
     assert tree.passes() == recorded
+    assert tree.remarks("ordinary") == "passed only when repeated: cluster/long_3" and tree.remarks("heavy") == ""
 
     tree.write("new.c", "")
     assert "not recorded" in tree.run("tests/run --release heavy") and tree.passes() == recorded
@@ -196,7 +220,7 @@ def release_shards_record_their_passes():
     assert tree.passes() == recorded | {"heavy": third}
 
 
-@test(300)
+@test(300, cost="long")
 def release_shards_resume():
     tree = Tree()
     first = tree.git("rev-parse", "--short=12", "HEAD")
@@ -208,9 +232,18 @@ def release_shards_resume():
     second = tree.commit("fix")
     tree.run("tests/run --release --resume ordinary heavy")
     assert tree.scenarios_ran() == ["heavy", "long_3"] and "run 5" not in tree.ran, tree.ran
-    assert tree.passes() == {"heavy": first, "ordinary": first, "others": "-"}
+    assert tree.passes() == {"heavy": second, "ordinary": second, "others": "-"}
+    assert tree.remarks("ordinary") == f"began on {first}; passed after a change: cluster/long_3"
     tree.run("tests/run --release --resume heavy")
-    assert "run 5" in tree.ran and tree.passes()["heavy"] == second, "a pass leaves nothing to resume"
+    assert "run 5" in tree.ran and tree.remarks("heavy") == "", "a pass leaves nothing to resume"
+
+    for broken in "5", "heavy":
+        tree.write(f"build/exit-{broken}", "1")
+    tree.run("tests/run --release heavy", status=1)
+    for broken in "5", "heavy":
+        (tree.path / f"build/exit-{broken}").unlink()
+    assert "cluster/heavy has failed and passed on the same files" in tree.run("tests/run --release --resume heavy")
+    assert tree.remarks("heavy") == "passed only when repeated: cluster/heavy, tests/soak/run 5"
 
     tree.write("build/exit-5", "1")
     tree.run("tests/run --release heavy", status=1, COVEY_SKIP_BUILD="1")
@@ -222,14 +255,16 @@ def release_shards_resume():
 def linter_finds_tests_that_never_run():
     tree, lint = Tree(), "/usr/bin/python3 -B tests/lib/lint_suites.py build/release"
     assert tree.run(lint) == ""
-    tree.write("tests/suites/shards", SUITES["shards"].replace("vm/*", "vm/renamed\n$ tests/soak/deleted") + "[new]\n")
+    tree.write("tests/suites/shards", SUITES["shards"].replace("kernel", "renamed") + "[new]\n$ tests/soak/deleted\n")
+    tree.write("tests/suites/worlds/names", "all cluster/gone\nci cluster/quick\n")
     tree.write("tests/soak/forgotten", "")
     tree.write("tests/unit/server/new_test.c", "")
     for directory in "cluster", "soak":
         tree.write(f"tests/{directory}/no_main.py", "@test(60)\ndef lonely():\n    pass\n")
     lines = tree.run(lint, status=1).splitlines()
-    faults = ("vm/in_vm runs neither", "runs tests/soak/forgotten", "tests/soak/deleted is not", "new_test.c is not",
-              "cluster/no_main.py", "soak/no_main.py", "no test matches vm/renamed", "one line for each shard")
+    faults = ("vm/in_vm is in no shard", "runs tests/soak/forgotten", "tests/soak/deleted is not", "new_test.c is not",
+              "cluster/no_main.py", "soak/no_main.py", "no test matches all cluster/gone", "needs renamed",
+              "one line for each shard")
     assert len(lines) == len(faults) and all(fault in line for fault, line in zip(faults, lines)), lines
 
 

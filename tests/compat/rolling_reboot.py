@@ -33,7 +33,7 @@ def form_cluster(hosts):
     hosts.send(1, harness.busybox_image(), "cat >bb.tar.gz; covey image import bb.tar.gz --alias bb")
 
 
-@test(1200, real_network=True)
+@test(1200, real_network=True, cost="long", needs="packages")
 def rolling_reboot():
     needs_covey("covey's own units")
     hosts = Hosts(3)

@@ -109,7 +109,7 @@ def outcome(interpreter, path):
     return result.returncode, result.stdout, PLACE.sub("", last)
 
 
-@test(150)
+@test(150, cost="long")
 def starlark_agrees():
     needs_covey("it is covey's interpreter")
     folder = harness.CURRENT.dir

@@ -90,7 +90,7 @@ def check_units(host, answers):
     host("systemctl is-active covey-shutdown")  # otherwise nothing stops the containers at host shutdown
 
 
-@test(900, real_network=True)
+@test(900, real_network=True, cost="long", needs="packages")
 def systemd():
     needs_covey("covey's own units")
     installed = first_version()

@@ -38,7 +38,7 @@ def write_files(name, files):
     return root
 
 
-@test(300)
+@test(300, cost="long", needs="packages")
 def tool_packer():
     if not shutil.which("packer"):
         raise Skip("only Debian 12 has Packer")
@@ -52,7 +52,7 @@ def tool_packer():
     assert cluster[1].lxc("exec", "c1", "--", "cat", "/etc/motd", "/etc/role").stdout == "Welcome\nweb\n"
 
 
-@test(300)
+@test(300, cost="long", needs="packages")
 def tool_podman():
     """A file that a layer has deleted is a whiteout on the container's disk, which a backup must keep."""
     needs_covey("it uses covey's client")
@@ -107,7 +107,7 @@ def running_lxcfs():
             lxcfs.terminate()
 
 
-@test(1200, real_network=True)
+@test(1200, real_network=True, cost="long", needs="packages")
 def tool_autopkgtest():
     """The tool recognizes a reboot by a falling /proc/uptime. It fails on lxc's notice about a missing NIC, so
     the test bed gets one that leads nowhere."""

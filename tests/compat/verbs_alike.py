@@ -422,7 +422,7 @@ def has_booted(member, name):
     return faults_of_children > 0 and member.rest.get(path)["processes"] == 1
 
 
-@test(480)
+@test(480, cost="long")
 def verbs_alike():
     needs_covey("it compares two clients")
     cluster = Cluster(1, formed=False)

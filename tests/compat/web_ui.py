@@ -15,7 +15,7 @@ from host_cluster import HostCluster
 from ovn_lab import Central
 
 
-@test(400)
+@test(400, cost="long", needs="machine")
 def web_ui_machine_type():
     """Launches a virtual machine, and shows the types of images and instances."""
     cluster = harness.Cluster(1)
@@ -25,7 +25,7 @@ def web_ui_machine_type():
     cluster[1].covey("delete", "--force", "v1")
 
 
-@test(200)
+@test(200, cost="long", needs="machine")
 def web_ui_import():
     """Imports an OVA, after the refusal of a truncated one."""
     cluster = harness.Cluster(1)
@@ -49,7 +49,7 @@ def web_ui_screens():
     run_script(cluster, "screens.js", desktop.inside)
 
 
-@test(400)
+@test(400, cost="long")
 def web_ui_faults():
     """An open page while the leader, an instance's member and the page's own member are killed."""
     cluster = harness.Cluster(3, config={"cluster.offline_threshold": "300"})
@@ -57,7 +57,7 @@ def web_ui_faults():
     run_script(cluster, "faults.js")
 
 
-@test(400)
+@test(400, cost="long")
 def web_ui_access():
     """Login links, restricted users, revocation, client certificates, other origins, and `incus webui`."""
     cluster = harness.Cluster(3)
@@ -65,7 +65,7 @@ def web_ui_access():
     run_script(cluster, "access.js")
 
 
-@test(400)
+@test(400, cost="long", needs="machine")
 def web_ui_machine():
     """The screen and keyboard of a virtual machine on another member, its saved state, and a live move."""
     os.environ["COVEY_TEST_CRASH_AT"] = f"@{harness.CURRENT.dir}/crash"
@@ -87,7 +87,7 @@ def log_in(member, secret):
     return {"Cookie": reply.headers["Set-Cookie"].split(";")[0]}
 
 
-@test(180)
+@test(180, cost="quick")
 def logins():
     """Logins without a browser: permissions, limits, expiry, and validity on every member."""
     cluster = harness.Cluster(3)

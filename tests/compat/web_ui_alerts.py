@@ -21,7 +21,7 @@ class AlertHost(Host):
         return self.web.url
 
 
-@test(180)
+@test(180, cost="long")
 def web_ui_alerts():
     speed_up(10)
     cluster = Cluster(1)

@@ -14,7 +14,7 @@ class BackupHost(Host):
             file.write(b"damage")
 
 
-@test(600)
+@test(600, cost="long")
 def web_ui_backups():
     use_restic()
     cluster = Cluster(1)

@@ -30,7 +30,7 @@ class DisasterHost(Host):
         return self.cluster[1].covey("exec", "db", "--", "sh", "-ec", script).stdout
 
 
-@test(1200)
+@test(1200, cost="long")
 def web_ui_disaster():
     use_restic()
     speed_up()

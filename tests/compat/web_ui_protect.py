@@ -7,7 +7,7 @@ from browser import run_script
 from harness import Cluster, main, test
 
 
-@test(300)
+@test(300, cost="long")
 def web_ui_protect():
     speed_up()
     cluster = Cluster(3)

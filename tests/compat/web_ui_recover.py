@@ -5,7 +5,7 @@ from harness import Cluster, main, test
 from s3_server import S3Server
 
 
-@test(300)
+@test(300, cost="long")
 def web_ui_recover():
     cluster = Cluster(0, formed=False)
     for _ in range(2):

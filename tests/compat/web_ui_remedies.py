@@ -69,7 +69,7 @@ class FaultyHost(Host):
         return False
 
 
-@test(600)
+@test(600, cost="long")
 def web_ui_remedies():
     speed_up()
     cluster = Cluster(3)

@@ -7,7 +7,7 @@ from browser import Host, run_script
 from harness import Cluster, main, test
 
 
-@test(600)
+@test(600, cost="long")
 def web_ui_tasks():
     """Sizes, pickers, schedules, copies from snapshots, a restore in place, and actions on many instances."""
     cluster = Cluster(3)
@@ -21,7 +21,7 @@ def web_ui_tasks():
     run_script(cluster, "tasks.js", host=host)
 
 
-@test(600)
+@test(600, cost="long")
 def web_ui_safety():
     """Masked secrets, remedies, screens that fail, and a silent member."""
     speed_up()
@@ -34,7 +34,7 @@ def web_ui_safety():
     run_script(cluster, "safety.js")
 
 
-@test(400)
+@test(400, cost="long", needs="machine")
 def web_ui_iso():
     """An ISO image and a qcow2 disk are uploaded to another member, and picked for a machine."""
     cluster = Cluster(2)

@@ -41,7 +41,7 @@ def browse(cluster, script):
     run_script(cluster, script, desktop.inside, TourHost(cluster))
 
 
-@test(900)
+@test(900, cost="long")
 def web_ui_tour():
     cluster = start_cluster()
     cluster[1].covey("backup", "target", "add", "offsite", Host(cluster).directory())
@@ -49,7 +49,7 @@ def web_ui_tour():
     browse(cluster, "tour.js")
 
 
-@test(600)
+@test(600, cost="long")
 def web_ui_incident():
     cluster = start_cluster()
     member = cluster[1]

@@ -9,7 +9,7 @@ from oci_images import base_layer, directory, entry, layer, shell
 from oci_registry import Registry
 
 
-@test(300)
+@test(300, cost="long")
 def web_ui_new_version():
     cluster = Cluster(1)
     host = Host(cluster)

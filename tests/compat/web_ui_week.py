@@ -53,7 +53,7 @@ def check_catalog_refusals(member, url):
     assert member.rest.request("GET", f"/1.0/image-catalog?server={url}/missing").code >= 400
 
 
-@test(1200)
+@test(1200, cost="long", needs="machine")
 def web_ui_week():
     machines.need_machines()
     speed_up(4)

@@ -10,12 +10,13 @@ import subprocess
 import sys
 
 from scheduler import Test
-from suites import OWN_BUILDS, is_in_world, matches, without_world, world_patterns
+from suites import OWN_BUILDS, Traits, is_in_world, matches, without_world, world_patterns
 
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 MODULES = os.path.join(TESTS, "lib")
 SCENARIO_DIRECTORIES = ("cluster", "compat", "vm")
 LINTERS = ("format", "tidy", "python", "ui", "api", "errors", "style", "layers", "docs", "suites")
+SLOW_LINTERS = ("tidy", "errors")
 UNIT_SECONDS = 180
 LINT_SECONDS = 3600  # linters run at the lowest priority
 TIME_FACTOR = {"asan": 4, "tsan": 8, "arm64": 8, "coverage": 2, "timers": 6}  # of time limits, by build or world
@@ -42,11 +43,12 @@ def unit_tests(build):
         program = one.get("command") or ["/nonexistent/not-built"]
         tests.append(Test(f"unit/{one['name']}", properties.get("TIMEOUT", UNIT_SECONDS),
                           [sys.executable, os.path.join(TESTS, "lib", "user_host.py"), *program],
-                          properties.get("WORKING_DIRECTORY", build), environment(), group="unit"))
+                          properties.get("WORKING_DIRECTORY", build), environment(), group="unit",
+                          traits=Traits("quick"), source=f"tests/unit/{one['name']}_test.c"))
     return tests
 
 
-def scenarios_of_file(path, prefixes):
+def scenarios_of_file(path, prefixes, cost):
     directory = os.path.relpath(path, TESTS).split(os.sep)[0]
     with open(path, encoding="utf-8") as file:
         source = file.read()
@@ -54,26 +56,32 @@ def scenarios_of_file(path, prefixes):
     runs_tests = re.search(r"^\s*(harness\.)?main\(\)$", source, re.MULTILINE)
     if not runs_tests or not any(f"{directory}/{name}$".startswith(prefixes) for name in functions):
         return []
+    if cost and not re.search(rf"cost=.{cost}", source):
+        return []
     command = [sys.executable, path]
     listing = subprocess.run([*command, "--list"], capture_output=True, text=True, check=False, env=environment(),
                              timeout=120)
     if listing.returncode:
         sys.exit(f"runner: cannot list the tests of {path}:\n{listing.stderr}")
-    return [Test(f"{directory}/{name}", float(seconds), [*command, name], TESTS, environment(), alone=bool(alone),
-                 group=os.path.relpath(os.path.dirname(path), TESTS))
-            for name, seconds, *alone in map(str.split, listing.stdout.splitlines())]
+    return [Test(f"{directory}/{one['name']}", one["seconds"], [*command, one["name"]], TESTS, environment(),
+                 alone=one["alone"], group=os.path.relpath(os.path.dirname(path), TESTS),
+                 traits=Traits(**one["traits"]), source=os.path.relpath(path, os.path.dirname(TESTS)))
+            for one in map(json.loads, listing.stdout.splitlines())]
 
 
-def scenario_tests(prefixes):
+def scenario_tests(prefixes, cost):
     paths = [path for directory in SCENARIO_DIRECTORIES
              for path in sorted(glob.glob(os.path.join(TESTS, directory, "**", "*.py"), recursive=True))]
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-        return [test for tests in pool.map(lambda path: scenarios_of_file(path, prefixes), paths) for test in tests]
+        files = pool.map(lambda path: scenarios_of_file(path, prefixes, cost), paths)
+        return [test for tests in files for test in tests]
 
 
 def lint_tests(build):
+    """Linters only compute, so they run in the background, on the CPU time that scenarios leave."""
     return [Test(f"lint/{part}", LINT_SECONDS, [os.path.join(TESTS, "lint"), part, build], TESTS, environment(),
-                 group="lint")
+                 background=True, group="lint", source="tests/lib/discovery.py",
+                 traits=Traits("slow", every_ci_run=True) if part in SLOW_LINTERS else Traits())
             for part in LINTERS]
 
 
@@ -93,14 +101,15 @@ def world_tests(world, build, scenarios, named, for_listing):
     return [dataclasses.replace(test, name=f"{world}/{test.name}", seconds=test.seconds * TIME_FACTOR.get(world, 1),
                                 command=launcher + test.command, environment=environment_of(test), group=world)
             for test in unit_tests(build) + scenarios
-            if f"{world}/{test.name}" in named or is_in_world(world, test.name)]
+            if f"{world}/{test.name}" in named or is_in_world(world, test)]
 
 
-def find_tests(build, worlds, prefixes, for_listing=False):
-    """At least the tests whose names, followed by `$`, begin with a prefix. Other files are not loaded, as they may
-    need further packages. With `for_listing`, the unit tests of `build` stand in for those of an unbuilt world."""
+def find_tests(build, worlds, prefixes, for_listing=False, cost=None):
+    """At least the tests whose names, followed by `$`, begin with a prefix, and that declare `cost` if it is given.
+    Other files are not loaded, as they may need further packages. With `for_listing`, the unit tests of `build` stand
+    in for those of an unbuilt world."""
     names = [prefix.removesuffix("$") for prefix in prefixes]
-    scenarios = scenario_tests(tuple(map(without_world, prefixes)))
+    scenarios = scenario_tests(tuple(map(without_world, prefixes)), cost)
     tests = unit_tests(build) + lint_tests(build) + scenarios
     for test in tests:
         test.seconds *= TIME_FACTOR.get(os.path.basename(build), 1)

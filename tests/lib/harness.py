@@ -7,6 +7,7 @@ COVEY_PREFIX is the installed tree under test. COVEY_PEER=lxd runs the same scen
 whether the test itself is right; scenarios that need what LXD lacks say so by `needs_covey()`.
 """
 import contextlib
+import dataclasses
 import fcntl
 import http.client
 import json
@@ -21,9 +22,11 @@ import sys
 import tempfile
 import time
 import traceback
+import typing
 
 import host_addresses
 import leftovers
+import suites
 import user_host
 import worlds
 from rest import Client, EventStream, RestError, execute  # noqa: F401 (scenarios import them from here)
@@ -623,12 +626,23 @@ def busybox_image():
 TESTS = {}
 
 
-def test(seconds=120, alone=False, real_network=False):
+@dataclasses.dataclass
+class Scenario:
+    function: typing.Callable
+    seconds: float
+    alone: bool = False
+    real_network: bool = False
+    emulated: bool = False
+    traits: suites.Traits = suites.Traits()
+
+
+def test(seconds=120, *, alone=False, real_network=False, emulated=False, **traits):
     """Marks a test and its time limit. `alone`: no other test may run at the same time. `real_network`: the test downloads
-    packages, so it uses this host's network instead of a namespace without a way out."""
+    packages, so it uses this host's network instead of a namespace without a way out. `emulated`: its machines never use
+    KVM. The `traits` are `cost`, `needs` and `every_ci_run`, which decide where the test runs (suites.py)."""
     def add(function):
         if function.__module__ == "__main__":  # not those of a file that is imported for its helpers
-            TESTS[function.__name__] = (function, seconds, alone, real_network)
+            TESTS[function.__name__] = Scenario(function, seconds, alone, real_network, emulated, suites.Traits(**traits))
         return function
     return add
 
@@ -643,14 +657,14 @@ def _leaked_mounts(before):
 
 def _run_one(name):
     global CURRENT
-    function, _, _, real_network = TESTS[name]
-    user_host.enter(real_network)
+    scenario = TESTS[name]
+    user_host.enter(scenario.real_network)
     mounts = user_host.mounts()
     CURRENT = Test(name)
     failure = skipped = None
     try:
         worlds.CURRENT.entered()
-        function()
+        scenario.function()
         worlds.CURRENT.finished()
         for member in CURRENT.members:
             if not member.expected_down and not member.alive():
@@ -702,8 +716,9 @@ def _run_one(name):
 
 def main():
     if sys.argv[1:] == ["--list"]:
-        for name, (_, seconds, alone, _) in TESTS.items():
-            print(name, seconds, "alone" if alone else "")
+        for name, scenario in TESTS.items():
+            print(json.dumps({"name": name, "seconds": scenario.seconds, "alone": scenario.alone,
+                              "traits": dataclasses.asdict(scenario.traits)}))
         return
     if os.geteuid() != 0:
         sys.exit("these tests need root")

@@ -20,13 +20,12 @@ def programs():
             if path.is_file() and not path.suffix and os.access(path, os.X_OK)]
 
 
-def placement_errors(names):
-    for name in names:
-        share, shard = suites.ci_share(name), suites.shard_of(name)
-        if share is None and shard is None:
-            yield f"{name} runs neither in CI nor in a shard; add it to tests/suites/shards"
-        elif share is not None and share not in (suites.ALWAYS, *suites.SHARES):
-            yield f"{name} is in share {share} of CI, which does not exist"
+def placement_errors(tests):
+    for test in tests:
+        if suites.ci_share(test) != suites.ALWAYS and suites.shard_of(test) is None:
+            world = suites.world_of(test.name)
+            line = f"world {world}" if world else f"needs {test.traits.needs or 'nothing'}"
+            yield f"{test.name} is in no shard, because tests/suites/shards has no line `{line}`"
 
 
 def program_errors():
@@ -56,19 +55,17 @@ def unlisted_errors(names):
                 yield f"{path.relative_to(TESTS.parent)}: nothing runs the scenario {function}"
 
 
-def stale_line_errors(names):
-    lists = {file: suites.read_patterns(file) for file in ("quick", "slow", "by-name")}
-    for file in ("ci", "shards"):
-        lists[file] = [line for section in suites.read_sections(file).values() for line in section.patterns]
+def stale_line_errors(tests):
+    names = [test.name for test in tests]
     for world in suites.WORLDS:
-        lists[f"worlds/{world}"] = [line.split()[1] for line in suites.read_patterns(f"worlds/{world}")]
-    for file, lines in lists.items():
-        for line in lines:
-            if not any(suites.line_matches(name, line) for name in fnmatch.filter(names, line.split()[-1])):
-                yield f"tests/suites/{file}: no test matches {line}"
-    for name in suites.read_patterns("quick"):
-        if suites.suite_of(name) != "main":
-            yield f"tests/suites/quick: {name} is not in the main suite"
+        for line in suites.read_patterns(f"worlds/{world}"):
+            if not fnmatch.filter(names, line.split()[1]):
+                yield f"tests/suites/worlds/{world}: no test matches {line}"
+    taken = {(suites.world_of(test.name), need) for test in tests for need in (test.traits.needs, None)}
+    for name, shard in suites.shards().items():
+        for world, need in shard.takes:
+            if (world, need) not in taken:
+                yield f"tests/suites/shards: no test matches a line of {name} (world {world}, needs {need})"
 
 
 def record_errors():
@@ -77,9 +74,9 @@ def record_errors():
 
 
 def main():
-    names = sorted(test.name for test in find_tests(os.path.abspath(sys.argv[1]), suites.WORLDS, [""], True))
-    errors = [*placement_errors(names), *program_errors(), *unlisted_errors(names), *stale_line_errors(names),
-              *record_errors()]
+    tests = sorted(find_tests(os.path.abspath(sys.argv[1]), suites.WORLDS, [""], True), key=lambda test: test.name)
+    errors = [*placement_errors(tests), *program_errors(), *unlisted_errors({test.name for test in tests}),
+              *stale_line_errors(tests), *record_errors()]
     for error in errors:
         print(error)
     return 1 if errors else 0

@@ -14,7 +14,6 @@ import subprocess
 import tempfile
 
 import harness
-import suites
 from harness import ROOT, Skip, needs_covey, wait_until
 
 BOOT_SECONDS = 300  # from the start until the agent answers, on a busy host
@@ -65,8 +64,8 @@ def uses_kvm():
     """CI emulates, so that its result does not depend on the machine that it is given."""
     if os.environ.get("CI") or os.environ.get("COVEY_TEST_EMULATE"):
         return False
-    scenario = harness.CURRENT.name.rpartition("/")[2] if harness.CURRENT else ""
-    return _kvm_works() and not suites.matches(scenario, suites.read_patterns("emulated"))
+    scenario = harness.TESTS.get(harness.CURRENT.name) if harness.CURRENT else None
+    return _kvm_works() and not (scenario and scenario.emulated)
 
 
 def allow_emulation(*members):

@@ -15,6 +15,7 @@ import threading
 import time
 
 import leftovers
+from suites import Traits
 
 SAMPLE_SECONDS = 0.5     # interval at which idle time is measured; at most one extra test starts per interval
 IDLE_SHARE_MIN = 0.35    # of all CPUs, for an extra test to start
@@ -35,6 +36,8 @@ class Test:
     alone: bool = False
     background: bool = False
     group: str = ""  # the directory under which the report adds up its time
+    traits: Traits = Traits()
+    source: str = ""  # the file that declares the traits
 
 
 @dataclasses.dataclass

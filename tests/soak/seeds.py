@@ -27,7 +27,7 @@ def add_options(parser, steps, steps_help):
 
 def run_here(function):
     """Runs the function as a scenario, and exits. The function returns the names of its steps."""
-    harness.TESTS["seed"] = (lambda: print(TAKEN + " ".join(function())), math.inf, False, False)
+    harness.TESTS["seed"] = harness.Scenario(lambda: print(TAKEN + " ".join(function())), math.inf)
     sys.argv[1:] = ["seed"]
     harness.main()
 

@@ -100,7 +100,7 @@ def instance_returns_to_the_kernel(lab):
     assert lab.machine.wait(SECONDS) == 0
 
 
-@test(3600, real_network=True)
+@test(3600, real_network=True, cost="long", needs="kernel-ceph")
 def ceph_set_up_with_the_kernel_client():
     subprocess.run([f"{HERE}/run", "--prepare"], env=os.environ | {"COVEY_VM_UML": "1"}, check=True)
     with CephHosts(3) as lab:

@@ -105,7 +105,7 @@ def boot(kernel, cd=False):
     return member
 
 
-@test(3 * HOUR)
+@test(3 * HOUR, cost="long", needs="kernel")
 def debian_guest_cloud_kernel():
     """This kernel has no 9p, so Incus's loader uses the CD. Afterwards covey's own loader replaces both."""
     member = boot("cloud", cd=True)
@@ -118,7 +118,7 @@ def debian_guest_cloud_kernel():
     member.covey("stop", "v1", seconds=900)
 
 
-@test(3 * HOUR)
+@test(3 * HOUR, cost="long", needs="kernel")
 def debian_guest_ordinary_kernel():
     """Both loaders start an agent, and the second one takes over when the first stops."""
     member = boot("generic")

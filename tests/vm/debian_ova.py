@@ -30,7 +30,7 @@ def reported_addresses(member):
     return [one["address"] for nic in network.values() for one in nic["addresses"]]
 
 
-@test(2 * HOUR)
+@test(2 * HOUR, cost="long", needs="kernel")
 def debian_from_ova():
     machines.need_machines()
     disk = pathlib.Path(run(f"{ROOT}/tests/vm/make-debian-disk").strip())  # tests/run has cached it

@@ -21,9 +21,9 @@ HOUR = 3600
 USER_MODE, QEMU = "1", ""  # values of COVEY_VM_UML
 
 
-def scenario(seconds):
+def scenario(seconds, cost="long", needs="kernel"):
     """The real network is for downloading Debian's packages. Machines have no route to it."""
-    return test(seconds, real_network=True)
+    return test(seconds, cost=cost, needs=needs, real_network=True)
 
 
 def script(name):
@@ -81,7 +81,7 @@ def driver_suite(start, machine, driver):
     assert re.search(r"\[  PASSED  \] [1-9]", output), f"no case of {driver} ran"
 
 
-@scenario(1200)
+@scenario(1200, cost="slow")
 def ci_limits():
     in_machine(USER_MODE, script("limits"))
 
@@ -91,107 +91,107 @@ def huge_pages_and_priorities():
     run("env", "COVEY_VM_HARDWARE=-cpu qemu64,+pdpe1gb -m 6G", script("run"), script("priorities"))
 
 
-@scenario(1200)
+@scenario(1200, cost="slow")
 def ci_lvm_suite():
     driver_suite(in_machine, USER_MODE, "lvm")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-storage")
 def lvm_damaged_volume():
     in_machine(USER_MODE, script("lvm-damage"))
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-storage")
 def lvm_pauses_an_nvme_machine():
     in_machine(USER_MODE, script("lvm-nvme"))
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-storage")
 def lvm_life_cycle():
     in_machine(USER_MODE, script("life-cycle"), "lvm", "size=4GiB")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-storage")
 def lvm_saved_state():
     in_machine(USER_MODE, script("saved-state"), "lvm", "size=8GiB")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-storage")
 def lvm_existing_groups():
     in_machine(USER_MODE, script("lvm-groups"))
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-storage")
 def lvm_cluster_moves():
     in_machine(USER_MODE, script("cluster_moves.py"), "lvm")
 
 
-@scenario(2 * HOUR)
+@scenario(2 * HOUR, needs="kernel-storage")
 def zfs_suite():
     run(script("add-zfs"))
     driver_suite(in_machine, QEMU, "zfs")
 
 
-@scenario(2 * HOUR)
+@scenario(2 * HOUR, needs="kernel-storage")
 def zfs_cluster_moves():
     run(script("add-zfs"))
     in_machine(QEMU, script("cluster_moves.py"), "zfs")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-storage")
 def lvm_exact_copies():
     in_machine(USER_MODE, script("cluster_moves.py"), "lvm", "exact")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-storage")
 def lvm_full_pool():
     in_machine(USER_MODE, script("cluster_moves.py"), "lvm", "full")
 
 
-@scenario(2 * HOUR)
+@scenario(2 * HOUR, needs="kernel-storage")
 def zfs_exact_copies():
     run(script("add-zfs"))
     in_machine(QEMU, script("cluster_moves.py"), "zfs", "exact", "copies")
 
 
-@scenario(2 * HOUR)
+@scenario(2 * HOUR, needs="kernel-storage")
 def zfs_exact_replicas():
     run(script("add-zfs"))
     in_machine(QEMU, script("cluster_moves.py"), "zfs", "exact", "replicas")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_exact_copies():
     with_rbd_fuse(script("cluster_moves.py"), "ceph", "exact")
 
 
-@scenario(2 * HOUR)
+@scenario(2 * HOUR, needs="kernel-storage")
 def zfs_life_cycle():
     run(script("add-zfs"))
     in_machine(QEMU, script("life-cycle"), "zfs", "size=1GiB")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_suite():
     driver_suite(beside_ceph, USER_MODE, "ceph")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_life_cycle():
     beside_ceph(USER_MODE, script("life-cycle"), "ceph", "volume.size=200MiB", "ceph.osd.pg_num=8")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_clone_limits():
     with_rbd_fuse(script("ceph-clones"), "limits")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_xfs():
     beside_ceph(QEMU, script("ceph-clones"), "xfs")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_cluster():
     scenarios = os.path.join(ROOT, "tests", "cluster", "storage", "ceph.py")
     with_rbd_fuse("env", "COVEY_TEST_HOST=real", sys.executable, scenarios)
@@ -200,42 +200,42 @@ def ceph_cluster():
 CEPHFS = ("env", "COVEY_TEST_HOST=real", sys.executable, os.path.join(ROOT, "tests", "cluster", "storage", "cephfs.py"))
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def cephfs_cluster():
     run(script("with-ceph"), script("with-cephfs"), *CEPHFS, "cephfs_is_shared_through_faults")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def cephfs_single_server():
     run(script("with-ceph"), script("with-cephfs"), *CEPHFS, "cephfs_is_shared_on_a_single_server")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def cephfs_web_ui():
     run(script("with-ceph"), script("with-cephfs"), *CEPHFS, "cephfs_pool_is_created_in_the_browser")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def cephfs_kernel():
     run(script("run"), "--prepare", machine=USER_MODE)
     run(script("with-ceph"), script("with-cephfs"), script("run"), script("ceph-client"), "env",
         f"PYTHONPATH={ROOT}/tests/lib", *CEPHFS, "cephfs_is_shared", machine=USER_MODE)
 
 
-@scenario(2 * HOUR)
+@scenario(2 * HOUR, needs="kernel-ceph")
 def ceph_data_walk():
     """A seed that is a multiple of 10 has a machine, and a quarter of the steps."""
     for seed, steps in ((1, 40), (10, 60)):
         run(os.path.join(ROOT, "tests", "soak", "walk"), "--ceph", f"--seed={seed}", f"--steps={steps}")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_fencing():
     run(script("run"), "--prepare", machine=USER_MODE)
     run(script("with-ceph"), script("with-rbd-fuse"), script("ceph-fencing"), machine=USER_MODE)
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_live_move():
     scenarios = os.path.join(ROOT, "tests", "cluster", "machines", "moving_live.py")
     with_rbd_fuse("env", "COVEY_TEST_HOST=real", sys.executable, scenarios, "machine_moves_live_on_ceph")
@@ -246,32 +246,32 @@ def machines_beside_ceph(file, name):
     with_rbd_fuse("env", "COVEY_TEST_HOST=real", sys.executable, scenarios, name)
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_raw_disks():
     machines_beside_ceph("ceph_disks.py", "machine_disks_on_ceph")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_raw_guests():
     machines_beside_ceph("ceph_guests.py", "machine_runs_on_ceph")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_raw_without_librbd():
     machines_beside_ceph("ceph_guests.py", "machine_on_ceph_without_librbd")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_raw_fencing():
     machines_beside_ceph("ceph_guests.py", "machine_on_ceph_is_fenced")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_raw_kernel():
     beside_ceph(USER_MODE, script("ceph-raw-kernel"))
 
 
-@scenario(2 * HOUR)
+@scenario(2 * HOUR, needs="kernel-ceph")
 def ceph_raw_upgrade():
     earlier = prepare.installed(prepare.version(os.environ.get("COVEY_EARLIER_PREFIX", "1b0d9a5")))
     with_rbd_fuse("env", "COVEY_TEST_HOST=real", f"COVEY_EARLIER_PREFIX={earlier}", sys.executable,
@@ -288,7 +288,7 @@ def power_loss_restart():
     run(script("restart"))
 
 
-@scenario(1200)
+@scenario(1200, cost="slow")
 def ci_power_loss():
     steps = ("push a new file", "create a snapshot", "create a backup")
     in_machine(USER_MODE, script("power_loss.py"), "dir", *(f"--after={step}" for step in steps))
@@ -321,7 +321,7 @@ def tpm():
     in_machine(QEMU, script("devices"), "tpm")
 
 
-@scenario(1200)
+@scenario(1200, cost="slow")
 def ci_machine_confinement():
     in_machine(USER_MODE, script("machines"), "emulated")
 
@@ -348,41 +348,41 @@ def under_kvm(kernel, qemus, *steps):
         *(from_debian13("qemu") if release == 13 else "/" for release in qemus), *steps)
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-kvm")
 def kvm_on_debian12():
     under_kvm(12, (12, 12), "boot", "hot_plug", "save", "continue", "move")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-kvm")
 def kvm_on_debian13():
     under_kvm(13, (13, 13), "plain", "boot", "hot_plug", "save", "continue", "move")
 
 
-@scenario(2 * HOUR)
+@scenario(2 * HOUR, needs="kernel-kvm")
 def kvm_between_debian13_and_12():
     """The guest boots on the newer host, whose kernel offers its network card more."""
     under_kvm(13, (13, 12), "boot", "hot_plug", "move", "save")
     under_kvm(12, (13, 12), "continue", "move")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-kvm")
 def kvm_with_uefi():
     under_kvm(12, (12, 12), "uefi")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-storage")
 def lvm_machine():
     with new_image("make-vm-image") as image:
         in_machine(USER_MODE, script("machine_pools.py"), "lvm", image)
 
 
-@scenario(2 * HOUR)
+@scenario(2 * HOUR, needs="kernel-storage")
 def zfs_machine():
     run(script("add-zfs"))
     in_machine(QEMU, script("machine_pools.py"), "zfs")
 
 
-@scenario(HOUR)
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_machine():
     with new_image("make-vm-image") as image:
         with_rbd_fuse(script("machine_pools.py"), "ceph", image)

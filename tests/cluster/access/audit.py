@@ -177,7 +177,7 @@ def flood(member, count):
         list(pool.map(send, [count // 4] * 4))
 
 
-@test(400)
+@test(400, cost="costly")
 def audit_is_bounded_and_reports_gaps():
     needs_covey("LXD has no audit log")
     speed_up(10)

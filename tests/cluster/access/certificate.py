@@ -64,7 +64,7 @@ def members_talk(cluster, name):
             assert config["environment"]["server_name"] == other.name, config["environment"]
 
 
-@test(120)
+@test(120, cost="costly")
 def certificate_replaced_everywhere():
     """§18.43: another pair is in the files of all members, is presented by all, and members go on talking; running connections too."""
     cluster = Cluster(3)
@@ -138,7 +138,7 @@ def openssl(*words):
     subprocess.run(["openssl", *words], check=True, capture_output=True)
 
 
-@test(90)
+@test(90, cost="long")
 def certificate_of_any_kind():
     """RSA in the old form, EC with its parameters before it, a chain with text around it: clients and members get on, the files are the given ones."""
     cluster = Cluster(2)
@@ -162,7 +162,7 @@ def certificate_of_any_kind():
     members_talk(cluster, "kinds")
 
 
-@test(90)
+@test(90, cost="long")
 def certificate_refused_when_one_is_down():
     """§18.44: one of three members down: refused, the old pair everywhere, the members still talk."""
     needs_covey("5.0 stops half-way")
@@ -195,7 +195,7 @@ def change_row(member, pair):
                  "certificate_generation = certificate_generation + 1")
 
 
-@test(120)
+@test(120, cost="long")
 def certificate_changed_while_away():
     """A member that was away while the certificate changed comes back by its peers' server certificates and then holds the new files; also
     when those that have the new pair need its vote."""
@@ -228,7 +228,7 @@ def certificate_changed_while_away():
     all_hold(cluster, pair[0])
 
 
-@test(150)
+@test(150, cost="long")
 def certificate_change_killed_halfway():
     """The leader or another member dies at some point of the change: afterwards all hold the same pair, the former or the new one."""
     needs_covey("5.0 stops half-way")

@@ -192,7 +192,7 @@ def set_clock(path, seconds):
         file.write(struct.pack("q", seconds))
 
 
-@test(300)
+@test(300, cost="costly")
 def revoked_streams():
     needs_covey("LXD checks permissions only when a stream opens")
     cluster = Cluster(2, formed=False)
@@ -251,7 +251,7 @@ def check_task_limit(admin, tenant, neighbor):
             admin.delete(f"/1.0/operations/{operation['id']}")
 
 
-@test(300)
+@test(300, cost="slow")
 def tenant_operation_limits():
     needs_covey("LXD has no such limits")
     cluster = Cluster(1)

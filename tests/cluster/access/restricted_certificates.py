@@ -75,7 +75,7 @@ def failed_join(cluster, first):
     assert (after["type"], after["restricted"], after["projects"]) == ("server", False, []), after
 
 
-@test(180)
+@test(180, cost="quick")
 def restricted_certificates():
     needs_covey("placement explanations")
     cluster = Cluster(2)

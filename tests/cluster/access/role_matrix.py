@@ -243,7 +243,7 @@ def token_callers(member, provider):
     return [blocked, *(Caller(f"oidc/{name}", ROLES[name], token=provider.token(name, [name])) for name in ROLES)]
 
 
-@test(400)
+@test(400, cost="costly")
 def every_method_with_every_role():
     needs_covey("LXD 5.0 has no roles")
     definition = Definition()

@@ -313,7 +313,7 @@ def check_start_without_leader(cluster, viewer):
     wait_until(is_blocked, SECONDS, "the refusal")
 
 
-@test(300)
+@test(300, cost="costly")
 def groups_and_roles():
     needs_covey("LXD 5.0 has no roles")
     cluster = Cluster(2)

@@ -118,7 +118,7 @@ def forced_project_deletion(member):
     assert rest.get(URL)["status"] == "Running" and rest.get("/1.0/images/aliases/busybox")
 
 
-@test(240)
+@test(240, cost="long")
 def admission_beside_other_operations():
     needs_covey("its own order of operations")
     cluster = Cluster(2, config={"cluster.offline_threshold": "300"})

@@ -49,7 +49,7 @@ def other_changes_are_accepted(admin, tenant):
     refused(403, "Routes need", tenant.patch, "/1.0/instances/large?project=t", {"profiles": ["default", "routed"]})
 
 
-@test(240)
+@test(240, cost="slow")
 def admission_of_stored_values():
     needs_covey("its own data")
     cluster = HostCluster(0, formed=False)

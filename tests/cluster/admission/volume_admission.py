@@ -191,7 +191,7 @@ def check_all_projects(paths, member):
     assert "t,custom,old" in member.lxc("storage", "volume", "list", "default", "--all-projects", "-f", "csv").stdout
 
 
-@test(240)
+@test(240, cost="slow")
 def volume_admission():
     needs_covey("rules that LXD does not have")
     cluster = Cluster(2)

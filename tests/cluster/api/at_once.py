@@ -27,7 +27,7 @@ def transfer_has_begun(member):
     return answer["Results"][0]["rows"][0][0] > 0
 
 
-@test(120)
+@test(120, cost="slow")
 def deleted_while_it_moves():
     """A move renames the instance and finishes first. The deletion still succeeds, and the leader survives."""
     needs_covey("it refuses the deletion")
@@ -49,7 +49,7 @@ def deleted_while_it_moves():
     wait_until(lambda: not any(places(cluster).values()), 20, "the end of all volumes")
 
 
-@test(120)
+@test(120, cost="long")
 def snapshots_deleted_while_volumes_move():
     """Both requests wait for a copy and may run in either order. No snapshot remains in the old pool."""
     needs_covey("its own pools' folders")

@@ -282,7 +282,7 @@ def check_logs(cluster, leader, asked):
         assert read_all(member, url.format("c2", "lxc.conf"))[0] > 0
 
 
-@test(300)
+@test(300, cost="long")
 def bytes_pass_no_leader():
     cluster = NetworkCluster(3, config={"cluster.offline_threshold": "11"})
     cluster.import_image()

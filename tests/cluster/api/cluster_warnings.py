@@ -28,7 +28,7 @@ def set_clock(member, seconds):
     member.restart()
 
 
-@test(180)
+@test(180, cost="long")
 def warnings_offline_member():
     """§6.1: raised when a member goes Offline, counted when it happens again, resolved on its return; an idle cluster writes nothing meanwhile."""
     needs_covey("LXD counts every missed round, and takes no threshold of ten")
@@ -53,7 +53,7 @@ def warnings_offline_member():
     cluster.assert_equal_state()
 
 
-@test(150)
+@test(150, cost="long")
 def warnings_outlive_the_leader():
     """A member that is Offline stays so under the next leader, and is not counted again; it is resolved under that leader, too."""
     needs_covey("LXD has a warning for each leader")
@@ -81,7 +81,7 @@ def warnings_outlive_the_leader():
     cluster.wait_online()
 
 
-@test(150)
+@test(150, cost="long")
 def warnings_clock_skew():
     """A member's clock that is wrong by an hour, either way, is a warning and changes nothing else; resolved when the clock is right."""
     needs_covey("the wrong clock is a hook of our daemon")
@@ -112,7 +112,7 @@ def warnings_clock_skew():
     cluster.assert_equal_state()
 
 
-@test(150)
+@test(150, cost="long")
 def warnings_clock_of_the_leader():
     """The leader's own clock is wrong by an hour: the others are warned of, and a member joins and works; another leader finds the former one wrong."""
     needs_covey("the wrong clock is a hook of our daemon")
@@ -147,7 +147,7 @@ def warnings_clock_of_the_leader():
     cluster.assert_equal_state()
 
 
-@test(150)
+@test(150, cost="quick")
 def warnings_api():
     """GET, PUT, PATCH, DELETE of warnings; the stock client and our own; a warning goes with its member."""
     needs_covey("no threshold of ten")

@@ -69,7 +69,7 @@ def wrong_details(api):
             yield f"{method} {request}: expected {reason} {field}, got {failure}"
 
 
-@test(180)
+@test(180, cost="long")
 def error_details():
     needs_covey("LXD has no gRPC API")
     check_reference_page()

@@ -96,7 +96,7 @@ def strike(cluster, leader, fault):
         cluster.heal()
 
 
-@test(150)
+@test(150, cost="slow")
 def events_exactly_once():
     needs_covey("LXD loses events whenever a member is away")
     seed = int(os.environ.get("COVEY_SEED", random.randrange(1 << 30)))

@@ -37,7 +37,7 @@ def check_public_server(member: Member, other: Member) -> None:
     fails(member, "Missing image name", "init", "", "unset")
 
 
-@test(240)
+@test(240, cost="long")
 def habits_of_other_programs() -> None:
     needs_covey("it tests covey's client")
     cluster = Cluster(2, formed=False)
@@ -51,7 +51,7 @@ def habits_of_other_programs() -> None:
     assert lines[0].startswith("Error: ") and len(lines) == 4, lines
 
 
-@test(240)
+@test(240, cost="long")
 def only_new_restores_ask() -> None:
     needs_covey("LXD has no backup targets")
     member, directory = Cluster(1)[1], pathlib.Path(harness.CURRENT.dir, "target")
@@ -81,7 +81,7 @@ def only_new_restores_ask() -> None:
     assert member.rest.get("/1.0/instances") == ["/1.0/instances/web"]
 
 
-@test(400)
+@test(400, cost="long")
 def third_host_is_offered_failover() -> None:
     needs_covey("LXD has no `cluster form`")
     cluster = HostCluster(3, formed=False)

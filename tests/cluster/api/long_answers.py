@@ -20,7 +20,7 @@ def each(member, path, bodies):
         list(pool.map(post, bodies))
 
 
-@test(240)
+@test(240, cost="long")
 def long_answers():
     needs_covey("its limits")
     cluster = Cluster(2)

@@ -109,7 +109,7 @@ def upload(member: Member, headers: dict[str, str]) -> str:
     return str(operation["metadata"]["fingerprint"])
 
 
-@test(120)
+@test(120, cost="long")
 def newer_parameters() -> None:
     needs_covey("LXD 5.0 ignores them")
     member = Cluster(1)[1]

@@ -219,7 +219,7 @@ def pages_of_every_list() -> None:
     check_operations(member, api)
 
 
-@test(240)
+@test(240, cost="long")
 def pages_across_leader_change() -> None:
     """Pages miss and repeat nothing while objects come and go and the leader dies, and a watch has the changes."""
     needs_covey("LXD has no pages")
@@ -256,7 +256,7 @@ def pages_across_leader_change() -> None:
     assert changes == [("instance-deleted", "early"), ("instance-created", "behind"), ("instance-created", "zebra")]
 
 
-@test(180)
+@test(180, cost="long")
 def pages_wait_for_an_upgraded_leader() -> None:
     """A leader of version 0.3 would ignore the new fields, so an upgraded member does not forward them."""
     needs_covey("LXD has no pages")

@@ -66,7 +66,7 @@ def check_backup_target(member):
     assert api.failure("DeleteBackupTarget", name, request_id=UNUSED_ID).code == "NOT_FOUND"
 
 
-@test(180)
+@test(180, cost="long")
 def request_ids():
     needs_covey("LXD has no gRPC API")
     cluster = Cluster(3)

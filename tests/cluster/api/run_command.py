@@ -129,7 +129,7 @@ def run_command_streams():
     check_refusals(api)
 
 
-@test(240)
+@test(240, cost="long")
 def run_command_follows_permissions():
     """The command is recorded, outlives the leader, and is killed when its client loses the role."""
     cluster, entry = start(3)

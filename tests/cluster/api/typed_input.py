@@ -113,7 +113,7 @@ def typed_sizes_without_unit() -> None:
     assert member.covey("list", "-c", "limits.memory,devices:d.size", "-f", "csv").stdout.split() == ["2048,2048"] * 3
 
 
-@test(120)
+@test(120, cost="long")
 def typed_size_of_the_first_pool() -> None:
     needs_covey("other spellings")
     member = Cluster(1, formed=False)[1]

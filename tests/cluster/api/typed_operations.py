@@ -38,7 +38,7 @@ def end_operations(api):
     return [created, failed, command]
 
 
-@test(240)
+@test(240, cost="long")
 def finished_operations_are_kept():
     needs_covey("LXD forgets an operation after five seconds")
     clock = Clock()
@@ -79,7 +79,7 @@ def finished_operations_are_kept():
     fails("NOT_FOUND", "", fetch, api, retried)
 
 
-@test(120)
+@test(120, cost="long")
 def operation_history_is_bounded():
     needs_covey("LXD forgets an operation after five seconds")
     member = Cluster(1)[1]
@@ -93,7 +93,7 @@ def operation_history_is_bounded():
     assert fetch(api, new).done
 
 
-@test(120)
+@test(120, cost="long")
 def request_id_lasts_as_long_as_its_operation():
     needs_covey("LXD has no request IDs")
     clock = Clock()
@@ -153,7 +153,7 @@ def check_wait(api, name):
         assert stopped.result().status == "Stopped"
 
 
-@test(240)
+@test(240, cost="long")
 def launch_move_and_wait():
     needs_covey("LXD has no gRPC")
     cluster = Cluster(2)

@@ -73,7 +73,7 @@ def evacuate(member, target):
     member.covey("delete", "--force", "looping", "done")
 
 
-@test(400)
+@test(400, cost="costly")
 def application_survives():
     speed_up()
     cluster = OverlayCluster(3, config={"cluster.offline_threshold": "10", "cluster.healing_threshold": "10"})

@@ -111,7 +111,7 @@ def check_waiting(member):
     assert member.rest.get("/1.0/instances/w")["ephemeral"]
 
 
-@test(300)
+@test(300, cost="long")
 def launch_mishaps_with_options():
     member = application_host(directory("rootfs/data", uid=101), entry("rootfs/data/file", "image\n"))
     for check in check_variable_files, check_profile_variables, check_volumes, check_refusals, check_waiting:
@@ -158,7 +158,7 @@ def check_early_follower(first, second):
         assert follower.stderr.read() == ""
 
 
-@test(300)
+@test(300, cost="long")
 def launch_mishaps_in_a_cluster():
     needs_covey("LXD has no applications")
     cluster = Cluster(2)

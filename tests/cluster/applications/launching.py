@@ -15,7 +15,7 @@ def failure(member, *arguments):
     return result.stderr
 
 
-@test(180)
+@test(180, cost="quick")
 def launch_with_variables_and_port():
     member = application_host(entry("rootfs/www/index.html", "page"), entry("rootfs/conf", "D:127.0.0.0/8\n"))
     path = pathlib.Path(harness.CURRENT.dir, "env")

@@ -30,7 +30,7 @@ def application_log_selects():
     wait_until(lambda: member.covey("logs", "a", "--since", moment).stdout == "cleared\n", SECONDS, "the new log")
 
 
-@test(300)
+@test(300, cost="long")
 def application_log_follows():
     needs_covey("LXD has no applications")
     cluster = Cluster(2)

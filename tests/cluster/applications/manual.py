@@ -71,7 +71,7 @@ def check_configuration_files(member, manual):
     assert serves_both()
 
 
-@test(600)
+@test(600, cost="long")
 @follows_guide
 def application_manual():
     needs_covey("LXD has no applications")

@@ -226,7 +226,7 @@ def check_proxy(member, registry):
     member.covey("init", "far:demo/proxied:1", "proxied")
 
 
-@test(300)
+@test(300, cost="costly")
 def application_pulls():
     member = Cluster(1)[1]
     with Registry() as registry, Registry(port=5001, credentials=CREDENTIALS) as locked:

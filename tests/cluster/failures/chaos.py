@@ -9,7 +9,7 @@ MEMBERS = 5
 SEED = 3
 
 
-@test(240)
+@test(240, cost="long")
 def chaos():
     """Members die, pause, join, leave and get new names while others write: no acknowledged write is lost, everybody agrees, nothing is left over."""
     needs_covey("it loses members and writes there")

@@ -15,7 +15,7 @@ def owed(member: Member) -> int:
     return int(sql(member, "SELECT count(*) FROM volume_copies")["rows"][0][0])
 
 
-@test(240)
+@test(240, cost="long")
 def failed_launch_frees_its_name() -> None:
     needs_covey("uses covey's crash points")
     cluster = Cluster(3)

@@ -81,7 +81,7 @@ def full_disk():
     cluster.assert_equal_state()
 
 
-@test(90)
+@test(90, cost="long")
 def full_disk_at_checkpoint():
     """SQLite's write-ahead log still has space, but the database file cannot grow. The daemon waits and resumes."""
     needs_covey("it ends there")
@@ -98,7 +98,7 @@ def full_disk_at_checkpoint():
     assert "/1.0/profiles/large0" in member.rest.get("/1.0/profiles")
 
 
-@test(240)
+@test(240, cost="long")
 def alerts_of_a_single_server_with_a_full_disk():
     """Once while the daemon runs on, and once when a write makes it restart and wait."""
     needs_covey("LXD sends no alerts")
@@ -124,7 +124,7 @@ def alerts_of_a_single_server_with_a_full_disk():
     assert states() == ["began", "ended"] * 2, states()
 
 
-@test(120)
+@test(120, cost="long")
 def unreadable_copy():
     """The leader's copy of the database is damaged under it: it makes another one from the log, in the same process, and nothing acknowledged is missing."""
     needs_covey("its own files")

@@ -10,7 +10,7 @@ SECONDS = 180
 PLANTED_ATTEMPTS = 8  # a defect shows only if a request meets it at the right moment
 
 
-@test(900)
+@test(900, cost="slow")
 def history_under_faults():
     needs_covey("uses its gRPC API")
     import experiment
@@ -34,17 +34,17 @@ def assert_found(defect, object_kind, anomaly_kind):
     raise AssertionError(f"the defect {defect} was not found\n{checker.describe(anomalies)}")
 
 
-@test(300)
+@test(300, cost="long")
 def history_finds_stale_reads():
     assert_found("stale-read", "register", "stale")
 
 
-@test(300)
+@test(300, cost="slow")
 def history_finds_early_acknowledgements():
     assert_found("early-ack", "set", "lost")
 
 
-@test(300)
+@test(300, cost="long")
 def history_finds_repeated_writes():
     assert_found("repeat", "set", "refused")
 

@@ -137,7 +137,7 @@ def check_oversized_profile(member):
     member.covey("stop", "--force", "c0", "c1", "c2")
 
 
-@test(240)
+@test(240, cost="slow")
 def late_commits():
     """Each check waits for the time limit of a write, so they run together, on separate servers."""
     needs_covey("holds a write in coveyd")
@@ -154,7 +154,7 @@ def late_commits():
     assert not failures, failures
 
 
-@test(180)
+@test(180, cost="long")
 def large_guest_events_arrive_once():
     """The events of one guest need several writes, and the leader dies between two of them."""
     needs_covey("holds a thread of coveyd")

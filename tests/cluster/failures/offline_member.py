@@ -46,7 +46,7 @@ def try_its_own(cluster):
         assert time.monotonic() - started < 15, arguments
 
 
-@test(120)
+@test(120, cost="long")
 def dead_but_not_yet_offline():
     """§18.29 and before the threshold: calls to the dead member fail with its name, everything else goes on at once; a dead leader is replaced
     and a request on another voter succeeds within ten seconds."""
@@ -78,7 +78,7 @@ def dead_but_not_yet_offline():
     cluster.wait_online()
 
 
-@test(120)
+@test(120, cost="long")
 def offline_member_row_by_row():
     """§18.31: the rows of the table with one member offline."""
     cluster = three_with_a_dead_one()
@@ -154,7 +154,7 @@ def offline_member_row_by_row():
     cluster.assert_equal_state()
 
 
-@test(90)
+@test(90, cost="long")
 def dead_member_without_vote_blocks_nothing():
     """A dead member that holds neither vote nor image nor instance delays and blocks only what it must take part in."""
     cluster = Cluster(4, config={"cluster.offline_threshold": THRESHOLD, "cluster.images_minimal_replica": "1"})

@@ -46,7 +46,7 @@ def profiles(member):
     return {path.rsplit("/", 1)[1] for path in member.rest.get("/1.0/profiles")}
 
 
-@test(120)
+@test(120, cost="slow")
 def leader_cut_off():
     """A leader without its majority refuses in time, the majority goes on within seconds, nothing acknowledged is lost, nothing is written twice."""
     needs_covey("its failover takes longer")
@@ -83,7 +83,7 @@ def leader_cut_off():
     cluster.assert_equal_state()
 
 
-@test(120)
+@test(120, cost="long")
 def voter_cut_off():
     """A voter that comes back does not disturb the leader: no new term. Who waits through it for an operation hears how that ended meanwhile."""
     needs_covey("terms are read by covey's own call")
@@ -124,7 +124,7 @@ def outcomes(member, operations):
     return [member.rest.get(f"/1.0/operations/{one}/wait?timeout=10")["status"] for one in operations]
 
 
-@test(120)
+@test(120, cost="long")
 def member_without_vote_cut_off():
     """§18.14: a member without vote is Offline after the threshold and Online again when it is back."""
     cluster = NetworkCluster(4, config={"cluster.offline_threshold": "11"})
@@ -144,7 +144,7 @@ def member_without_vote_cut_off():
     assert "without-it" in profiles(spare)
 
 
-@test(120)
+@test(120, cost="long")
 def one_way_cut():
     """A voter that hears the leader but is not heard, then the other way round: the leader stays, writes go on."""
     needs_covey("terms are read by covey's own call")
@@ -165,7 +165,7 @@ def one_way_cut():
     cluster.assert_equal_state()
 
 
-@test(180)
+@test(180, cost="slow")
 def no_quorum():
     """Without a majority /1.0 still answers, the database refuses within ten seconds, instances run; it heals by itself."""
     needs_covey("it answers 500")

@@ -6,7 +6,7 @@ from harness import Cluster, main, test, wait_until
 ANSWER_SECONDS = 10  # a connection to a member that stands still is given up after 13
 
 
-@test(150)
+@test(150, cost="quick")
 def paused_leader():
     cluster = Cluster(3)
     wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, 30, "three voters")
@@ -30,7 +30,7 @@ def paused_leader():
     cluster.assert_equal_state()
 
 
-@test(150)
+@test(150, cost="long")
 def paused_leader_in_a_restart():
     """A leader sleeps while it restarts an instance: the next one does it, and the instance is stopped then. Woken up, the former one does not start it."""
     cluster = Cluster(3)

@@ -2,7 +2,7 @@
 from harness import Cluster, main, needs_covey, refused, test, wait_until
 
 
-@test(180)
+@test(180, cost="long")
 def removed_leader_is_forgotten():
     needs_covey("it checks covey's error without a majority")
     cluster = Cluster(4)

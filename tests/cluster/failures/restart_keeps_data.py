@@ -29,7 +29,7 @@ def leave(paths):
         os.utime(path, (time.time() - 25 * 3600,) * 2)
 
 
-@test(240)
+@test(240, cost="slow")
 def restart_keeps_data():
     cluster = Cluster(3)
     certificate = client_certificate()

@@ -6,7 +6,7 @@ import harness
 from harness import ROOT, main, test
 
 
-@test(240)
+@test(240, cost="long")
 def first_call_after_a_power_loss():
     sys.path.insert(0, os.path.join(ROOT, "tests", "soak"))
     from data_walk.hosts import Hosts

@@ -60,7 +60,7 @@ def standalone(config=None):
     return one
 
 
-@test(120)
+@test(120, cost="long")
 def before_ready():
     """Without a majority a member is not ready: it says so at once, its local database answers, and it stops at once."""
     cluster = Cluster(3)
@@ -127,7 +127,7 @@ def gateway_comes_back():
         assert one.rest.get("/1.0")["auth"] == "trusted"
 
 
-@test(120)
+@test(120, cost="long")
 def shutdown_without_quorum():
     """§18.32: of three members two are gone: lists fail within patience, and `shutdown` on the third ends and stops its instances."""
     cluster = Cluster(3, config={"cluster.offline_threshold": "11"})
@@ -227,7 +227,7 @@ def shutdown_command():
     assert ended(one, 5) == 0 and time.monotonic() - begun < 50
 
 
-@test(180)
+@test(180, cost="long")
 def hanging_handler():
     """A stop does not wait for ever for a call that hangs: here its helper process is stopped."""
     os.environ["TSAN_OPTIONS"] = os.environ.get("TSAN_OPTIONS", "") + ":report_thread_leaks=0"  # one is left behind on purpose
@@ -287,7 +287,7 @@ def activate_if_needed():
         assert result.returncode == 1 and "This must be run as root" in result.stderr, result
 
 
-@test(120)
+@test(120, cost="long")
 def a_start_that_failed_at_boot_is_told():
     """What ran before and does not start with its member is a warning until it runs."""
     one = standalone()
@@ -342,7 +342,7 @@ def socket_activation():
     one.admin("sql", "local", "SELECT 1")
 
 
-@test(120)
+@test(120, cost="long")
 def removed_member_does_not_start():
     """A member whose row is gone never becomes ready; it says why, on stderr when it ends or in its log when it waits for the leader's word."""
     cluster = Cluster(3)
@@ -375,7 +375,7 @@ def removed_member_does_not_start():
         assert text in said, said
 
 
-@test(180)
+@test(180, cost="long")
 def powered_off_stays_off():
     """A container that powers itself off is not started again with its daemon; one that was stopped with its daemon is."""
     cluster = Cluster(2)
@@ -395,7 +395,7 @@ def powered_off_stays_off():
     assert power("c2") == "RUNNING"
 
 
-@test(180)
+@test(180, cost="long")
 def patient_stop():
     """A stop without a time limit waits, can be cancelled, lets a forced one through, and ends when the container does."""
     cluster = Cluster(2)
@@ -422,7 +422,7 @@ def patient_stop():
     cluster[1].rest.put("/1.0/instances/c1/state", stop)
 
 
-@test(60)
+@test(60, cost="long")
 def start_waits_for_inherited_lock():
     """A program that a killed daemon was starting holds the directory's lock until exec. A living daemon keeps it."""
     needs_covey("LXD has no such lock")

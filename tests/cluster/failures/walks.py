@@ -16,17 +16,17 @@ def walk(seed, *then, steps=STEPS):
     assert set(then) <= set(taken), taken
 
 
-@test(900)
+@test(900, cost="slow")
 def data_walk_with_power_loss():
     walk(1, "lose_power", "evacuate")
 
 
-@test(900)
+@test(900, cost="slow")
 def data_walk_with_shutdown():
     walk(2, "shut_down", "promote_replica")
 
 
-@test(900)
+@test(900, cost="slow")
 def data_walk_with_changes():
     walk(3, "attach_volume", *CHANGES * 4, steps=0)
 

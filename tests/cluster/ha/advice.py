@@ -8,7 +8,7 @@ from maas_server import KEY, MaasServer
 from replicated import fails
 
 
-@test(300)
+@test(300, cost="long")
 def advice_moves_an_address_that_is_in_use():
     needs_covey("LXD gives no advice")
     cluster = Cluster(2, split=True)
@@ -27,7 +27,7 @@ def advice_moves_an_address_that_is_in_use():
             assert member.rest.get("/1.0")["config"][key] == f"{host}:{port + 1}"
 
 
-@test(300)
+@test(300, cost="long")
 def advice_follows_changes_in_maas():
     needs_covey("LXD gives no advice")
     member, server = Cluster(1)[1], MaasServer("127.0.0.1", ["host"])
@@ -51,7 +51,7 @@ def advice_follows_changes_in_maas():
     server.shutdown()
 
 
-@test(180)
+@test(180, cost="long")
 def advice_leads_to_a_file_of_a_snapshot():
     needs_covey("the hint is covey's")
     member = Cluster(1)[1]

@@ -238,7 +238,7 @@ def alerts_wait_for_a_failing_receiver():
     assert member.covey("config", "get", "alerts.receiver.hook.token").stdout == "new\n"
 
 
-@test(400)
+@test(400, cost="long")
 def alerts_of_a_full_queue_are_not_lost():
     member, web = single_server(), WebReceiver()
     web.respond = lambda request: 503
@@ -267,7 +267,7 @@ def alerts_of_a_full_queue_are_not_lost():
     assert sum("late" in json.dumps(message) for message in web.messages("/hook")) == 1
 
 
-@test(240)
+@test(240, cost="long")
 def alerts_of_a_busy_or_hung_receiver_are_repeated():
     member, web = single_server(), WebReceiver()
     times, hangs, release = [], threading.Event(), threading.Event()
@@ -294,7 +294,7 @@ def alerts_of_a_busy_or_hung_receiver_are_repeated():
     wait_until(lambda: states(web, "/hook", "device") == ["began"], SECONDS, "the message")
 
 
-@test(400)
+@test(400, cost="long")
 def alerts_about_a_dead_host_are_one_message():
     needs_covey("LXD sends no alerts")
     cluster, mail, web = replicated.start_cluster(replicated.HEALING), MailServer(), WebReceiver()
@@ -337,7 +337,7 @@ def alerts_about_a_dead_host_are_one_message():
     dead.covey("stop", "--all", "--force")
 
 
-@test(300)
+@test(300, cost="long")
 def alerts_outlive_leaders_and_the_quorum():
     needs_covey("LXD sends no alerts")
     speed_up(10)
@@ -379,7 +379,7 @@ def alerts_outlive_leaders_and_the_quorum():
     assert states(web, "/hook", "device") == ["began", "began"]
 
 
-@test(300)
+@test(300, cost="long")
 def alerts_of_members_without_quorum_are_one_message():
     needs_covey("LXD sends no alerts")
     speed_up(10)
@@ -400,7 +400,7 @@ def alerts_of_members_without_quorum_are_one_message():
     assert states(web, "/hook", "quorum") == ["began", "ended"], web.messages("/hook")
 
 
-@test(180)
+@test(180, cost="long")
 def alerts_wait_for_an_upgrade():
     needs_covey("LXD sends no alerts")
     speed_up(10)

@@ -40,7 +40,7 @@ def start_cluster() -> tuple[HostMember, HostMember]:
     return cluster[1], cluster[2]
 
 
-@test(240)
+@test(240, cost="long")
 def batches_go_on_after_a_failure() -> None:
     refuge, home = start_cluster()
     launch(home, "a", GROUP, NEEDS_LAN)
@@ -65,7 +65,7 @@ def batches_go_on_after_a_failure() -> None:
     assert where(refuge) == dict.fromkeys("abcd", "Running on node2"), where(refuge)
 
 
-@test(240)
+@test(240, cost="long")
 def batches_end_when_nothing_starts() -> None:
     refuge, home = start_cluster()
     for name in "abcd":

@@ -45,7 +45,7 @@ def boot_with_delay(host, seconds):
     wait_for_log(host, "autostart instance=first")
 
 
-@test(180)
+@test(180, cost="long")
 def boot_start_follows_an_earlier_move():
     """The requests arrive while the host is down, at a new leader that is waiting for the host's report."""
     host, asked, _ = create_cluster()
@@ -94,7 +94,7 @@ def boot_start_waits_for_a_snapshot():
     assert not [one for one in warnings if "autostart" in one["type"]], warnings
 
 
-@test(240)
+@test(240, cost="long")
 def boot_start_that_waits_yields_to_a_stop():
     leader, _, host = create_cluster()
     launch(host, "busy")
@@ -107,7 +107,7 @@ def boot_start_that_waits_yields_to_a_stop():
     assert status(leader, "busy") == "Stopped"
 
 
-@test(300)
+@test(300, cost="long")
 def boot_start_that_waits_follows_a_resumed_restore():
     leader, other, host = create_cluster()
     allow_crashes(other).restart()
@@ -127,7 +127,7 @@ def boot_start_that_waits_follows_a_resumed_restore():
     assert other.covey("exec", "db", "--", "find", "/root", "/data", "-name", "later").stdout == ""
 
 
-@test(300)
+@test(300, cost="long")
 def boot_start_skips_partly_restored_volumes():
     """The resumed restore fails, because a snapshot has overtaken it. With two members, the first always leads."""
     needs_covey("crash points")
@@ -160,7 +160,7 @@ def boot_start_skips_partly_restored_volumes():
     assert leader.covey("exec", "db", "--", "find", "/root", "/data", "-name", "later").stdout == ""
 
 
-@test(240)
+@test(240, cost="long")
 def boot_start_that_waits_for_a_volume():
     leader, _, host = create_cluster()
     launch(host, "db")
@@ -176,7 +176,7 @@ def boot_start_that_waits_for_a_volume():
     wait_for_start(leader, "db")
 
 
-@test(400)
+@test(400, cost="long")
 def boot_start_that_waits_for_a_backup():
     """A backup holds the instance only on its host, where a start gives up after 90 seconds."""
     leader, _, host = create_cluster()
@@ -190,7 +190,7 @@ def boot_start_that_waits_for_a_backup():
     wait_for_start(leader, "db")
 
 
-@test(300)
+@test(300, cost="long")
 def boot_start_that_waits_for_a_quorum():
     *others, host = create_cluster()
     launch(host, "web")

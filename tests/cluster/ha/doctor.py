@@ -105,7 +105,7 @@ def check_certificates(member, usual):
     expect(member, usual, "[certificate] The server certificate", "[certificate] The cluster certificate")
 
 
-@test(300)
+@test(300, emulated=True)
 def doctor_names_faults_of_a_host():
     needs_covey("LXD has no doctor")
     member = Cluster(0, formed=False).add(start=False)

@@ -13,7 +13,7 @@ from restic_program import use_restic
 from restic_targets import directory_config
 
 
-@test(1200)
+@test(1200, cost="costly", emulated=True)
 def doctor_names_faults_of_a_cluster():
     """The lab "cluster": three voters with their own network namespaces, the dir pool `default` and the image
     `busybox`."""
@@ -24,7 +24,7 @@ def doctor_names_faults_of_a_cluster():
     run_faults("cluster", create)
 
 
-@test(600)
+@test(600, cost="long")
 def restic_faults_are_named_by_the_doctor():
     """The lab "restic": one member with the target `off`, and its wall clock as `cluster.clock`."""
     def create():

@@ -72,7 +72,7 @@ def evacuate_dying_member(leader, host):
     await_operations(leader)
 
 
-@test(300)
+@test(300, cost="costly")
 def due_start_follows_a_move_to_a_lost_target():
     leader, source, target = create_cluster()
     leader.covey("profile", "unset", "default", "boot.host_shutdown_timeout")
@@ -87,7 +87,7 @@ def due_start_follows_a_move_to_a_lost_target():
     target.covey("exec", "c1", "--", "ls", "/root/kept")
 
 
-@test(600)
+@test(600, cost="long")
 def due_start_of_a_restore_from_a_backup():
     leader, host, _ = cluster = create_cluster()
     leader.rest.patch("/1.0", {"config": S3Server(f"{cluster.prefix}.50").config("off")})
@@ -103,7 +103,7 @@ def due_start_of_a_restore_from_a_backup():
     assert leader.covey("exec", "c1", "--", "find", "/root", "-name", "later").stdout == ""
 
 
-@test(600)
+@test(600, cost="long")
 def due_start_of_a_promoted_replica():
     speed_up()
     leader, *others, home, holder = create_cluster(5, SHORT_OFFLINE)
@@ -123,7 +123,7 @@ def due_start_of_a_promoted_replica():
     assert instance(leader, "c1")["location"] == holder.name
 
 
-@test(300)
+@test(300, cost="long")
 def due_start_is_not_restored_with_the_database():
     (member,) = create_cluster(1)
     launch(member, "c1")
@@ -136,7 +136,7 @@ def due_start_is_not_restored_with_the_database():
     assert due_starts(member) == 0
 
 
-@test(400)
+@test(400, cost="long")
 def due_start_is_repeated_after_a_refusal():
     leader, source, target = create_cluster()
     directory = f"{source.dir}.share"
@@ -157,7 +157,7 @@ def due_start_is_repeated_after_a_refusal():
     expect_to_stay_stopped(leader, "unwanted")
 
 
-@test(400)
+@test(400, cost="long")
 def due_start_keeps_the_order_of_a_boot():
     leader, host, _ = create_cluster()
     launch(host, "db", "cluster.evacuate=stop", "boot.autostart.priority=9", "boot.autostart.delay=600")
@@ -171,7 +171,7 @@ def due_start_keeps_the_order_of_a_boot():
                SECONDS, "the doctor")
 
 
-@test(300)
+@test(300, cost="long")
 def due_start_is_cancelled_by_a_move_or_a_refusal():
     leader, host, third = create_cluster()
     for name in "c1", "c2":
@@ -194,7 +194,7 @@ def due_start_is_cancelled_by_a_move_or_a_refusal():
     expect_to_stay_stopped(leader, "c1")
 
 
-@test(300)
+@test(300, cost="long")
 def due_start_is_cancelled_by_a_stop_while_the_member_is_down():
     leader, source, target = create_cluster()
     launch(source, "c1")
@@ -207,7 +207,7 @@ def due_start_is_cancelled_by_a_stop_while_the_member_is_down():
     assert instance(leader, "c1")["status"] == "Stopped"
 
 
-@test(300)
+@test(300, cost="long")
 def due_start_is_not_delayed_by_a_hung_removal():
     leader, slow = create_cluster(2)
     for name, member in ("leftover", slow), ("near", slow), ("far", leader):
@@ -221,7 +221,7 @@ def due_start_is_not_delayed_by_a_hung_removal():
     wait_until(lambda: not sql(leader, "SELECT name FROM instances WHERE phase = 2"), SECONDS, "the removal", every=0.5)
 
 
-@test(300)
+@test(300, cost="long")
 def due_start_is_dropped_if_the_instance_still_runs():
     needs_covey("LXD does not repeat starts")
     (server,) = cluster = Cluster(1, formed=False)

@@ -57,14 +57,14 @@ def ephemeral_instance_ends_during_its_move():
     assert leader.covey("exec", "reader", "--", "ls", "/results").stdout == "done\n"
 
 
-@test(180)
+@test(180, cost="long")
 def ephemeral_instance_ends_in_an_evacuation():
     cluster = create_cluster()
     result = finish_during(cluster, "cluster", "evacuate", cluster[2].name, "--force")
     assert result.returncode == 0, result
 
 
-@test(180)
+@test(180, cost="long")
 def ephemeral_instance_ends_in_the_queue_of_an_evacuation():
     cluster = create_cluster("-ccluster.evacuate=stop")
     cluster[1].covey("launch", "busybox", "first", "--target", cluster[2].name, "-cboot.stop.priority=9")

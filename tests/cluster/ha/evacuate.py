@@ -28,7 +28,7 @@ def status(asked, member):
     return record["status"], record["message"]
 
 
-@test(240)
+@test(240, cost="long")
 def evacuate_in_place():
     """--action stop moves nothing; meanwhile the member refuses work and starts nothing, its own restart included."""
     cluster = Cluster(3)
@@ -86,7 +86,7 @@ def evacuate_in_place():
     assert where(leader)["c3"] == (home.name, "Running"), where(leader)
 
 
-@test(300)
+@test(300, cost="quick")
 def evacuate_and_restore():
     """What every policy does, in which order; a move that fails; two members one after the other; home again with data and power state."""
     cluster = Cluster(3)
@@ -174,7 +174,7 @@ def dies_at(point, action):
     return dead[0].start(), failure
 
 
-@test(300)
+@test(300, cost="long")
 def evacuate_survives_leaders():
     """The leader dies at a step of each evacuation and restoration: the next one goes on. When the leader is the member itself, the evacuation fails and
     everything is as before."""

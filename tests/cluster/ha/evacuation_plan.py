@@ -186,7 +186,7 @@ def evacuation_meets_obstacles():
     check_shared_volume(cluster[1])
 
 
-@test(240)
+@test(240, cost="costly")
 def evacuation_says_what_it_leaves():
     cluster = HostCluster(3)
     cluster.import_image()

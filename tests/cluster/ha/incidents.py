@@ -59,7 +59,7 @@ def add_receiver(member, web, severity):
     member.rest.patch("/1.0", {"config": receiver_config("hook", keys)})
 
 
-@test(600)
+@test(600, cost="long")
 def incident_of_a_dead_host_ends_by_its_advice():
     needs_covey("LXD has no incidents")
     cluster = replicated.start_cluster(replicated.HEALING)
@@ -104,7 +104,7 @@ def incident_of_a_dead_host_ends_by_its_advice():
     dead.covey("stop", "--all", "--force")
 
 
-@test(300)
+@test(300, cost="long")
 def incident_of_a_dead_host_names_its_volumes():
     needs_covey("LXD has no incidents")
     speed_up()
@@ -123,7 +123,7 @@ def incident_of_a_dead_host_names_its_volumes():
     assert "volumes were deleted with the member: default/old\n" in said, said
 
 
-@test(600)
+@test(600, cost="long")
 def incident_of_a_reboot_begins_when_it_is_overdue():
     needs_covey("LXD has no incidents")
     speed_up(10)
@@ -172,7 +172,7 @@ def incident_of_a_reboot_begins_when_it_is_overdue():
                  and all(one["check"] != "member" for one in shown["incidents"]))
 
 
-@test(300)
+@test(300, cost="long")
 def incident_of_a_pool_is_sent_again_when_it_is_full():
     needs_covey("LXD has no incidents")
     speed_up(10)
@@ -209,7 +209,7 @@ def incident_of_a_pool_is_sent_again_when_it_is_full():
     wait_until(lambda: not serious(member.rest.get("/1.0/incidents")), SECONDS, "the end", every=0.5)
 
 
-@test(300)
+@test(300, cost="long")
 def incident_of_a_full_loop_file_ends_by_its_advice():
     needs_covey("LXD has no incidents")
     member = Cluster(1)[1]
@@ -221,7 +221,7 @@ def incident_of_a_full_loop_file_ends_by_its_advice():
     follow_fix(member, ends="pool", about="pool small is", **{"size=SIZE": "size=600MiB"})
 
 
-@test(120)
+@test(120, cost="long")
 def incident_of_an_oversized_pool_is_foretold():
     needs_covey("LXD does not warn")
     member = Cluster(1)[1]
@@ -236,7 +236,7 @@ def unchecked(shown):
     return [(one["name"], one["location"]) for one in shown["unchecked_pools"]]
 
 
-@test(300)
+@test(300, cost="long")
 def status_names_the_pools_that_it_could_not_check():
     needs_covey("LXD has no status")
     cluster = Cluster(3, config={"cluster.offline_threshold": "600"})

@@ -103,7 +103,7 @@ def begin_evacuation(**options):
     return lab
 
 
-@test(300)
+@test(300, cost="costly")
 def slow_shutdown_of_requests_outlasts_the_leader():
     lab = begin_requests()
     lab.finish_without_a_leader()
@@ -112,21 +112,21 @@ def slow_shutdown_of_requests_outlasts_the_leader():
     wait_until(lambda: power(lab.leader, "restarted") == "STOPPED", SECONDS, "the record of the guest's own shutdown")
 
 
-@test(300)
+@test(300, cost="costly")
 def slow_shutdown_of_requests_outlasts_the_daemon():
     lab = begin_requests()
     lab.finish_after_the_hosts_daemon_returns()
     lab.expect_running()
 
 
-@test(300)
+@test(300, cost="long")
 def slow_shutdown_of_an_evacuation_outlasts_the_leader():
     lab = begin_evacuation()
     lab.finish_without_a_leader()
     lab.expect_running()
 
 
-@test(300)
+@test(300, cost="long")
 def slow_shutdown_of_an_evacuation_outlasts_the_daemon():
     lab = begin_evacuation()
     lab.finish_after_the_hosts_daemon_returns()
@@ -142,7 +142,7 @@ def slow_shutdown_outlasts_the_timeout_of_a_restart():
     lab.expect_running()
 
 
-@test(300)
+@test(300, cost="long")
 def slow_shutdown_of_a_restore_outlasts_the_leader():
     """The sweep's start must not overtake the resumed restore."""
     lab = Lab("restored")
@@ -157,28 +157,28 @@ def slow_shutdown_of_a_restore_outlasts_the_leader():
     assert lab.leader.covey("exec", "restored", "--", "find", "/root", "-name", "later").stdout == ""
 
 
-@test(300)
+@test(300, cost="costly")
 def slow_shutdown_ends_without_the_daemon():
     lab = begin_requests()
     lab.finish_before_the_hosts_daemon_returns()
     lab.expect_running()
 
 
-@test(400)
+@test(400, cost="long")
 def slow_shutdown_ends_in_a_partition():
     lab = begin_requests(kind=NetworkCluster)
     lab.finish_in_a_partition()
     lab.expect_running()
 
 
-@test(400)
+@test(400, cost="long")
 def slow_shutdown_of_an_evacuation_ends_in_a_partition():
     lab = begin_evacuation(kind=NetworkCluster)
     lab.finish_in_a_partition()
     lab.expect_running()
 
 
-@test(600)
+@test(600, cost="long")
 def slow_shutdown_of_an_evacuation_in_place_ends_in_a_partition():
     """Twenty instances have stopped before the slow one, and start again in the order of their priorities."""
     lab = Lab("slow", kind=NetworkCluster)
@@ -199,7 +199,7 @@ def slow_shutdown_of_an_evacuation_in_place_ends_in_a_partition():
     assert order == sorted(order, reverse=True), order
 
 
-@test(300)
+@test(300, cost="long")
 def slow_shutdown_ends_in_a_reboot():
     """The guest has then answered the request, so its next shutdown is its own."""
     lab = Lab()
@@ -215,7 +215,7 @@ def slow_shutdown_ends_in_a_reboot():
     wait_until(lambda: power(lab.leader, "c1") == "STOPPED", SECONDS, "the record of the guest's own shutdown")
 
 
-@test(300)
+@test(300, cost="long")
 def slow_shutdown_of_another_instance_starts_no_resting_one():
     lab = Lab()
     lab.leader.covey("launch", "busybox", "rests", "--target", lab.host.name, "-ccluster.evacuate=stop",
@@ -231,7 +231,7 @@ def slow_shutdown_of_another_instance_starts_no_resting_one():
     assert state(lab.leader, "rests")["status"] == "Stopped"
 
 
-@test(600)
+@test(600, cost="long", needs="machine")
 def machine_starts_after_a_crash_in_its_restart():
     lab = Lab()
     allow_crashes(lab.host).restart()

@@ -8,7 +8,7 @@ from slow_guests import SECONDS, launch, make_share, state
 OUTAGE_SECONDS = 400
 
 
-@test(900)
+@test(900, cost="long")
 def autostart_after_long_outage():
     """A member that boots long before the leader still starts its instances."""
     needs_covey("LXD does not start without a leader")

@@ -24,7 +24,7 @@ def file_system(path):
         subprocess.run(["umount", "--lazy", path], check=True)
 
 
-@test(300)
+@test(300, cost="long")
 def fenced_instance_restarts_after_its_storage():
     """The killed container cannot exit while its write hangs, and its first start then fails."""
     needs_covey("LXD has no leases")

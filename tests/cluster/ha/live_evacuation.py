@@ -64,7 +64,7 @@ def falls_back(cluster):
     assert done["why"].startswith("cold move: ") and "avx2" in done["why"], done
 
 
-@test(1200)
+@test(1200, cost="long", needs="live-move")
 def hosts_reboot_under_machines():
     cluster = OverlayCluster(3)
     cluster.create_overlay()

@@ -54,7 +54,7 @@ def forecast_counts_memory(asked, holder, survivor):
     assert f"from its replica on {survivor.name}" in forecast(), forecast()
 
 
-@test(900)
+@test(900, cost="long", needs="machine")
 def machine_fails_over():
     speed_up()
     cluster = NetworkCluster(3)

@@ -58,7 +58,7 @@ class Session(socketserver.BaseRequestHandler):
                 reply = self.server.verdict
 
 
-@test(120)
+@test(120, cost="long")
 def mail_reaches_strict_servers():
     needs_covey("LXD sends no alerts")
     cluster = Cluster(0, formed=False)

@@ -152,7 +152,7 @@ def check_dashboard(query):
             assert query(other) == [{}] * ("vector(0)" in other), f"{panel['title']} mixes clusters"
 
 
-@test(900)
+@test(900, cost="long")
 def alerts_and_doctor_report_faults():
     cluster = Cluster(3, config={"cluster.offline_threshold": "10"})
     wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, SECONDS, "three voters")

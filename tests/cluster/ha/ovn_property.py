@@ -5,7 +5,7 @@ from harness import main, needs_covey, test
 from ovn_lab import OvnCluster
 
 
-@test(900)
+@test(900, cost="long", emulated=True)
 def doctor_names_faults_of_ovn():
     """The lab "ovn": one chassis, and the instance `app` in an OVN network on a physical uplink."""
     def create():

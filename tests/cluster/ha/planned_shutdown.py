@@ -23,7 +23,7 @@ def data(member, name="db"):
     return shell(member, name, "cat /data")
 
 
-@test(300)
+@test(300, cost="costly")
 def shutdown_sends_last_changes():
     first, _, home = start_cluster(HEALING)
     launch_with_unsent_write(home)
@@ -35,7 +35,7 @@ def shutdown_sends_last_changes():
     assert "with all its data" in problems(first, "failover")[0] and not problems(first, "failover-suspended")
 
 
-@test(300)
+@test(300, cost="long")
 def shutdown_cut_short_by_a_power_loss():
     """The host's disk has newer data than any replica, so only an administrator gives it up."""
     first, _, home = start_cluster(HEALING | {"cluster.shutdown_action": "evacuate"})
@@ -83,14 +83,14 @@ def shut_down_together(cluster):
     wait_until(lambda: not cluster.running(), 2 * SECONDS, "all daemons to exit")
 
 
-@test(400)
+@test(400, cost="long")
 def shutdown_of_all_hosts_at_once():
     cluster = start_cluster(HEALING | {"cluster.shutdown_action": "evacuate"})
     shut_down_together(cluster)
     boot_one_late(cluster)
 
 
-@test(600)
+@test(600, cost="long")
 def shutdown_with_boots_minutes_apart():
     """With the default timers, and the manual's threshold."""
     cluster = Cluster(3, config={"cluster.healing_threshold": "60"})
@@ -99,7 +99,7 @@ def shutdown_with_boots_minutes_apart():
     boot_one_late(cluster, delay_s=120)
 
 
-@test(400)
+@test(400, cost="long")
 def shutdown_after_the_quorum_has_left():
     """The last host has nobody to announce its shutdown to."""
     cluster = start_cluster(HEALING)
@@ -109,7 +109,7 @@ def shutdown_after_the_quorum_has_left():
     boot_one_late(cluster)
 
 
-@test(300)
+@test(300, cost="slow")
 def replica_promotion():
     """Without healing, nothing but the administrator knows that the host is off."""
     first, second, home = start_cluster({"cluster.offline_threshold": "6"})

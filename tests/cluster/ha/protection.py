@@ -219,7 +219,7 @@ def check_leader_change(cluster: Cluster) -> None:
     assert ended["status"] == "Success" and outcomes(asked, "f")[1] == "manual", ended
 
 
-@test(400)
+@test(400, cost="long")
 def protection_follows_its_rules() -> None:
     needs_covey("protect")
     speed_up()
@@ -288,7 +288,7 @@ def protection_on_one_server() -> None:
                SECONDS, "an audit record that names the instances")
 
 
-@test(300)
+@test(300, cost="long")
 def tenant_launches_and_exposes() -> None:
     """A restricted project may neither name a member nor read the keys of a shared network."""
     cluster = OverlayCluster(2)
@@ -338,7 +338,7 @@ def check_expose(cluster: OverlayCluster) -> None:
     member.covey("delete", "idle")
 
 
-@test(600)
+@test(600, cost="long")
 def two_hosts_and_a_small_member() -> None:
     """An application with a volume, and a stopped machine."""
     speed_up()

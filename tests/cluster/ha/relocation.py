@@ -85,7 +85,7 @@ def relocation_reports_missing_files():
         change(leader, home, action)
 
 
-@test(300)
+@test(300, cost="long")
 def relocation_keeps_the_start_order():
     leader, _, home = create_cluster(3, HEALING | {"cluster.evacuation_parallelism": "4"})
     launch(home, "app", "boot.autostart.priority=1")
@@ -107,7 +107,7 @@ def relocation_keeps_the_start_order():
     check("the failover")
 
 
-@test(300)
+@test(300, cost="slow")
 def relocation_fails_over_during_an_evacuation():
     """The leader loses power when it has stopped its own instance."""
     home, asked, _ = create_cluster(3, HEALING)
@@ -119,7 +119,7 @@ def relocation_fails_over_during_an_evacuation():
     wait_for_failover(asked, home, "db")
 
 
-@test(180)
+@test(180, cost="long")
 def relocation_starts_after_the_source_has_rebooted():
     """The request arrives while the source is down, at a new leader that does not know the instance's status."""
     cluster = create_cluster(3, {"cluster.offline_threshold": "120"})
@@ -134,7 +134,7 @@ def relocation_starts_after_the_source_has_rebooted():
     assert (found["location"], found["status"]) == (asked.name, "Running"), found
 
 
-@test(300)
+@test(300, cost="long")
 def relocation_returns_after_a_failover():
     """The host answers pings, so its member is never evacuated. The copy that stays there is no obstacle."""
     leader, _, home = create_cluster(3, HEALING | {"cluster.healing_restore_delay": "1"})

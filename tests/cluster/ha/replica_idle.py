@@ -80,7 +80,7 @@ def check_mapped_writes(home: Member, holder: Member, pool: str, kind: str, name
     become_idle(holder)
 
 
-@test(400)
+@test(400, cost="slow")
 def idle_replica_misses_no_change() -> None:
     _, home, holder = start_database()
     for pool, kind, name, path in (("fast", "containers", "in-root", "/in-root"),
@@ -116,7 +116,7 @@ def idle_replica_misses_no_change() -> None:
     assert holder.covey("replica", "verify", "db").stdout.count(": equal\n") == 3
 
 
-@test(400)
+@test(400, cost="long")
 def scheduled_idle_update_writes_to_no_pool() -> None:
     cluster, home, holder = start_database()
     wait_until(lambda: len(copies(holder)) == 2, SECONDS, "the removal of the former copies")
@@ -135,7 +135,7 @@ def scheduled_idle_update_writes_to_no_pool() -> None:
     assert holder.covey("replica", "verify", "db").stdout.count(": equal\n") == 2
 
 
-@test(300)
+@test(300, cost="long")
 def replica_of_a_fast_clock_is_not_fresh() -> None:
     clock = Clock()
     os.environ["COVEY_TEST_CLOCK_OFFSET_S"] = f"@{clock.path}"

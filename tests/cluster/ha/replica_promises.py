@@ -10,7 +10,7 @@ def read(member: Member, name: str) -> str:
     return member.covey("file", "pull", f"{name}/order", "-").stdout
 
 
-@test(300)
+@test(300, cost="slow")
 def stopped_instance_waits_unless_its_replicas_are_current() -> None:
     first, _, home = cluster = start_cluster(HEALING)
     create(home, "current")
@@ -95,7 +95,7 @@ def empty_root(home: Member, name: str) -> None:
     home.run(["find", f"{home.dir}/containers/{name}/rootfs/", "!", "-type", "d", "-delete"])
 
 
-@test(300)
+@test(300, cost="long")
 def emptied_root_keeps_its_first_and_last_contents() -> None:
     first, _, home = start_cluster({})
     create(home, "db", count=1)
@@ -117,7 +117,7 @@ def emptied_root_keeps_its_first_and_last_contents() -> None:
     first.covey("start", "db")
 
 
-@test(300)
+@test(300, cost="long")
 def last_contents_survive_moves_and_stale_replicas() -> None:
     first, second, home = cluster = start_cluster({"cluster.offline_threshold": "6"})
     for name, count in (("single", 1), ("db", 2)):
@@ -151,7 +151,7 @@ def last_contents_survive_moves_and_stale_replicas() -> None:
             assert read(first, name) == text
 
 
-@test(300)
+@test(300, cost="long")
 def replica_failures_last_until_a_success() -> None:
     cluster = start_cluster({"cluster.offline_threshold": "6"})
     home = cluster[3]

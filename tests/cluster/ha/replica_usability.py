@@ -25,7 +25,7 @@ def refusing_copies(members, pool):
         yield
 
 
-@test(300)
+@test(300, cost="long")
 def replica_repair_after_a_pool_move():
     first, second, home = cluster = start_cluster(HEALING)
     create_pool(cluster, "other", "dir")
@@ -48,7 +48,7 @@ def replica_repair_after_a_pool_move():
                == [(True, 0)], SECONDS, "a complete replica after the failover")
 
 
-@test(300)
+@test(300, cost="long")
 def replicas_of_a_strict_group():
     first, _, home = start_cluster(HEALING)
     together = ("-c", "placement.together=shop", "-c", "placement.together.strict=true")
@@ -85,7 +85,7 @@ def finds_and_repairs(member, holder, *parts):
     assert member.covey("replica", "verify", "db").stdout.count(": equal\n") == 8
 
 
-@test(300)
+@test(300, cost="costly")
 def replica_verification():
     """The root is on btrfs, which keeps the snapshot that was sent, and the volume on dir, which does not."""
     first, holder, home = cluster = start_cluster({})
@@ -126,7 +126,7 @@ def replicate_after_a_snapshot(home):
     settle(home)
 
 
-@test(300)
+@test(300, cost="long")
 def restore_keeps_the_replicas():
     first, _, home = start_cluster({})
     replicate_after_a_snapshot(home)
@@ -135,7 +135,7 @@ def restore_keeps_the_replicas():
     assert [one["usable"] for one in replicas(first, "db").values()] == [True, True]
 
 
-@test(300)
+@test(300, cost="long")
 def damaged_snapshot_does_not_spread():
     """A move does not adopt a damaged copy, and a verification does not replace good copies."""
     first, holder, home = start_cluster({})
@@ -155,7 +155,7 @@ def damaged_snapshot_does_not_spread():
     assert path(first).read_text() == path(holder).read_text() == "good\n"
 
 
-@test(300)
+@test(300, cost="long")
 def absent_holder_is_a_passing_shortage():
     """The doctor must not advise turning replicas off while a member is silent but not yet offline."""
     first, holder, home = start_cluster({"cluster.offline_threshold": "300"})
@@ -188,7 +188,7 @@ def root_of(member, name):
     return os.path.dirname(only_copy(member, "default", "containers", f"is-{name}"))
 
 
-@test(400)
+@test(400, cost="long")
 def lost_files_do_not_replace_replicas():
     """The source has lost files; then the manual's rescue. An emptied root keeps its contents in a snapshot."""
     first, second, home = start_cluster({"cluster.offline_threshold": "6"})
@@ -222,7 +222,7 @@ def lost_files_do_not_replace_replicas():
         assert first.covey("file", "pull", f"{name}/is-{name}", "-").stdout == "kept"
 
 
-@test(300)
+@test(300, cost="long")
 def unusable_replica_is_not_promoted():
     """The replicas are from before a move to another pool. The instance keeps its row, and its data when it returns."""
     first, second, home = cluster = start_cluster({"cluster.offline_threshold": "6"})
@@ -243,7 +243,7 @@ def unusable_replica_is_not_promoted():
     assert first.covey("file", "pull", "db/is-db", "-").stdout == "kept"
 
 
-@test(400)
+@test(400, cost="long")
 def rescue_after_a_forced_shutdown():
     """The manual's steps for damage that no check can tell from the instance's own changes."""
     first, _, home = start_cluster({"cluster.offline_threshold": "6"})
@@ -257,7 +257,7 @@ def rescue_after_a_forced_shutdown():
     assert first.covey("file", "pull", "db/is-db", "-").stdout == "kept"
 
 
-@test(400)
+@test(400, cost="long")
 def failover_avoids_a_replica_without_files():
     first, second, home = start_cluster(HEALING)
     names = ("x1", "x2", "y1", "y2")

@@ -197,7 +197,7 @@ def await_advice(member, text):
     wait_until(advised, 30, f"the advice {text}", every=0.5)
 
 
-@test(300)
+@test(300, cost="slow")
 def replica_volumes():
     cluster = start_cluster()
     leader = cluster.leader()

@@ -153,7 +153,7 @@ def needs_a_link(rest, first, other):
     wait_until(lambda: len(rest.get("/1.0/instances/picky/replicas")) == 2, SECONDS, "two replicas")
 
 
-@test(400)
+@test(400, cost="quick")
 def replicas_take_over():
     speed_up()  # The thresholds stay, because a shorter lease could expire on a busy machine.
     cluster = NetworkCluster(3)

@@ -47,7 +47,7 @@ def failures(server):
             for one in server.rest.get("/1.0/cluster/problems") if one["check"] == "schedule"}
 
 
-@test(300)
+@test(300, cost="costly")
 def scheduled_failures_are_conditions():
     _, server, clock = create_server()
     everything = {(url, key) for url in (INSTANCE, VOLUME) for key in KEYS}
@@ -70,7 +70,7 @@ def scheduled_failures_are_conditions():
     wait_until(lambda: not failures(server), SECONDS, "the next runs to succeed", every=0.5)
 
 
-@test(300)
+@test(300, cost="long")
 def failing_cleanup_is_a_condition():
     """The snapshot has expired and is no longer listed, but its files still use disk space."""
     _, server, clock = create_server()
@@ -92,7 +92,7 @@ def mark_pending(server, part):
                 " WHERE name = 'web'")
 
 
-@test(300)
+@test(300, cost="long")
 def failing_retry_for_an_instance_is_a_condition():
     """A profile's device has not reached a running instance, and its source has vanished since."""
     cluster, server, _ = create_server()
@@ -114,7 +114,7 @@ def failing_retry_for_an_instance_is_a_condition():
     server.covey("exec", "web", "--", "test", "-d", "/share")
 
 
-@test(300)
+@test(300, cost="long")
 def failing_sweep_of_limits_is_a_condition():
     """The stored configuration of a running instance cannot be applied. No request triggers the later success."""
     cluster, server, _ = create_server()
@@ -131,7 +131,7 @@ def failing_sweep_of_limits_is_a_condition():
     wait_until(lambda: not reported(), SECONDS, "the retry to succeed", every=1)
 
 
-@test(300)
+@test(300, cost="costly")
 def metrics_show_the_copies_that_exist():
     cluster, server, _ = create_server()
 

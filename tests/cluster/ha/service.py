@@ -315,7 +315,7 @@ def lose_cluster(cluster, orders, key):
     note("the service runs in the new cluster")
 
 
-@test(900)
+@test(900, cost="long", every_ci_run=True)
 @follows_guide
 def service_stays_available():
     cluster = OverlayCluster(3, formed=False)

@@ -62,7 +62,7 @@ def create_cluster(**config):
     return cluster
 
 
-@test(300)
+@test(300, cost="costly")
 def evacuation_in_parallel():
     cluster = create_cluster(evacuation_parallelism="3")
     asked, source = cluster[1], cluster[2]
@@ -221,7 +221,7 @@ def check_all_hosts(cluster):
     wait_until(lambda: shutdown_warnings(cluster[1]), SECONDS, "a warning")
 
 
-@test(600)
+@test(600, cost="long")
 def shutdown_evacuates():
     cluster = create_cluster(shutdown_action="evacuate")
     refused(400, "stop or evacuate", cluster[1].rest.patch, "/1.0", {"config": {"cluster.shutdown_action": "fly"}})

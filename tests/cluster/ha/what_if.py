@@ -34,7 +34,7 @@ def check_refusals(member):
     assert json.loads(answer)["error_code"] == 403, answer
 
 
-@test(240)
+@test(240, cost="long")
 def what_if_agrees_with_a_failure():
     cluster = NetworkCluster(3)
     wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, 60, "three voters")

@@ -92,7 +92,7 @@ def taken_port():
     return socket.create_server(("127.0.0.1", PORT))
 
 
-@test(600)
+@test(600, cost="long")
 def changes_survive_a_crash_of_the_leader():
     lab = Lab()
     for url in PROFILE, URL:
@@ -113,7 +113,7 @@ def changes_survive_a_crash_of_the_leader():
     lab.expect_no_condition()
 
 
-@test(600)
+@test(600, cost="long")
 def changes_survive_a_crash_of_the_host():
     """A change of the size stays stored, because the host may have made it."""
     lab = Lab()
@@ -140,7 +140,7 @@ def fail_after_the_check(lab, change, script):
     request.result()
 
 
-@test(600)
+@test(600, cost="long")
 def changes_that_fail_are_withdrawn():
     lab = Lab()
     with taken_port():
@@ -173,7 +173,7 @@ def changes_that_fail_are_withdrawn():
     assert in_effect(lab.pid) == lab.last_change()
 
 
-@test(600)
+@test(600, cost="long")
 def changes_of_a_profile_reach_every_instance():
     lab = Lab()
     other = lab.launch("c2", lab.leader)
@@ -214,7 +214,7 @@ def changes_of_a_profile_reach_every_instance():
     assert lab.settled().processes == "777"
 
 
-@test(600)
+@test(600, cost="long")
 def changes_of_a_profile_are_not_lost():
     lab = Lab()
     # The pass outlasts the wait for a busy instance, and then fails.
@@ -235,7 +235,7 @@ def changes_of_a_profile_are_not_lost():
     assert lab.settled().processes == "555"
 
 
-@test(600)
+@test(600, cost="long")
 def changes_during_an_upgrade():
     """Both members announce version 0.3, so the leader uses its calls and its volatile key."""
     steps = len(list(pathlib.Path(ROOT, "storage/schema").glob("[0-9]*.sql")))

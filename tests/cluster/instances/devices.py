@@ -522,7 +522,7 @@ def check_disks(member):
     on_host(f"umount {source}")
 
 
-@test(400)
+@test(400, cost="long")
 def devices_change_live():
     cluster = HostCluster(2)
     one, other = cluster

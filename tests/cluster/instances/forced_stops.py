@@ -35,7 +35,7 @@ def stop_during(member, share, name, method, path, body):
     finish(member, operation, name)
 
 
-@test(180)
+@test(180, cost="long")
 def forced_stop_ends_the_shutdown_of_a_move():
     cluster = create_cluster(2)
     one, two = cluster[1], cluster[2]
@@ -54,7 +54,7 @@ def forced_stop_ends_the_shutdown_of_a_move():
         one.rest.put(f"/1.0/instances/{name}/state", {"action": "start"})
 
 
-@test(180)
+@test(180, cost="long")
 def forced_stop_ends_the_shutdown_of_a_restore():
     member = create_cluster(1, backups=True)[1]
     share = make_share(member)
@@ -70,7 +70,7 @@ def forced_stop_ends_the_shutdown_of_a_restore():
         member.covey("exec", name, "--", "test", "!", "-e", "/root/later", stdin="")
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def forced_stop_overtakes_the_shutdown_of_a_machine():
     """The host receives the restore's stop last, and refuses it. The later request also wins over the saved state,
     even after a restart of the daemon."""

@@ -7,7 +7,7 @@ from guests import GUEST, Guest, events, run, stop
 from harness import Cluster, main, test, wait_until
 
 
-@test(180)
+@test(180, cost="long")
 def data_of_its_own():
     """A container reads its own configuration, devices and metadata on every member, and no other container's."""
     cluster = Cluster(2)

@@ -49,7 +49,7 @@ def expect_carrier(member: Member, name: str, wanted: str) -> None:
     wait_until(lambda: carrier(member, name) == wanted, SECONDS, f"the carrier {wanted!r}", every=0.3)
 
 
-@test(400)
+@test(400, cost="long")
 def containers_detach_and_disconnect_devices() -> None:
     speed_up()
     member = start_cluster()[1]
@@ -88,7 +88,7 @@ def containers_detach_and_disconnect_devices() -> None:
           "connected=false")
 
 
-@test(900)
+@test(900, cost="long", needs="machine")
 def machines_detach_and_disconnect_devices() -> None:
     machines.need_machines()
     cluster = Cluster(1)
@@ -131,7 +131,7 @@ def check_last_state_after_power_loss(member: Member) -> None:
     wait_until(runs_again, SECONDS, "the start after the power loss")
 
 
-@test(600)
+@test(600, cost="long")
 def protected_instances_stay_stopped() -> None:
     cluster = start_cluster(2)
     member = cluster[1]
@@ -179,7 +179,7 @@ def swap_bytes(member: Member, name: str) -> int:
     return total - memory
 
 
-@test(300)
+@test(300, cost="long")
 def swap_has_a_size() -> None:
     member = start_cluster()[1]
     member.covey("launch", "busybox", "c1", "-c", "limits.memory=128MiB", "-c", "limits.memory.swap=64MiB")
@@ -194,7 +194,7 @@ def swap_has_a_size() -> None:
           "--project", "tenant")
 
 
-@test(300)
+@test(300, cost="long")
 def projects_limit_each_pool() -> None:
     member = start_cluster()[1]
     key, project = "limits.disk.pool.fast", ("--project", "shop")
@@ -248,7 +248,7 @@ def lifetime_hours(snapshot: dict[str, Any]) -> int:
     return round((end - start).total_seconds() / 3600)
 
 
-@test(400)
+@test(400, cost="long")
 def manual_snapshots_have_their_own_expiry() -> None:
     speed_up()
     member = start_cluster()[1]
@@ -279,7 +279,7 @@ def check_dependent_replica(home: Member, other: Member) -> None:
                "the volume's data in the replica")
 
 
-@test(600)
+@test(600, cost="long")
 def dependent_disks_follow_their_instance() -> None:
     cluster = start_cluster(2)
     member = cluster[1]
@@ -326,7 +326,7 @@ def dependent_disks_follow_their_instance() -> None:
 
 # ---- upgrades ----
 
-@test(400)
+@test(400, cost="long")
 def incus_keys_wait_for_an_upgrade() -> None:
     needs_covey("LXD 5.0 lacks these keys")
     cluster = Cluster(0, formed=False)

@@ -271,7 +271,7 @@ def check_mount(member):
     assert shell(member, "cat /root/by-mount") == "text"
 
 
-@test(180)
+@test(180, cost="quick")
 def instance_access():
     cluster = Cluster(3)
     cluster.import_image()

@@ -220,7 +220,7 @@ def check_shutdown(member):
         assert file.read().split() == ["early", "late"]
 
 
-@test(300)
+@test(300, cost="costly")
 def instance_ends():
     needs_covey("LXD 5.0 lacks these extensions")
     cluster = Cluster(1)

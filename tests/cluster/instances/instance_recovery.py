@@ -107,7 +107,7 @@ def assert_one_owner(root):
     assert len(owners) == 1, owners
 
 
-@test(240)
+@test(240, cost="long")
 def instance_owners_after_crash():
     needs_covey("looks at covey's own state")
     cluster = Cluster(2)

@@ -69,7 +69,7 @@ def lost_last_write(cluster):
     wait_until(lambda: rest.delete("/1.0/instances/whole") or True, 30, "one that is whole can be deleted again")
 
 
-@test(240)
+@test(240, cost="slow")
 def instances_survive_daemon_restart():
     cluster = Cluster(3)
     cluster.import_image()

@@ -37,7 +37,7 @@ def check_crash(member, name, point, *devices):
     assert not os.path.exists(path)
 
 
-@test(300)
+@test(300, cost="costly")
 def start_survives_its_daemon():
     """The next daemon attaches the remaining devices, also if one of them fails."""
     needs_covey("crash points")

@@ -13,7 +13,7 @@ def lose_record_of_stop(member, name):
     member.rest.patch(f"/1.0/instances/{name}", {"config": {"volatile.last_state.power": "RUNNING"}})
 
 
-@test(400)
+@test(400, cost="long")
 def interrupted_stop():
     """Autostart does not undo the stop. It does complete a restart, and resumes after a later host shutdown.
     The leader records the stop, so that it also holds after a move or a rename."""
@@ -49,7 +49,7 @@ def interrupted_stop():
     wait_until(lambda: state(host, "plain")["status"] == "Running", SECONDS, "a start after the host's shutdown")
 
 
-@test(300)
+@test(300, cost="costly")
 def unreported_stop():
     """An operation that overtakes the member's report of a stop records the stop itself."""
     needs_covey("LXD does not record a user's stop on the host")
@@ -88,7 +88,7 @@ def earlier_stop_deletes_nothing():
     assert member.rest.get("/1.0/instances") == ["/1.0/instances/kept"]
 
 
-@test(300)
+@test(300, cost="long")
 def slow_stop_is_final():
     """The host waits only three seconds for a stop without a time limit. It still knows that a user requested it."""
     needs_covey("LXD does not record a user's stop on the host")
@@ -111,7 +111,7 @@ def slow_stop_is_final():
     assert state(host, "slow")["status"] == "Stopped"
 
 
-@test(300)
+@test(300, cost="slow")
 def stop_outlasts_lease():
     """The watchdog kills replicated instances when their lease expires. The next daemon restarts them, except those
     that a user was stopping."""

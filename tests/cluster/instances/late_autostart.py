@@ -23,7 +23,7 @@ def status(member, name):
     return member.rest.get(f"/1.0/instances/{name}/state")["status"]
 
 
-@test(400)
+@test(400, cost="costly")
 def late_autostart():
     """Autostart skips an instance that a user has started, stopped, moved or deleted since its selection."""
     needs_covey("LXD starts every instance that it has selected")

@@ -21,7 +21,7 @@ def decreases(path):
     return found
 
 
-@test(180)
+@test(180, cost="long")
 def sweep_keeps_new_limits():
     needs_covey("LXD has no sweep")
     cluster = Cluster(1)

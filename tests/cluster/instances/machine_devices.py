@@ -173,7 +173,7 @@ def check_lost_share(guest):
     wait_until(lambda: report in guest.member.admin("doctor", check=False).stdout, SECONDS, report, every=1)
 
 
-@test(600)
+@test(600, cost="costly")
 def machine_drives_and_shares():
     cluster = Cluster(1)
     member = cluster[1]
@@ -221,7 +221,7 @@ def expect_boot(member, name, medium):
     member.covey("stop", "--force", name)
 
 
-@test(300)
+@test(300, cost="costly")
 def machine_boot_order():
     cluster = Cluster(1)
     member = cluster[1]
@@ -237,7 +237,7 @@ def machine_boot_order():
     expect_boot(member, "v1", "the CD")
 
 
-@test(300)
+@test(300, cost="costly")
 def machine_disk_restrictions():
     """A tenant's drives and shares stay within the paths that its project allows."""
     cluster = Cluster(1)
@@ -261,7 +261,7 @@ def machine_disk_restrictions():
         assert result.returncode and "not allowed" in result.stderr, (options, result.stderr)
 
 
-@test(400)
+@test(400, cost="long", needs="machine")
 def machine_device_limits():
     """Many devices with long names, and a guest that has no driver and so releases nothing."""
     cluster = Cluster(1)
@@ -295,7 +295,7 @@ def machine_device_limits():
     wait_until(lambda: not {name for _, name in socket.if_nameindex()} & set(taps), SECONDS, "the removal of the taps")
 
 
-@test(900)
+@test(900, cost="long", needs="machine")
 def machine_installed_from_iso():
     """The steps of the manual, with Secure Boot."""
     cluster = Cluster(1)

@@ -136,7 +136,7 @@ def types_of_images(member):
     return {one["fingerprint"]: one["type"] for one in member.rest.get("/1.0/images?recursion=1")}
 
 
-@test(300)
+@test(300, cost="costly")
 def machine_images():
     """One alias of an image server names an image of each type. Images keep their type between servers."""
     folder = harness.CURRENT.dir
@@ -222,7 +222,7 @@ def members_without_support(cluster):
         rest.delete(f"/1.0/instances/small{number}")
 
 
-@test(300)
+@test(300, cost="costly", emulated=True)
 def machine_placement():
     """Members that cannot run machines are skipped, and no member's memory is promised twice."""
     cluster = HostCluster(3)

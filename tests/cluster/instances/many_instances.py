@@ -29,7 +29,7 @@ def location(member, name):
     return member.rest.get(f"/1.0/instances/{name}")["location"]
 
 
-@test(120)
+@test(120, cost="slow")
 def instance_counts_follow_changes():
     """Placement works before the schema has the counts, and afterwards they follow every change of an instance."""
     needs_covey("LXD stores no counts")
@@ -80,7 +80,7 @@ def empty_instance_root():
         assert not os.listdir(f"{volume}/rootfs")
 
 
-@test(300)
+@test(300, cost="long")
 def descriptions_of_many_instances():
     """A new leader describes every instance, and a burst of changes describes only those that changed."""
     needs_covey("it reads covey's volumes")

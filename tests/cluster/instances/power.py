@@ -202,7 +202,7 @@ def check_ephemeral_stop(leader, share):
     assert result["status"] == "Success", result
 
 
-@test(600)
+@test(600, cost="costly")
 def power_state():
     needs_covey("LXD starts an instance again after an interrupted stop")
     cluster = HostCluster(2)

@@ -98,7 +98,7 @@ def waiting_selftest(member: Member, guests: int) -> Iterator["subprocess.Popen[
             process.kill()
 
 
-@test(1200)
+@test(1200, cost="long", needs="machine")
 @follows_guide
 def selftest_boots_and_moves_machines() -> None:
     cluster = OverlayCluster(3)
@@ -128,7 +128,7 @@ def selftest_boots_and_moves_machines() -> None:
     assert cluster[1].rest.get("/1.0/images") == images
 
 
-@test(900)
+@test(900, cost="long")
 @follows_guide
 def selftest_of_a_single_server() -> None:
     member = HostCluster(1, formed=False)[1]
@@ -169,7 +169,7 @@ def selftest_of_a_single_server() -> None:
         assert_clean(member)
 
 
-@test(1200)
+@test(1200, cost="long")
 def selftest_removes_only_its_own() -> None:
     cluster = HostCluster(3)
     first, rest = cluster[1], cluster[1].rest
@@ -209,7 +209,7 @@ def selftest_removes_only_its_own() -> None:
     assert projects(first) == users and not list(scratch().iterdir())
 
 
-@test(600)
+@test(600, cost="long")
 def selftest_leaves_other_operations_alone() -> None:
     """An evacuation belongs to no project, so the list of every project has it."""
     cluster = HostCluster(2)

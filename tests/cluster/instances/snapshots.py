@@ -30,7 +30,7 @@ def failed_move(source, target):
     assert len(names(source, "c1")) == len(volumes(source)) == 4
 
 
-@test(240)
+@test(240, cost="quick")
 def snapshots():
     cluster = Cluster(2)
     one, other = cluster[1], cluster[2]
@@ -135,7 +135,7 @@ def restrictions_hold(member):
     member.lxc("delete", "c", "--project", "tight")
 
 
-@test(240)
+@test(240, cost="long")
 def snapshot_survives_its_leader():
     """The daemon dies between creating the volume and the record. The resumed operation uses the same volume."""
     needs_covey("crash points")

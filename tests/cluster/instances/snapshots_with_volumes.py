@@ -112,7 +112,7 @@ def check_failed_resumption(member):
     write(member, "after")
 
 
-@test(300)
+@test(300, cost="slow")
 def snapshots_with_volumes():
     needs_covey("LXD 5.0 has no such snapshots")
     speed_up()

@@ -9,7 +9,7 @@ def samples(member, name, query=""):
     return member.rest.get(f"/1.0/instances/{name}/history?{query}")["samples"]
 
 
-@test(400)
+@test(400, cost="costly")
 def usage_history():
     needs_covey("LXD has no history")
     speed_up(10)

@@ -190,7 +190,7 @@ def check_recovery(member, state):
     expect(member, "v1", state)
 
 
-@test(1800)
+@test(1800, cost="long", needs="ceph")
 def machine_disks_on_ceph():
     ceph_machines.need_ceph()
     use_restic()

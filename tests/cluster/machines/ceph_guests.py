@@ -282,7 +282,7 @@ def take_snapshot(asked):
     machines.shell(asked, "v1", "echo later >/root/text; sync")
 
 
-@test(2400)
+@test(2400, cost="long", needs="ceph")
 def machine_runs_on_ceph():
     cluster = begin_life_cycle()
     check_confinement(cluster[2])
@@ -303,7 +303,7 @@ def machine_runs_on_ceph():
 
 # ---- members without librbd ----
 
-@test(1200)
+@test(1200, cost="long", needs="ceph")
 def machine_on_ceph_without_librbd():
     """A disk is a file there, as in version 0.2. A live move to a member with librbd converts it."""
     ceph_machines.need_ceph()
@@ -411,7 +411,7 @@ def leave_leader(cluster):
     wait_until(lambda: len(writers(raw_image(leader, "v1"))) == 1, SECONDS, "the eviction of the source", every=2)
 
 
-@test(2400)
+@test(2400, cost="long", needs="ceph")
 def machine_on_ceph_is_fenced():
     """Each side of a live move freezes while its guest writes, for longer than Ceph remembers a watcher."""
     cluster = begin_fencing()

@@ -65,7 +65,7 @@ def check_baseline(one):
     assert result.returncode == 1 and 'no CPU model "Nonesuch"' in result.stderr, result
 
 
-@test(600)
+@test(600, cost="long", needs="machine", emulated=True)
 def machine_cpu_follows_possible_hosts():
     cluster = Cluster(2)
     machines.allow_emulation(*cluster)
@@ -74,7 +74,7 @@ def machine_cpu_follows_possible_hosts():
     check_baseline(cluster[1])
 
 
-@test(180)
+@test(180, cost="long", needs="machine")
 def machine_is_pinned_to_an_isolated_cpu():
     """With isolcpus, the daemon starts without that CPU in its affinity."""
     cpus = sorted(os.sched_getaffinity(0))

@@ -49,7 +49,7 @@ def machine_with_host_file_and_path_can_move():
     assert "is a shared directory" in member.covey("info", "v1").stdout
 
 
-@test(600)
+@test(600, cost="long", needs="machine")
 def machine_gets_a_new_config_server():
     """A stateful snapshot unplugs the share. The machine lacks its balloon, which shares a PCI slot with the agent."""
     cluster = Cluster(1)

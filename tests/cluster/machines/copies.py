@@ -159,7 +159,7 @@ def check_import_advice(member):
     fails(member, "delete or rename that volume", f"import {ova} v1")
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def machine_copies():
     cluster = Cluster(1)
     member, other = cluster[1], allow_crashes(cluster.add(start=False)).start().bootstrap()

@@ -146,7 +146,7 @@ def check_dead_daemon(member, script):
     assert is_clean(disk_of(member, "v1", "resumed"))
 
 
-@test(900)
+@test(900, cost="slow")
 def machine_freezes_for_snapshots():
     member = start_machine()[1]
     attach_data_disk(member)
@@ -239,7 +239,7 @@ def check_clone_after_live_move(cluster):
     assert debugfs(disk_of(cluster[2], "v1", "clone"), "cat /root/written") == "cloned"
 
 
-@test(1800)
+@test(1800, cost="long", needs="machine")
 def machine_freezes_for_all_copies():
     cluster = start_machine(2)
     attach_data_disk(cluster[1])
@@ -343,7 +343,7 @@ def check_qemu_agent(member, serial, program):
     check_dead_daemon(member, serial.run)
 
 
-@test(1800)
+@test(1800, cost="long", needs="machine")
 def machine_copies_through_faults():
     member = start_machine()[1]
     program, serial = install_qemu_agent(member), SerialShell(member, "v1")
@@ -379,7 +379,7 @@ def check_thaw_after(member, serial, name, kill):
     wait_until(lambda: shell(member, "v1", "cat /root/hooks", check=False) == "freeze\nthaw", 120, "the hook", every=1)
 
 
-@test(900)
+@test(900, cost="long", needs="machine")
 def machine_thaws_after_its_agent_is_killed():
     member = start_machine()[1]
     sysrq, serial = "/proc/sys/kernel/sysrq", SerialShell(member, "v1")
@@ -456,7 +456,7 @@ def check_pause_without_space(cluster):
     in_mounts_of(member, "umount", "--lazy", f"{member.dir}.tight")
 
 
-@test(900)
+@test(900, cost="long", needs="machine")
 def machine_pauses_briefly_or_says_why():
     cluster = start_machine(2)
     check_shared_directory(cluster[1])
@@ -503,7 +503,7 @@ def check_cancelled_copy(cluster):
     assert not any("/snapshots/" in target for target in open_files(member)), open_files(member)
 
 
-@test(900)
+@test(900, cost="long", needs="machine")
 def machine_snapshots_with_state_and_a_lost_leader():
     cluster = start_machine(3)
     attach_data_disk(cluster[1])

@@ -250,7 +250,7 @@ def check_broken_agents(member, holder):
     wait_until(lambda: shell(member, "v1", "hostname", check=False) == "v1", 60, "a command through the next daemon")
 
 
-@test(600)
+@test(600, cost="long", needs="machine")
 def machine_without_agent_metrics():
     """security.agent.metrics=false keeps the guest's own figures out of the metrics."""
     machines.need_machines()
@@ -267,7 +267,7 @@ def machine_without_agent_metrics():
     member.covey("delete", "--force", "v0", "v1")
 
 
-@test(900)
+@test(900, cost="costly")
 def machine_guest_agent():
     machines.need_machines()
     cluster = Cluster(2)

@@ -164,7 +164,7 @@ def check_generations(member):
     member.covey("delete", "v2", "--force")
 
 
-@test(300)
+@test(300, cost="costly")
 def machine_boots_without_virtio():
     member = empty_member()
     boot_media.init_empty(member, "v1", "-d", "root,io.bus=sata", "-d", "root,size=8MiB")
@@ -204,7 +204,7 @@ def check_nesting(member):
     assert not has_nesting(member, "team")
 
 
-@test(180)
+@test(180, cost="quick", emulated=True)
 def machine_raw_keys_and_nesting():
     member = empty_member()
     boot_media.init_empty(member, "v1")
@@ -276,7 +276,7 @@ def check_continuations(cluster):
     two.covey("stop", "v1", "--timeout", "60", seconds=SECONDS)  # the power button needs the same interrupt
 
 
-@test(900)
+@test(900, cost="long", needs="machine")
 def machine_hardware_stays_the_same():
     cluster = Cluster(2)
     member, add = cluster[1], ("config", "device", "add", "v1")

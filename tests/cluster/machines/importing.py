@@ -147,7 +147,7 @@ VIRTUALBOX = """<vbox:Machine xmlns:vbox="http://www.virtualbox.org/ovf/machine"
 <Adapter slot="1" enabled="true" MACAddress="080027ABCDEF" type="virtio"/></Network></Hardware></vbox:Machine>"""
 
 
-@test(300)
+@test(300, cost="costly")
 def import_ova():
     cluster = start(2)
     member = cluster[2]
@@ -214,7 +214,7 @@ def import_ova():
     assert "model" not in one["expanded_devices"]["eth0"]
 
 
-@test(120)
+@test(120, cost="long", needs="machine")
 def import_repeated_blank_disks():
     """VMware's appliances describe one blank disk for each size, and attach it several times."""
     member = start(1)[1]
@@ -226,7 +226,7 @@ def import_repeated_blank_disks():
     assert disks.volume_disk(member, "v1-disk3").stat().st_size == 8 * disks.MIB
 
 
-@test(120)
+@test(120, cost="long", needs="machine")
 def import_names_omitted_devices():
     """The suggested command changes the imported machine, not its namesake in the default project."""
     member = start(1)[1]
@@ -244,14 +244,14 @@ def import_names_omitted_devices():
     assert "tpm" in record(member, "v2")["devices"]
 
 
-@test(120)
+@test(120, cost="long", needs="machine")
 def import_freebsd_disk():
     member = start(1)[1]
     said = covey(member, "import", raw_disk("disk", foreign.FREEBSD_TABLE), "v1").stdout
     assert "a BIOS" in said and "guess" not in said, said
 
 
-@test(120)
+@test(120, cost="long", needs="machine")
 def import_pzstd_disk():
     """pzstd begins with a skippable frame."""
     member = start(1)[1]
@@ -302,7 +302,7 @@ def bad_ovas(raw):
         (saved("cut.ova", foreign.archive(good)[:len(stream) // 2]), "is truncated")]
 
 
-@test(300)
+@test(300, cost="costly")
 def import_refusals():
     """Nothing is left of a refused file."""
     member = start(1)[1]
@@ -390,7 +390,7 @@ def image_requirements():
     covey(member, "init", "future", "c2", "-c", "image.requirements.gpu=")
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def import_outlives_members():
     """The next leader completes an import. A member that dies loses its upload, and keeps nothing."""
     cluster = Cluster(3, formed=False)
@@ -426,7 +426,7 @@ def import_outlives_members():
     wait_until_empty(*cluster)
 
 
-@test(900)
+@test(900, cost="long", needs="machine")
 def imported_machines_boot():
     """A system that has only its vendor's UEFI loader, and a cloud image with its data."""
     member = start(1)[1]

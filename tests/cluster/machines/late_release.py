@@ -43,7 +43,7 @@ def wait_in_guest(member, script, text):
     wait_until(lambda: text in machines.shell(member, "v1", script, check=False), SECONDS, f"{text} from {script}")
 
 
-@test(600)
+@test(600, cost="long", needs="machine")
 def machine_devices_are_replaced_on_a_busy_host():
     member, = cluster = Cluster(1)
     machines.prepare(cluster)

@@ -215,7 +215,7 @@ def check_move_to_pool(cluster):
     member.covey("delete", "v2", "--force")
 
 
-@test(900)
+@test(900, cost="long", needs="live-move")
 def machine_keeps_hardware_in_live_moves():
     cluster = HostCluster(2)
     machines.prepare(cluster)
@@ -240,7 +240,7 @@ def machine_keeps_hardware_in_live_moves():
     check_move_to_pool(cluster)
 
 
-@test(900)
+@test(900, cost="long", needs="live-move")
 def live_move_slows_down_a_busy_guest():
     """The guest rewrites 64 MiB many times a second, and the link carries 12 MB in a second."""
     cluster = form_cluster()

@@ -115,12 +115,12 @@ def run_cases(names):
     guest_checker.verify_all_memory(cluster[1], "v1")
 
 
-@test(900)
+@test(900, cost="long", needs="live-move")
 def live_move_survives_faults():
     run_cases(SAMPLE)
 
 
-@test(900)
+@test(900, cost="long", needs="live-move")
 def live_move_ends_in_a_failover():
     """The source is cut off until its lease has expired. The replica is on the member that was waiting for it."""
     speed_up()
@@ -147,7 +147,7 @@ def live_move_ends_in_a_failover():
     assert leader.rest.get("/1.0/instances/v1-lost")["status"] == "Stopped"
 
 
-@test(4 * 3600)
+@test(4 * 3600, cost="long", needs="live-move")
 def live_move_with_every_fault():
     chosen = os.environ.get("COVEY_LIVE_FAULTS")
     run_cases(chosen.split(",") if chosen else [f"{step}:{fault}" for step in STEPS for fault in FAULTS])

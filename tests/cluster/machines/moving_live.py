@@ -222,7 +222,7 @@ def check_restricted_project(cluster):
     asked.covey("delete", "t1", "--force", "--project", "tenant")
 
 
-@test(900)
+@test(900, cost="long", needs="live-move")
 def machine_moves_live_with_lease_replica_and_quota():
     cluster = HostCluster(3)
     machines.prepare(cluster)
@@ -241,7 +241,7 @@ def machine_moves_live_with_lease_replica_and_quota():
     assert machine.member() is target and machines.boot_id(cluster[1], "v1") != machine.boot
 
 
-@test(900)
+@test(900, cost="long", needs="live-move")
 def machine_moves_live_on_ovn():
     cluster = OvnCluster(3)
     cluster.import_image()
@@ -262,7 +262,7 @@ def machine_moves_live_on_ovn():
         assert echoes(connection)
 
 
-@test(1800)
+@test(1800, cost="long", needs="ceph")
 def machine_moves_live_on_ceph():
     """Needs a Ceph cluster and a host that can map its images. vm/ceph_live_move provides both."""
     if not os.path.exists("/etc/ceph/ceph.conf"):

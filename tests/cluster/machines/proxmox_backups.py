@@ -140,7 +140,7 @@ def container_backup():
                            "./etc/vzdump/pct.fw", "-C", root, "./"], capture_output=True, check=True).stdout
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def import_proxmox_container():
     member = Cluster(1)[1]
     covey(member, "network", "create", "vmbr0", "ipv4.address=10.88.7.1/24", "ipv6.address=none")
@@ -178,7 +178,7 @@ def import_proxmox_container():
         assert copy.read_bytes() == original.read_bytes(), kind
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def import_proxmox_machine():
     member = Cluster(1)[1]
     machines.allow_emulation(member)
@@ -246,7 +246,7 @@ def bad_containers():
              "symlink")]
 
 
-@test(400)
+@test(400, cost="long", needs="machine")
 def import_proxmox_refusals():
     """Nothing is left of a damaged backup."""
     member = Cluster(1)[1]
@@ -257,7 +257,7 @@ def import_proxmox_refusals():
     wait_until_empty(member)
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def import_proxmox_obeys_the_project():
     member = Cluster(1)[1]
     machines.allow_emulation(member)
@@ -309,7 +309,7 @@ def appliance(transport):
     return foreign.ova(transport.replace(" ", "-"), {"a.ovf": text})
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def import_properties_of_ova():
     member = Cluster(1)[1]
     machines.allow_emulation(member)

@@ -49,7 +49,7 @@ def expect_refusal(member, reason, *command):
     assert result.returncode != 0 and reason in result.stderr, result
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def refused_change_limits_of_a_busy_machine():
     leader, host = create_cluster()
     start_paused(host, "v1")
@@ -59,7 +59,7 @@ def refused_change_limits_of_a_busy_machine():
         leader.covey("profile", "set", "default", "limits.cpu=2")  # does not wait for the end of the save
 
 
-@test(300)
+@test(300, cost="costly")
 def refused_change_keeps_the_root_disk():
     """The stopped machine on the other member would accept each change."""
     leader, host = create_cluster()
@@ -78,7 +78,7 @@ def refused_change_keeps_the_root_disk():
     assert disk_sizes(host, "containers") == disk_sizes(leader, "containers") == [2 * DISK]
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def refused_change_of_a_container_keeps_a_machine():
     """Only the resize itself finds that the container holds more than the profile's new size."""
     leader, host = cluster = create_cluster()
@@ -95,7 +95,7 @@ def refused_change_of_a_container_keeps_a_machine():
     assert disk_sizes(host, "containers") == [DISK]
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def refused_change_keeps_a_volume():
     leader, host = create_cluster()
     volume = "default", "data", "--target", host.name
@@ -107,7 +107,7 @@ def refused_change_keeps_a_volume():
     assert disk_sizes(host, "custom") == [DISK]
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def refused_change_needs_an_affected_instance():
     """A machine that overrides the profile's root does not block its resize, nor does an unchanged device."""
     leader, host = create_cluster()

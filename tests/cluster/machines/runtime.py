@@ -145,7 +145,7 @@ def machine_life_cycle():
     assert not supervisors(member) and member.admin("doctor", check=False).stdout.count("v1") == 0
 
 
-@test(1200)
+@test(1200, cost="long", needs="machine")
 def machine_reboots():
     """A reboot from inside keeps the machine's size, and a stop works while the guest is still booting."""
     cluster = Cluster(1)
@@ -172,7 +172,7 @@ def machine_reboots():
     assert "v1" not in member.admin("doctor", check=False).stdout
 
 
-@test(1200)
+@test(1200, cost="long", needs="machine", emulated=True)
 def machine_firmware():
     """Secure Boot is the default. The firmware's variables persist, also when security.secureboot changes."""
     cluster = Cluster(1)
@@ -294,7 +294,7 @@ def check_raw_keys(member):
     assert b"qemu_balloon" in written and b"qemu_tablet" not in written
 
 
-@test(600)
+@test(600, cost="costly")
 def machine_supervision():
     """This needs no operating system, so the disk is empty."""
     cluster = Cluster(1)

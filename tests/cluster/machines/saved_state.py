@@ -226,7 +226,7 @@ def state_needs_its_volumes(one, two):
     one.covey(*volume, "restore", "default", "data", "empty")
 
 
-@test(900)
+@test(900, cost="costly")
 def machine_saved_state():
     cluster = Cluster(2, formed=False)
     one, two = crashes.allow_crashes(cluster[1]), cluster[2]

@@ -168,7 +168,7 @@ def check_imports(disks):
         wait_for_removals(disks.member)
 
 
-@test(300)
+@test(300, cost="slow")
 def moves_keep_disks_shared():
     disks = Disks(form_cluster())
     disks.move()
@@ -180,7 +180,7 @@ def moves_keep_disks_shared():
     check_replica(disks)
 
 
-@test(300)
+@test(300, cost="long", needs="machine")
 def other_copies_of_disks_have_no_copy_on_write():
     disks = Disks(form_cluster())
     check_imports(disks)
@@ -215,7 +215,7 @@ def move_and_compare(machine, target, pool):
     machine.expect(target)
 
 
-@test(900)
+@test(900, cost="long", needs="live-move")
 def live_moves_keep_memory_free_and_disks_exact():
     cluster = form_cluster()
     one, two = cluster[1], cluster[2]
@@ -272,7 +272,7 @@ def start_idle_machine(memory):
     return cluster
 
 
-@test(600)
+@test(600, cost="long", needs="live-move")
 def live_move_frees_memory_on_its_source():
     """QEMU can read ahead by as many empty pages as the sockets hold, which is less than 1 GiB."""
     one, two = start_idle_machine("2GiB")
@@ -285,7 +285,7 @@ def live_move_frees_memory_on_its_source():
     assert growth < 1024 * MIB
 
 
-@test(600)
+@test(600, cost="long", needs="live-move")
 def live_move_checks_hardware_before_it_copies():
     one, two = start_idle_machine("128MiB")
     url = f"/1.0/instances/v1?target={two.name}"

@@ -111,7 +111,7 @@ def check_snapshots_of_lost_copy(host, other):
     assert get(other, "v1-lost")["status"] == "Running"
 
 
-@test(600)
+@test(600, cost="long", needs="machine")
 def saved_state_through_shutdowns_and_failover():
     speed_up()
     cluster = Cluster(3)
@@ -139,7 +139,7 @@ def expect_source_to_survive(machine):
     assert qemu_pid(machine.member(), machine.name)
 
 
-@test(600)
+@test(600, cost="long", needs="live-move")
 def profile_changes_during_live_moves():
     """The profile's request stops waiting for the machine after ten seconds, and leaves the device for later."""
     cluster = HostCluster(2)
@@ -171,7 +171,7 @@ def profile_changes_during_live_moves():
     machine.expect(machine.member())
 
 
-@test(300)
+@test(300, cost="long", needs="live-move")
 def profile_changes_during_the_claims_of_a_live_move():
     """The move has claimed the volume, and the new device needs the volume to be attached again."""
     leader, target = cluster = HostCluster(2)
@@ -192,7 +192,7 @@ def profile_changes_during_the_claims_of_a_live_move():
     assert moved["config"]["volatile.eth1.host_name"] in target.interfaces()
 
 
-@test(600)
+@test(600, cost="long", needs="live-move")
 def profile_cannot_grow_a_disk_during_its_live_move():
     cluster = HostCluster(2)
     leader = cluster.leader()
@@ -214,7 +214,7 @@ def profile_cannot_grow_a_disk_during_its_live_move():
     wait_until(lambda: disk_mib() == 512, SECONDS, "the new size in the guest")
 
 
-@test(600)
+@test(600, cost="long", needs="live-move")
 def profile_changes_during_a_failed_live_move():
     """The container comes after the machine in the member's list, and must still validate the change."""
     cluster = HostCluster(3)
@@ -236,7 +236,7 @@ def profile_changes_during_a_failed_live_move():
                "the second CPU")
 
 
-@test(300)
+@test(300, cost="costly")
 def profile_changes_while_a_state_is_saved():
     """Each change resizes a root that has a size, which QEMU cannot do while it has given up its disks."""
     leader, host = cluster = Cluster(2)

@@ -82,7 +82,7 @@ def check_first_line(member, started):
     assert abs(offset) >= 3600 and -5 < clock - offset - started < time.time() - started + 5, (clock, offset, started)
 
 
-@test(900)
+@test(900, cost="long", needs="live-move")
 def machine_without_virtio_moves_live():
     cluster = Cluster(2)
     one, two, add = cluster[1], cluster[2], ("config", "device", "add", "win")

@@ -34,7 +34,7 @@ def set_core(member, value):
     assert config(member).get(CORE, "") == value, config(member)
 
 
-@test(120)
+@test(120, cost="long")
 def cluster_port_differs_from_api_port():
     """§18.42: members on port 8444, clients on 8443; the core address moves to another port, to the wildcard of the cluster's port, back, and away;
     members stay connected all the time. The cluster address is frozen."""
@@ -90,7 +90,7 @@ def cluster_port_differs_from_api_port():
     connected()
 
 
-@test(60)
+@test(60, cost="long")
 def refused_listener_changes_nothing():
     """A listener that cannot be had leaves the former value and the former listener, which serves all the while."""
     needs_covey("5.0 keeps the refused value")
@@ -135,7 +135,7 @@ def enable(member, name):
     return member.rest.put("/1.0/cluster", {"server_name": name, "enabled": True})
 
 
-@test(120)
+@test(120, cost="long")
 def enable_by_addresses():
     """§18.2 to §18.8: which addresses a standalone server may be clustered with, and what its member then shows."""
     cluster = NetworkCluster(0, formed=False)
@@ -167,7 +167,7 @@ def enable_by_addresses():
         member.stop()
 
 
-@test(120)
+@test(120, cost="long")
 def address_that_is_missing():
     """An address that cannot be had does not stop a start: the server answers locally, warns, takes another one, or the same once it is there. A cluster
     whose members have all moved forms again after `cluster edit`, clients' addresses included."""

@@ -7,7 +7,7 @@ def counts(cluster):
     return tuple(told.count(one) for one in ("voter", "stand-by", "spare"))
 
 
-@test(120)
+@test(120, cost="long")
 def former_standbys_follow_the_next_leader():
     """Stand-bys that became spares serve and are Online under the next leader, though the one that they knew is dead."""
     needs_covey("max_standby acts at once here")
@@ -25,7 +25,7 @@ def former_standbys_follow_the_next_leader():
         assert other.members()[member.name]["status"] == "Online", other.members()[member.name]
 
 
-@test(120)
+@test(120, cost="long")
 def former_leader_is_a_spare():
     """A leader that was away while its role was given to another is a spare on its return, to itself too: it asks for no votes and claims no replica."""
     needs_covey("it shows the inside")

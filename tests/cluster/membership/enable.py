@@ -227,7 +227,7 @@ def preseed_everywhere():
     assert sorted(cluster[1].members()) == ["node1", "node2"]
 
 
-@test(120)
+@test(120, cost="long")
 def preseed_spellings():
     """Both ways to write the certificate, its path, the token; by the name of the program that covey stands in for; member keys are taken."""
     needs_covey("its own programs")

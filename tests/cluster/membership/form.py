@@ -59,7 +59,7 @@ def check_tunnel_to_every_member(cluster):
     cluster[1].covey("network", "set", "coveynet0", "bridge.mtu=1350")  # the path suffices for this
 
 
-@test(300)
+@test(300, cost="long")
 def form_by_dialogue():
     cluster = HostCluster(4, formed=False)
     three = cluster.members[:3]
@@ -104,7 +104,7 @@ def form_by_dialogue():
     cluster[1].covey("delete", "--force", "c1", "c2", "c4")
 
 
-@test(300)
+@test(300, cost="quick")
 def form_by_preseed():
     """A printed preseed forms the cluster. The hosts have only IPv6, and find their entries by their addresses."""
     cluster = HostCluster(3, formed=False)
@@ -171,7 +171,7 @@ def check_disk_filter(cluster, hosts):
     assert (small.content(), large.content()) == ("", "btrfs")
 
 
-@test(300)
+@test(300, cost="long")
 def form_with_disks():
     """A disk is used only if it is named or matched, and wiped only if its own host asks and the plan is accepted."""
     cluster = HostCluster(3, formed=False)

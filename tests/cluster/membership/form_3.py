@@ -46,7 +46,7 @@ def form_3_password():
     check(cluster)
 
 
-@test(120)
+@test(120, cost="quick")
 def form_3_token():
     cluster = Cluster(3, how="token")
     check(cluster)

@@ -24,7 +24,7 @@ def finish(members, path):
     assert_formed(members, "dir")
 
 
-@test(600)
+@test(600, cost="long")
 def form_first_host_crashes():
     cluster = HostCluster(3, formed=False)
     one, two, three = cluster.members
@@ -62,7 +62,7 @@ def form_first_host_crashes():
     finish(cluster.members, write_preseed([one, two, three]))
 
 
-@test(600)
+@test(600, cost="long")
 def form_joining_host_crashes():
     cluster = HostCluster(4, formed=False)
     one, two, three, four = cluster.members

@@ -60,7 +60,7 @@ def check_settings(member):
     first.ends(1, "use --expect and --yes")
 
 
-@test(300)
+@test(300, cost="long")
 def form_checks_hosts():
     cluster = HostCluster(2, formed=False)
     one, two = cluster[1], cluster[2]
@@ -184,7 +184,7 @@ def check_discovery_answers(member, first):
         return probe.dup()
 
 
-@test(300)
+@test(300, cost="long")
 def form_authenticates():
     cluster = HostCluster(3, formed=False)
     one, two, middle = cluster.members

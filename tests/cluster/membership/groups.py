@@ -191,7 +191,7 @@ def groups_place_instances():
         cluster[2].rest.delete(f"/1.0/instances/{name}")
 
 
-@test(150)
+@test(150, cost="long")
 def groups_joining_and_offline():
     """A new member is put into `default`; a group whose only member is away has no candidate; filters over members."""
     needs_covey("filters on members")

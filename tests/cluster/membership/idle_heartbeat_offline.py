@@ -6,7 +6,7 @@ from harness import Cluster, main, peer_is_lxd, refused, test, wait_until
 THRESHOLD_SECONDS = 11 if peer_is_lxd() else 10  # LXD takes only more than ten
 
 
-@test(180)
+@test(180, cost="long")
 def idle_heartbeat_offline():
     cluster = Cluster(3)
     first, victim = cluster[1], cluster[3]

@@ -99,19 +99,19 @@ def joiner_rounds(points):
     return outcomes
 
 
-@test(240)
+@test(240, cost="long")
 def joiner_dies_before_the_exchange():
     outcomes = joiner_rounds(JOINER[:5])
     assert all(outcomes[point] == "before" for point in JOINER[:4]), outcomes
 
 
-@test(300)
+@test(300, cost="long")
 def joiner_dies_in_the_exchange():
     outcomes = joiner_rounds(JOINER[5:])
     assert all(outcome == "joined" for outcome in outcomes.values()), outcomes
 
 
-@test(300)
+@test(300, cost="slow")
 def leader_dies():
     """The joiner goes on with the next leader."""
     needs_covey("crash points")
@@ -129,7 +129,7 @@ def leader_dies():
     cluster.assert_equal_state()
 
 
-@test(240)
+@test(240, cost="long")
 def refused_join_dies_while_it_is_undone():
     """A join that the leader refuses at its last step puts the former database back, however often it is killed."""
     needs_covey("crash points")
@@ -157,7 +157,7 @@ def refused_join_dies_while_it_is_undone():
     cluster.assert_equal_state()
 
 
-@test(180)
+@test(180, cost="long")
 def first_member_dies():
     """A bootstrap goes on after each crash."""
     needs_covey("crash points")

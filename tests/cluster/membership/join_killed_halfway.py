@@ -22,7 +22,7 @@ def settled(cluster, joiner):
     return None
 
 
-@test(600)  # the client of a killed joiner waits 30 s for its daemon
+@test(600, cost="long")  # the client of a killed joiner waits 30 s for its daemon
 def join_killed_halfway():
     needs_covey("a join that dies half-way leaves residue there")
     seed = int(os.environ.get("COVEY_SEED", random.randrange(1 << 30)))

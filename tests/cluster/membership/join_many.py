@@ -42,7 +42,7 @@ def started(cluster, count):
     return joiners
 
 
-@test(300)
+@test(300, cost="long")
 def many_join_at_once():
     """Twenty servers join one member at the same moment; all succeed."""
     needs_covey("it needs minutes there")
@@ -61,7 +61,7 @@ def many_join_at_once():
     cluster.assert_equal_state()
 
 
-@test(240)
+@test(240, cost="long")
 def parallel_joins_while_the_leader_dies():
     """Five servers join through different members; the leader dies meanwhile; all five are members."""
     needs_covey("there a join that loses its leader fails")

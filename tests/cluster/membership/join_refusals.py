@@ -12,7 +12,7 @@ def forged(token, **changes):
     return base64.b64encode(json.dumps(data).encode()).decode()
 
 
-@test(180)
+@test(180, cost="long")
 def join_refusals():
     cluster = Cluster(2)
     first = cluster[1]

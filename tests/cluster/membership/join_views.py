@@ -9,7 +9,7 @@ def knows(member, other):
     return member.rest.get(f"/1.0?target={other.name}")["environment"]["server_name"] == other.name
 
 
-@test(120)
+@test(120, cost="long")
 def spares_follow_joins():
     needs_covey("it has no view")
     cluster = Cluster(5, config={"cluster.max_standby": "0"})

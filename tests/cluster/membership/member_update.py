@@ -110,7 +110,7 @@ def member_update_etag_and_merge():
     cluster.assert_equal_state()
 
 
-@test(120)
+@test(120, cost="long")
 def member_update_races():
     """Of many writers with the same ETag exactly one wins."""
     cluster = Cluster(3)

@@ -14,7 +14,7 @@ def logged(member, text):
         return text in file.read()
 
 
-@test(150)
+@test(150, cost="long")
 def join_is_not_disturbed():
     """No container starts on a server that is joining, and a join that the cluster has completed stands, even if the
     joiner dies before it knows and the cluster is upgraded meanwhile."""
@@ -49,7 +49,7 @@ def join_is_not_disturbed():
     cluster.wait_online(WAIT_SECONDS)
 
 
-@test(120)
+@test(120, cost="long")
 def failed_removal_and_early_edit():
     """A member gets its vote back after a removal that failed. `cluster edit` is refused while another member runs."""
     needs_covey("its tables")
@@ -81,7 +81,7 @@ def failed_removal_and_early_edit():
     assert not os.path.exists(os.path.join(victim.dir, "database", "patch.global.sql"))
 
 
-@test(120)
+@test(120, cost="long")
 def stop_beside_a_vanishing_member():
     """The leader of two gives the other member a vote before it stops. When that member goes away at the same moment,
     the promotion is aborted instead of being waited for until its time limit."""
@@ -103,7 +103,7 @@ def instance_placement(request, candidate_members):
 """
 
 
-@test(150)
+@test(150, cost="long")
 def rebalance_resumes_against_its_scriptlet():
     """The leader dies after it has stopped an instance, and the scriptlet refuses the move when it is asked again."""
     needs_covey("rebalances")

@@ -45,7 +45,7 @@ def told(members, member):
     return {one.members()[member.name]["url"] for one in members}
 
 
-@test(240)
+@test(240, cost="long")
 def members_move_one_by_one():
     """Three voters on hosts of their own get other addresses in turn, the leader among them. A writer through another member meets no error and waits no longer than
     for an ordinary change of leader. Afterwards all know each other only by the new addresses, also after a restart of all at once."""
@@ -94,7 +94,7 @@ def members_move_one_by_one():
         raise AssertionError("no leader was moved")
 
 
-@test(150)
+@test(150, cost="long")
 def moved_voter_without_which_there_is_no_leader():
     """One of three voters is away while the second is moved: the third cannot reach it by what it knows, and neither leads without the other. The one that was away
     comes back when the third is gone, and finds the moved one as well. The moved one is killed between the steps."""
@@ -166,7 +166,7 @@ def two_members_and_edit_of_one():
     cluster.wait_online(60)
 
 
-@test(120)
+@test(120, cost="long")
 def refused_addresses():
     """set-address: wants a stopped member of a cluster and a free, concrete address; otherwise nothing changes."""
     needs_covey("LXD has no such command")
@@ -189,7 +189,7 @@ def refused_addresses():
     assert result.returncode == 1 and "This LXD instance is not clustered" in result.stderr, result
 
 
-@test(180)
+@test(180, cost="long")
 def address_given_away_meanwhile():
     """A member takes the address that another one got while it was stopped: only the leader knows. The member ends with the reason, no row changes, and it comes back with
     an address of its own."""

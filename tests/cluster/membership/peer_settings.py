@@ -40,7 +40,7 @@ def check_group_keys(member: Member) -> None:
     assert rest.get("/1.0/cluster/groups/quick")["config"] == {}
 
 
-@test(300)
+@test(300, cost="long")
 def peer_groups_in_preseeds() -> None:
     needs_covey("LXD 5.0 has neither")
     first, second = Cluster(2, formed=False).members
@@ -73,7 +73,7 @@ def check_placement_group(member: Member) -> None:
     assert third.returncode == 1 and "placement.spread.strict" in third.stderr, third
 
 
-@test(400)
+@test(400, cost="long")
 def peer_spellings_take_effect() -> None:
     needs_covey("LXD 5.0 has neither key")
     first, second = Cluster(2).members
@@ -90,7 +90,7 @@ def peer_spellings_take_effect() -> None:
     assert locations(first)["other"] == "node2"
 
 
-@test(400)
+@test(400, cost="long")
 def peer_rebalance_schedule() -> None:
     """The instances are stopped, so only their number counts."""
     needs_covey("LXD has no such schedule")

@@ -37,7 +37,7 @@ def accepts(member, host, port=PORT):
         return False
 
 
-@test(400)
+@test(400, cost="long")
 def join_names_the_blocked_port():
     needs_covey("LXD tests one direction")
     cluster = NetworkCluster(2)
@@ -59,7 +59,7 @@ def join_names_the_blocked_port():
     wait_until(lambda: cluster.role_counts() == (3, 0, 0), SECONDS, "three voters")
 
 
-@test(400)
+@test(400, cost="long")
 def unreachable_member_gets_no_work_and_no_vote():
     needs_covey("LXD calls such a member dead")
     cluster = NetworkCluster(2)
@@ -86,7 +86,7 @@ def unreachable_member_gets_no_work_and_no_vote():
     wait_until(lambda: cluster.role_counts() == (3, 0, 0), SECONDS, "three voters")
 
 
-@test(300)
+@test(300, cost="long")
 def wildcards_accept_both_families():
     needs_covey("LXD cuts the member off")
     cluster = NetworkCluster(1)
@@ -108,7 +108,7 @@ def wildcards_accept_both_families():
     assert member.rest.get("/1.0")["config"][CORE] == f"[::]:{PORT}" and accepts(member, SECOND_ADDRESS)
 
 
-@test(200)
+@test(200, cost="long")
 def inherited_ipv4_wildcard():
     """A service manager passes 0.0.0.0. The daemon serves it, and opens its IPv6 cluster address itself."""
     needs_covey("its way to start")
@@ -121,7 +121,7 @@ def inherited_ipv4_wildcard():
         assert member.tls(address=address).get("/1.0")["auth"] == "untrusted"
 
 
-@test(300)
+@test(300, cost="long")
 def listen_address_changes_without_quorum():
     needs_covey("LXD needs its database")
     cluster = NetworkCluster(2)
@@ -139,7 +139,7 @@ def listen_address_changes_without_quorum():
     assert member.wait_ready().rest.get("/1.0")["config"][CORE] == f":{PORT + 2}"
 
 
-@test(200)
+@test(200, cost="long")
 def cluster_port_is_not_translated():
     needs_covey("LXD accepts these settings")
     member = NetworkCluster(1)[1]
@@ -156,7 +156,7 @@ def cluster_port_is_not_translated():
             {"name": "c1", "source": {"type": "none"}, "devices": devices})
 
 
-@test(200)
+@test(200, cost="long")
 def key_without_certificate():
     needs_covey("LXD has other messages")
     cluster = Cluster(0, formed=False)

@@ -152,7 +152,7 @@ def removal_refused():
     first.rest.post("/1.0/profiles", {"name": "alive"})
 
 
-@test(150)
+@test(150, cost="long")
 def leader_removed_from_two():
     """§18.20: of two members the leader is removed through the stand-by, which remains and leads; a third joins it and removes itself without an error."""
     cluster = Cluster(2)
@@ -200,7 +200,7 @@ def leader_removes_itself():
     wait_until(lambda: list(servers(cluster[1]).values()) == ["voter"], 20, "the only voter")
 
 
-@test(150)
+@test(150, cost="long")
 def shrunk_to_two_leader_removed():
     """§18.21: three members shrunk to two, then the leader removed: the survivor keeps working."""
     needs_covey("it loses its quorum there")
@@ -268,7 +268,7 @@ def forced_removal_of_dead_member():
     assert node_ids(first, f"name = '{dead.name}'") == {4}
 
 
-@test(120)
+@test(120, cost="slow")
 def forced_removal_of_live_member():
     """A member that is removed by force while it runs is out at once, gets refusals, and the cluster goes on; so does one of the leader."""
     needs_covey("texts of its own")
@@ -305,7 +305,7 @@ def images_are_kept():
         assert os.listdir(os.path.join(second.dir, "images")) == []
 
 
-@test(150)
+@test(150, cost="long")
 def networks_are_given_up():
     """A member that leaves removes its part of managed networks; the others keep theirs. Cut off, it cannot be removed cleanly and nothing changes."""
     cluster = NetworkCluster(3)
@@ -355,7 +355,7 @@ def disable_rules():
     assert first.rest.get("/1.0/cluster")["enabled"]
 
 
-@test(120)
+@test(120, cost="long")
 def leader_dies_after_decision():
     """The leader dies after the transaction of a removal, before anything else: the next one answers the request, sends the event, and says farewell to the member."""
     needs_covey("there nobody goes on with it")
@@ -384,7 +384,7 @@ def leader_dies_after_decision():
     cluster.wait_online()
 
 
-@test(120)
+@test(120, cost="long")
 def member_without_raft_entry_returns():
     """A member that lost its Raft entry is added again as a spare by the leader's next round, gets its role back and keeps answering (spec/cluster.md 5.6)."""
     needs_covey("its own command")
@@ -424,7 +424,7 @@ class Writer(threading.Thread):
         self.join(60)
 
 
-@test(180)
+@test(180, cost="long")
 def removal_while_writing():
     """No acknowledged write is lost while members, the leader among them, are removed and join again."""
     needs_covey("the leader cannot be removed safely there")
@@ -471,7 +471,7 @@ def settled(cluster, victim):
     return "out" if not info["enabled"] and victim.rest.get("/1.0/storage-pools") == [] else None
 
 
-@test(300)
+@test(300, cost="long")
 def killed_during_removal():
     """The leader, or the member that goes, is killed in the middle of a removal: afterwards the member is fully in or fully out, and can be removed or join."""
     needs_covey("a removal that dies half-way leaves residue there")

@@ -55,7 +55,7 @@ def rename_table():
     assert sorted(second.members()) == ["a" * 63, "node1"]
 
 
-@test(150)
+@test(150, cost="long")
 def rename_offline_member():
     """§18.30: a stopped member is renamed and has its new name from its return on, also in its own answers."""
     needs_covey("there a member learns its name at its next start only")

@@ -59,7 +59,7 @@ def roles_of_five():
         assert cluster[5].rest.get("/1.0/warnings") == []  # nobody was missed while joining
 
 
-@test(120)
+@test(120, cost="long")
 def roles_stopped_member_goes_offline():
     """§18.14: shut m3 down, wait threshold + 1 s: `show m3` on m2 says `status: Offline`."""
     cluster = impatient(3)
@@ -108,7 +108,7 @@ def roles_handover():
         cluster.assert_equal_state()
 
 
-@test(120)
+@test(120, cost="long")
 def roles_handover_of_two():
     """The only voter of two is stopped cleanly: the other one leads and serves meanwhile, whichever it is. Both stopped at once come back."""
     needs_covey("only the order of its roles is known")
@@ -135,7 +135,7 @@ def roles_handover_of_two():
     write(cluster[1], "after")
 
 
-@test(150)
+@test(150, cost="long")
 def roles_rebalance():
     """§18.26: four members, threshold 11: kill m2; after 15 s m2 Offline and `database: false`, m4 `database`; restart m2: after 12 s Online and
     `database: true`; leader undisturbed."""
@@ -186,7 +186,7 @@ def roles_failure_domains():
     write(cluster[6], "domains")
 
 
-@test(150)
+@test(150, cost="long")
 def roles_sizes():
     """§18.28: `max_voters=5`, five or more members: five voters within one round; 4 or 1 refused; `max_standby` 0…5, −1 and 6 refused; lowering counts too."""
     needs_covey("a lower limit acts at once")
@@ -228,7 +228,7 @@ def roles_sizes():
     cluster.assert_equal_state()
 
 
-@test(120)
+@test(120, cost="slow")
 def roles_leader_killed():
     """§18.29: leader killed: a request on another voter succeeds within 10 s, new leader shown; old one Offline after the threshold."""
     cluster = impatient(3)
@@ -251,7 +251,7 @@ def roles_leader_killed():
     cluster.assert_equal_state()
 
 
-@test(150)
+@test(150, cost="long")
 def roles_domains_follow_edits():
     """Voters spread over failure domains that are set later; a member that returns takes no role from anybody."""
     needs_covey("LXD evens domains out only when a role is missing")

@@ -12,7 +12,7 @@ def counts(cluster, asked):
     return kinds.count("voter"), kinds.count("stand-by"), kinds.count("spare")
 
 
-@test(240)
+@test(240, cost="long")
 def roles_1_to_7():
     cluster = Cluster(1)
     for size in range(1, 8):

@@ -120,7 +120,7 @@ def token_expiry():
     assert join_by(late, member, member.token("node3"), "token").returncode == 0
 
 
-@test(120)
+@test(120, cost="long")
 def token_survives_its_issuer():
     """It is the cluster's: the issuing member may restart, another one may lead."""
     needs_covey("there tokens live in the memory of the issuer")

@@ -198,7 +198,7 @@ def check_ends(cluster, router):
     router.expect_all([cluster[1]], on_bridge(f"{LISTEN}/32"))
 
 
-@test(seconds=400)
+@test(seconds=400, cost="costly")
 def bgp_with_a_second_router():
     cluster = OverlayCluster(3)
     router = Router(cluster)

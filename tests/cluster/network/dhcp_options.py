@@ -125,7 +125,7 @@ def check_network(cluster):
     check_application(cluster[1])
 
 
-@test(300)
+@test(300, cost="long")
 def dhcp_options_of_bridge():
     cluster = OverlayCluster(1)
     cluster[1].rest.post("/1.0/networks", {"name": NAME, "config": SUBNETS})
@@ -134,14 +134,14 @@ def dhcp_options_of_bridge():
     check_network(cluster)
 
 
-@test(300)
+@test(300, cost="long")
 def dhcp_options_of_overlay():
     cluster = OverlayCluster(1)
     cluster.create_overlay()
     check_network(cluster)
 
 
-@test(300)
+@test(300, cost="long")
 def dhcp_options_of_ovn():
     cluster = OvnCluster(1)
     cluster.create_uplink()
@@ -153,7 +153,7 @@ def dhcp_options_of_ovn():
     check_application(cluster[1], ("--network", NAME))
 
 
-@test(180)
+@test(180, cost="long")
 def upgrade_refuses_new_network_keys():
     """A member of version 0.3 would refuse the network or the instance, or ignore the key."""
     cluster = HostCluster(0, formed=False)

@@ -117,7 +117,7 @@ def check_failures(cluster, leader):
     await_nsd(cluster, [], f"web.{ZONE}", "a")
 
 
-@test(seconds=420)
+@test(seconds=420, cost="costly")
 def dns_zones_cluster():
     cluster = OverlayCluster(3)
     for zone in ZONES:
@@ -236,7 +236,7 @@ def check_listen_address(cluster, member):
     fetch(cluster, member)
 
 
-@test(seconds=420)
+@test(seconds=420, cost="slow")
 def dns_zones_server():
     cluster = OverlayCluster(1)
     member = cluster[1]
@@ -252,7 +252,7 @@ def dns_zones_server():
     assert KEY not in member.log_tail(1000000)
 
 
-@test(seconds=300)
+@test(seconds=300, cost="costly")
 def dns_zones_ovn():
     """A tenant's OVN network has its own zone, and its router is in the zone of the uplink."""
     member = OvnCluster(1)[1]

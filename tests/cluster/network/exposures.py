@@ -71,7 +71,7 @@ def check_partial_undo(member: Member) -> None:
     assert [one["name"] for one in member.rest.get(f"{BALANCERS}/{ADDRESS}")["backends"]] == [f"web:{PORT}"]
 
 
-@test(300)
+@test(300, cost="long")
 def exposures_are_shown_and_undone() -> None:
     needs_covey("LXD has no exposures")
     cluster = OverlayCluster(1)

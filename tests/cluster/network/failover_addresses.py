@@ -203,7 +203,7 @@ def check_removal(cluster):
     wait_for_holder(cluster, IPV4)
 
 
-@test(400)
+@test(400, cost="slow")
 def failover_addresses():
     cluster, web = set_up()
     check_refusals(cluster)
@@ -219,7 +219,7 @@ def failover_addresses():
     check_removal(cluster)
 
 
-@test(200)
+@test(200, cost="long")
 def failover_address_after_a_start_without_adverts():
     """The successor has never heard the holder's daemon."""
     cluster, web = set_up()

@@ -246,7 +246,7 @@ def check_indirect_changes(member, server):
     expect(server, "b.maas", record | {"parent": "spare"})
 
 
-@test(400)
+@test(400, cost="costly")
 def maas_cluster():
     """The stock `lxd init` sets up the first member."""
     cluster = HostCluster(2, formed=False)
@@ -362,7 +362,7 @@ def check_outage(cluster, server):
     assert_key_is_secret(cluster.members, *(error.text for error in errors))
 
 
-@test(600)
+@test(600, cost="long")
 def maas_failures():
     cluster = HostCluster(3)
     server = start_maas(cluster)
@@ -390,7 +390,7 @@ def connect(member, url):
     member.rest.patch("/1.0", {"config": {"maas.api.url": url, "maas.api.key": KEY}})
 
 
-@test(240)
+@test(240, cost="long")
 def maas_hanging_device():
     """MAAS never answers for the first device in the queue. The others are served after its request has timed out."""
     member = start_standalone()
@@ -622,7 +622,7 @@ def maas_keys():
     assert_key_is_secret([member], *errors)
 
 
-@test(120)
+@test(120, cost="long")
 def maas_stored_values():
     """Values that a released version stored without effect stay inactive until they are set again."""
     needs_covey("its own data")

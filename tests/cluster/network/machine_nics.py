@@ -143,7 +143,7 @@ def check_other_types(guest, place):
     assert "only supported by containers" in result.stderr, result.stderr
 
 
-@test(600)
+@test(600, cost="costly")
 def machine_nics():
     cluster = OverlayCluster(1)
     member, place = cluster[1], host(cluster[1])
@@ -174,7 +174,7 @@ def machine_nics():
     assert list_objects(member) - {"wire", "far"} == before, list_objects(member)
 
 
-@test(600)
+@test(600, cost="long", needs="machine")
 def machine_on_overlay():
     """A container on another member reaches the machine, also after the machine has moved."""
     cluster = OverlayCluster(3)
@@ -193,7 +193,7 @@ def machine_on_overlay():
     guest.wait_for_ping(container.ipv4, "-s 3000")
 
 
-@test(600)
+@test(600, cost="long", needs="machine")
 def machine_on_ovn():
     cluster = OvnCluster(2)
     cluster.import_image()

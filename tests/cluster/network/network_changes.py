@@ -67,7 +67,7 @@ def check_missed_change(cluster, leader, other):
     wait_until(lambda: "192.0.2.7" in rules(other), 90, "the rule on the member that was cut off")
 
 
-@test(240)
+@test(240, cost="long")
 def network_changes_reach_hosts():
     speed_up()
     cluster = HostCluster(2, config={"cluster.offline_threshold": "120"})

@@ -121,7 +121,7 @@ def check_rename(server):
     assert ("old", "forward_198_51_100_1") not in chains(server)
 
 
-@test(400)
+@test(400, cost="costly")
 def networks_change_little_and_are_repaired():
     cluster = OverlayCluster(2)
     cluster.create_overlay()

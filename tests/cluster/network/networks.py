@@ -20,7 +20,7 @@ def lease(member, name, kind, hostname=None):
             if one["type"] == kind and hostname in (None, one["hostname"])]
 
 
-@test(180)
+@test(180, cost="quick")
 def network_bridge_serves_containers():
     """A container gets its address by DHCP; the bridge, its server and its rules outlive the daemon, and go with the network."""
     member = HostCluster(1, formed=False)[1]
@@ -111,7 +111,7 @@ def network_bridge_serves_containers():
         events.wait_for(lambda one, wanted=action: one["metadata"].get("action") == wanted and one["metadata"]["source"] == "/1.0/networks/br0", 10, action)
 
 
-@test(120)
+@test(120, cost="long")
 def network_after_an_emptied_folder():
     """A shutdown of the server takes its networks off the host, a start brings them back. The same preseed works again after somebody emptied the state
     folder, whether the server was shut down or killed; a bridge of somebody else is left alone."""
@@ -258,7 +258,7 @@ def network_two_phases():
     assert "ext0" in cluster[3].interfaces()
 
 
-@test(150)
+@test(150, cost="long")
 def network_member_away():
     """A member that is down: it blocks a creation, but no change or deletion, and catches up when it returns."""
     cluster = HostCluster(3)
@@ -291,7 +291,7 @@ def network_member_away():
         away.rest.delete(f"/1.0/networks/{name}")
 
 
-@test(240)
+@test(240, cost="long")
 def network_work_outlives_its_leader():
     """The leader, or a member's daemon, is killed at a step of a creation, change or deletion: it is finished, or can be repeated, and hosts and database agree."""
     cluster = HostCluster(3)
@@ -376,7 +376,7 @@ def network_preseeded_bridge_on_both():
     wait_until(lambda: all(member.rest.get("/1.0")["config"].get("user.colour") == "red" for member in cluster), 10, "the key on both")
 
 
-@test(180)
+@test(180, cost="long")
 def network_pending_does_not_stop_joins():
     """§18.11: a pending network for m2 only (and a pending pool for m1 only) do not stop m3 from joining through m2."""
     cluster = HostCluster(2)
@@ -392,7 +392,7 @@ def network_pending_does_not_stop_joins():
     third.rest.delete("/1.0/networks/brp")
 
 
-@test(180)
+@test(180, cost="long")
 def network_joiner_must_fit():
     """§19.13 and the checks of §4.4: an interface or another network of the name makes the join fail and leaves the joiner as it was."""
     cluster = HostCluster(2, formed=False)

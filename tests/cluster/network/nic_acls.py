@@ -231,7 +231,7 @@ def check_unable_host(member):
     member.shell(*enter, "umount -l /usr/local/sbin")
 
 
-@test(600)
+@test(600, cost="long")
 def nic_acls_on_bridge():
     cluster = OverlayCluster(1)
     member = cluster[1]
@@ -282,7 +282,7 @@ def check_failover(cluster, web, lost, asked):
     assert_admits_only(web, cluster.instance("db", asked), OTHER_PORT)
 
 
-@test(600)
+@test(600, cost="long")
 def nic_acls_on_overlay():
     """The ACL follows its instance to other members, and reaches a member that has missed a change."""
     speed_up()

@@ -51,7 +51,7 @@ def remove_firewalls(host):
     host.run("sh", "-ec", "nft list tables | grep -v covey_ | while read -r table; do nft delete $table; done")
 
 
-@test(300)
+@test(300, cost="long")
 def doctor_opens_other_firewalls():
     cluster = OverlayCluster(1)
     member, host = cluster[1], HostFirewall(cluster[1].namespace)
@@ -109,7 +109,7 @@ def follow_lines(command, hosts):
         hosts[name].follow(advice)
 
 
-@test(300)
+@test(300, cost="long")
 def form_opens_other_firewalls():
     cluster = OverlayCluster(2, formed=False)
     one, two = cluster.members

@@ -312,7 +312,7 @@ def check_shutdown(cluster):
         wait_until(lambda: all(served(cluster, [one]).keys() == {"a", "b"} for one in others), SECONDS, "both backends")
 
 
-@test(600)
+@test(600, cost="long")
 def overlay_balancer_drains_backends():
     cluster = OverlayCluster(3)
     cluster.create_overlay()
@@ -332,7 +332,7 @@ def overlay_balancer_drains_backends():
                    for member in cluster.running())
 
 
-@test(300)
+@test(300, cost="quick")
 def overlay_targets_follow_instances():
     cluster = OverlayCluster(2)
     cluster.create_overlay()

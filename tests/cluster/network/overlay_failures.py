@@ -166,7 +166,7 @@ def check_failover(cluster, instances):
     assert host(lost).reach(instances[name]) == cluster.own_address(lost)
 
 
-@test(600)
+@test(600, cost="long")
 def overlay_survives_failures():
     speed_up()
     cluster = OverlayCluster(3, config=SHORT_OFFLINE)
@@ -180,7 +180,7 @@ def overlay_survives_failures():
     check_failover(cluster, instances)
 
 
-@test(300)
+@test(300, cost="long")
 def overlay_follows_members():
     """The overlay starts on a standalone server. A joining member lowers the MTU, and a leaving one is shut out."""
     cluster = OverlayCluster(3, formed=False)
@@ -213,7 +213,7 @@ def overlay_follows_members():
     assert_works(cluster, {"c1": c1, "c2": c2})
 
 
-@test(180)
+@test(180, cost="long")
 def overlay_refuses_unfit_members():
     """Members must be upgraded, and must have addresses that other hosts can reach."""
     steps = len([name for name in os.listdir(f"{ROOT}/storage/schema") if name[0].isdigit()])

@@ -40,7 +40,7 @@ def create_while_leader_is_lost(rest, database, name, lose):
     return leader
 
 
-@test(300)
+@test(300, cost="long")
 def ovn_database_failover():
     needs_covey("LXD reports the failure of ovn-nbctl")
     rest = HostCluster(1)[1].rest

@@ -67,7 +67,7 @@ def check_tenant(cluster):
     wait_for_answers(cluster, TENANT_ADDRESS, {"shop"})
 
 
-@test(400)
+@test(400, cost="long")
 def ovn_expose():
     needs_covey("expose")
     cluster = OvnCluster(2)

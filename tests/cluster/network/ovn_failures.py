@@ -15,7 +15,7 @@ def warnings(cluster):
             if one["status"] != "resolved" and ("OVN" in one["type"] or one["type"] == "Network unavailable")]
 
 
-@test(240)
+@test(240, cost="long")
 def ovn_broken_uplink():
     """A member that cannot connect the first uplink connects the second, and is a gateway of last resort."""
     cluster = OvnCluster(2, without=(2,))
@@ -50,7 +50,7 @@ def ovn_broken_uplink():
     wait_until(lambda: not warnings(cluster), SECONDS, "the warning to be resolved", every=0.5)
 
 
-@test(400)
+@test(400, cost="long")
 def ovn_hanging_database():
     """Deletion, evacuation and failover go on while the northbound database accepts connections and never answers."""
     cluster = OvnCluster(3)
@@ -113,7 +113,7 @@ def with_stale_flags(member, interface, request):
     return result
 
 
-@test(240)
+@test(240, cost="long")
 def ovn_links_stay_up():
     """An uplink and a NIC work even if Open vSwitch takes their interfaces down while it adds them."""
     cluster = OvnCluster(1)
@@ -127,7 +127,7 @@ def ovn_links_stay_up():
     assert place.reach(cluster.outside, OUTSIDE) == network["volatile.network.ipv4.address"]
 
 
-@test(240)
+@test(240, cost="long")
 def ovn_init_exits_at_once():
     """The NIC disappears while it is plugged in. That is the instance's own exit, not a failure of the device."""
     cluster = OvnCluster(1)

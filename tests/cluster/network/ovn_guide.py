@@ -67,7 +67,7 @@ def check_outcome(cluster):
         wait_until(connects, SECONDS, "a connection through the load balancer")
 
 
-@test(900)
+@test(900, cost="long")
 @follows_guide
 def ovn_guide():
     needs_covey("covey's own guide")
@@ -80,7 +80,7 @@ def ovn_guide():
     check_outcome(cluster)
 
 
-@test(300)
+@test(300, cost="costly")
 def ovn_preseed():
     """The dump lists "Blue" before its uplink. It changes nothing on its own server, and restores the networks."""
     needs_covey("LXD needs the kernel's datapath")

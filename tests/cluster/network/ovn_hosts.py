@@ -151,7 +151,7 @@ def check_host_reboot(cluster, member, other):
     cluster.instance("b").reach(other)
 
 
-@test(seconds=600)
+@test(seconds=600, cost="long")
 def ovn_hosts_plug_nics():
     cluster = OvnCluster(2, without=(2,))
     first, second = cluster
@@ -224,7 +224,7 @@ def check_reserved_name(member):
     assert os.path.isfile(f"{member.dir}/networks/rules.json")
 
 
-@test(seconds=300)
+@test(seconds=300, cost="costly")
 def ovn_hosts_connect_uplinks():
     cluster = OvnCluster(1)
     member = cluster[1]

@@ -66,7 +66,7 @@ def check_stop(cluster):
     asked.rest.wait(f"/1.0/operations/{stop['id']}", SECONDS)
 
 
-@test(900)
+@test(900, cost="long", needs="machine")
 def ovn_machine_backend():
     needs_covey("LXD does not drain backends")
     cluster = OvnCluster(3)

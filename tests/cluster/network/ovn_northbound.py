@@ -206,7 +206,7 @@ def check_outage(cluster):
     assert len(central.rows("Logical_Router")) == 2 and len(central.rows("Logical_Router_Port")) == 2
 
 
-@test(400)
+@test(400, cost="costly")
 def ovn_northbound():
     needs_covey("it knows covey's rows")
     cluster = OvnCluster(3, without=(1, 2, 3))
@@ -230,7 +230,7 @@ def ovn_northbound():
                            if one["type"] == "Network unavailable"), SECONDS, "the members' warnings to be resolved")
 
 
-@test(240)
+@test(240, cost="long")
 def ovn_many_networks():
     """Comparing many networks does not make ovsdb-server scan its tables for each of them."""
     count = 140

@@ -313,7 +313,7 @@ def assert_all_flows_parse(cluster):
             assert not [line for line in log if "error parsing" in line or "Syntax error" in line or "|bad " in line]
 
 
-@test(600)
+@test(600, cost="slow")
 def ovn_packets():
     needs_covey("LXD needs the kernel's datapath")
     cluster = OvnCluster(3)
@@ -341,7 +341,7 @@ def ovn_packets():
     assert_all_flows_parse(cluster)
 
 
-@test(400)
+@test(400, cost="long")
 def ovn_draining_with_ipv6():
     needs_covey("LXD does not drain backends")
     cluster = OvnCluster(3)

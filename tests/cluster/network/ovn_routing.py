@@ -175,7 +175,7 @@ def check_peers(cluster, web, tenant):
     expect(web, tenant, None)  # The datapath drops its cached flows a little after the chassis has its new rules.
 
 
-@test(600)
+@test(600, cost="long")
 def ovn_routing():
     needs_covey("LXD needs the kernel's datapath")
     cluster = OvnCluster(2)

@@ -147,7 +147,7 @@ def check_bridge_uplink(rest):
             {"config": {"volatile.network.ipv4.address": "10.99.0.10"}})
 
 
-@test(400)
+@test(400, cost="costly")
 def ovn_sharing():
     needs_covey("LXD needs the kernel's datapath")
     cluster = OvnCluster(1)

@@ -62,7 +62,7 @@ def network_works(cluster, name):
     cluster.launch(f"in-{name}", cluster[1], name).reach(cluster.outside)
 
 
-@test(600)
+@test(600, cost="long")
 def ovn_databases_on_three_hosts():
     needs_covey("covey's own guide")
     cluster = OvnCluster(1)

@@ -27,7 +27,7 @@ def new_requests(maas):
     ]
 
 
-@test(180)
+@test(180, cost="long")
 def upgrade_refuses_new_network_features():
     steps = len([name for name in os.listdir(f"{ROOT}/storage/schema") if name[0].isdigit()])
     cluster, central = HostCluster(0, formed=False), Central()

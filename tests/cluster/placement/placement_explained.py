@@ -210,7 +210,7 @@ def rebalance(fleet):
     assert "members are balanced" in asked.covey("cluster", "rebalance", "--dry-run").stdout
 
 
-@test(300)
+@test(300, cost="costly")
 def placement_explains_itself():
     needs_covey("dry runs and rules between instances")
     fleet = Fleet()

@@ -4,7 +4,7 @@ import time
 from harness import Cluster, main, peer_is_lxd, refused, test
 
 
-@test(180)
+@test(180, cost="quick")
 def placement_spreads():
     cluster = Cluster(3)
     cluster.import_image()

@@ -84,7 +84,7 @@ def sql_forms():
         assert ("Usage:" in result.stdout + result.stderr) == helped, (arguments, result)
 
 
-@test(120)
+@test(120, cost="long")
 def sql_without_quorum():
     """§18.37: `local` answers on a member that was restarted without a majority; `global` ends with an error and not a dropped connection."""
     cluster = Cluster(3)
@@ -148,7 +148,7 @@ def patch_files():
         assert quiet.rest.get("/1.0/profiles/patched")["name"] == "patched"
 
 
-@test(120)
+@test(120, cost="long")
 def patch_of_a_standalone_server_killed():
     """A global patch file whose daemon is killed again and again runs once."""
     needs_covey("LXD may run it twice")

@@ -139,7 +139,7 @@ def retention_keeps_the_last_rehearsed_backup() -> None:
     assert keys_of(member, "web") == [last]
 
 
-@test(240)
+@test(240, cost="long")
 def retention_keeps_the_rehearsed_backup_of_a_volume() -> None:
     """The volume has its own schedule, so it is in no set."""
     member = start()

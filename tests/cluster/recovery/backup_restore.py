@@ -81,7 +81,7 @@ def backup_and_restore():
     wait_until(lambda: list(noted(cluster[1])) == ["left-2"], 30, "the end of the volume that was to be removed")
 
 
-@test(180)
+@test(180, cost="long")
 def restore_onto_a_fresh_server():
     """All members are lost; a new server with its own certificate takes the place of one of them, at another address; new members join it."""
     needs_covey("backup")
@@ -143,7 +143,7 @@ def bad_files_change_nothing():
     assert "kept" in names(cluster[1])
 
 
-@test(180)
+@test(180, cost="long")
 def restore_killed_half_way():
     """The program that restores is killed at many moments: the next start has either all of the former state or all of the backup's."""
     needs_covey("backup")
@@ -175,7 +175,7 @@ def restore_killed_half_way():
     assert not os.path.exists(f"{member.dir}/database/global.restored")
 
 
-@test(120)
+@test(120, cost="long")
 def local_backup_without_quorum():
     """Without a majority an ordinary backup fails in bounded time and --local writes what the member has."""
     needs_covey("backup")

@@ -68,7 +68,7 @@ def is_refused_as_removed(member: Member) -> bool:
     return False
 
 
-@test(600)
+@test(600, cost="long")
 def disaster_dead_member_is_replaced() -> None:
     """The host returns after its removal, and is then reused with its old name and address."""
     first, _, lost = cluster = start_cluster()
@@ -100,7 +100,7 @@ def disaster_dead_member_is_replaced() -> None:
     assert_whole(cluster)
 
 
-@test(600)
+@test(600, cost="long")
 def disaster_lost_majority_is_replaced() -> None:
     first, *lost = cluster = start_cluster()
     first.covey("launch", "busybox", "web", "--target", first.name)
@@ -137,7 +137,7 @@ def damage_local_database(member: Member) -> None:
         overwrite(path, 0)
 
 
-@test(600)
+@test(600, cost="long")
 def disaster_damaged_member_is_replaced() -> None:
     first, *others = cluster = start_cluster()
     for member, damage, text in zip(others, (damage_log, damage_local_database), ("raft log", "Local database")):
@@ -151,7 +151,7 @@ def disaster_damaged_member_is_replaced() -> None:
     assert_whole(cluster)
 
 
-@test(600)
+@test(600, cost="long")
 def disaster_database_is_restored_on_a_new_host() -> None:
     """Only the backup is left. It lists a pool and an image whose files no longer exist."""
     first, second = cluster = start_cluster(2)
@@ -181,7 +181,7 @@ def disaster_database_is_restored_on_a_new_host() -> None:
     assert late.rest.get("/1.0/profiles/kept")["name"] == "kept"
 
 
-@test(600)
+@test(600, cost="long")
 def disaster_damaged_instance_uses_its_replica() -> None:
     first, _, home = cluster = start_cluster()
     create(home, "db")

@@ -15,7 +15,7 @@ def edit(member, text, check=True):
     return member.admin("cluster", "edit", stdin=text, check=check)
 
 
-@test(240)
+@test(240, cost="long")
 def ports_of_six_members_change():
     """§18.35: six members stopped, two of them killed; every one edited; within 12 s of their start all reach each other, none without heartbeat."""
     cluster = Cluster(6, config={"cluster.offline_threshold": "11"})
@@ -52,7 +52,7 @@ def ports_of_six_members_change():
     cluster.assert_equal_state()
 
 
-@test(60)
+@test(60, cost="long")
 def edit_beside_another_command():
     """`show | edit` runs two commands at once: the later one waits for the other's lock, but not for ever."""
     needs_covey("LXD has no such lock")
@@ -72,7 +72,7 @@ def edit_beside_another_command():
     cluster[1].start()
 
 
-@test(120)
+@test(120, cost="long")
 def edit_refusals():
     """§18.36: each rule has its text, piped input ends with EOF and exit code 1, and nothing changes."""
     cluster = Cluster(3)
@@ -136,7 +136,7 @@ def edit_one_and_standalone():
     assert cluster[1].admin("cluster", "show").stdout == shown
 
 
-@test(240)
+@test(240, cost="long")
 def roles_change_on_logs_of_different_length():
     """Two of five voters are gone for good with a third made stand-by: the edit gives the rest a majority, and copies of different length stay one."""
     needs_covey("the same edit in LXD may let replicas differ")

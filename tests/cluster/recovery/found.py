@@ -25,7 +25,7 @@ def found(member, **options):
                   for one in find(member, **options)["UnknownVolumes"] or [])
 
 
-@test(150)
+@test(150, cost="slow")
 def volumes_found_again():
     cluster = Cluster(2)
     first, second = cluster

@@ -58,7 +58,7 @@ def ended(member, operations):
     return errors
 
 
-@test(180)
+@test(180, cost="long")
 def one_after_another():
     needs_covey("LXD refuses some of these at once")
     cluster = Cluster(0, formed=False)

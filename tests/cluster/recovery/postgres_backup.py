@@ -132,12 +132,12 @@ def survive_the_cluster(archive_format):
     server.stop()
 
 
-@test(1200)
+@test(1200, cost="long")
 def postgres_survives_with_restic():
     survive_the_cluster("restic")
 
 
-@test(1200)
+@test(1200, cost="long")
 def postgres_survives_with_archives():
     survive_the_cluster("archive")
 

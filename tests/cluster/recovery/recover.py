@@ -144,7 +144,7 @@ def instance_key(server):
     return server.objects("/instance/")[-1]
 
 
-@test(300)
+@test(300, cost="costly")
 def recover_from_backups():
     cluster, server = prepare(1)
     member = cluster[1]
@@ -189,7 +189,7 @@ def other_than_leader(cluster, holder):
     return cluster.leader()
 
 
-@test(600)
+@test(600, cost="long")
 def recover_with_faults():
     cluster, server = prepare(3, SHORT_OFFLINE)
     holder = next(member for member in cluster if member is not cluster.leader())

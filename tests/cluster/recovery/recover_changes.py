@@ -118,7 +118,7 @@ def check_damage(member, intact):
     backup(member, "rehearse off web", fails="so make a new one")
 
 
-@test(600)
+@test(600, cost="long")
 def recover_after_mistakes():
     use_restic()
     member, config = Cluster(1)[1], directory_config()
@@ -243,7 +243,7 @@ def check_fixed_addresses(member):
     assert options == [["hwaddr", "network", "type"], ["network", "type"]], options
 
 
-@test(300)
+@test(300, cost="long")
 def recover_creates_missing_objects():
     cluster = HostCluster(2)
     add_target(cluster[1])
@@ -253,7 +253,7 @@ def recover_creates_missing_objects():
     check_project(cluster[2])
 
 
-@test(300)
+@test(300, cost="long")
 def restore_plan_checks_networks_and_roles():
     cluster = HostCluster(2)
     member, central, directory = cluster[2], set_up_ovn(cluster), add_target(cluster[1])

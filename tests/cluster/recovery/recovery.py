@@ -20,7 +20,7 @@ def local_rows(member, query):
         database.close()
 
 
-@test(120)
+@test(120, cost="long")
 def quorum_lost_errors_and_shutdown():
     """§18.32: with two of three members down, listing fails in bounded time and the third still shuts down."""
     cluster = Cluster(3, config=FAST)
@@ -92,7 +92,7 @@ def recover_from_quorum_loss():
     assert {one["name"] for one in cluster[1].rest.get("/1.0/profiles?recursion=1")} == {"default", "before", "after"}
 
 
-@test(240)
+@test(240, cost="long")
 def lost_members_come_back_as_spares():
     """Members that were declared lost and start again take fresh copies and roles from the recovered one."""
     needs_covey("a returning member's copy is thrown away")
@@ -109,7 +109,7 @@ def lost_members_come_back_as_spares():
     voters_again(cluster)
 
 
-@test(240)
+@test(240, cost="long")
 def lost_members_wait_for_a_slow_answer():
     """Both former members start while the recovered one does not answer: they ask it again before they form the old cluster beside it."""
     needs_covey("epochs")
@@ -152,7 +152,7 @@ def names(member):
     return {one["name"] for one in member.rest.get("/1.0/profiles?recursion=1")}
 
 
-@test(240)
+@test(240, cost="long")
 def old_half_gives_way():
     """Both former members start while the recovered one is down: they form the old cluster. When they meet the new one they follow it, or stand down if it removed them."""
     needs_covey("epochs")
@@ -200,7 +200,7 @@ def old_half_gives_way():
         wait_until(lambda: stood_down(member), 30, f"{member.name} serves nothing after its next start")
 
 
-@test(180)
+@test(180, cost="long")
 def recovered_by_mistake():
     """A member is recovered beside a working majority, which goes on, also while its members are restarted one by one, and then all at once."""
     needs_covey("epochs")
@@ -246,7 +246,7 @@ def recovered_by_mistake():
     assert names(lone) == kept, names(lone)
 
 
-@test(240)
+@test(240, cost="long")
 def diverged_member_never_votes():
     """A former member with entries that the recovered cluster lacks throws them away, even when it was the leader and holds the longer log."""
     needs_covey("epochs")
@@ -313,7 +313,7 @@ def remove_raft_node():
     assert result.returncode == 1 and f'No raft node with address "{dead.address}"' in result.stderr, result
 
 
-@test(120)
+@test(120, cost="long")
 def killed_while_recovering():
     """A recovery that was killed after its intention was written is finished by the next start."""
     needs_covey("its own local state")

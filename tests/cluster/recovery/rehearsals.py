@@ -125,7 +125,7 @@ def check_copy(member, directory, project):
     assert "newer" in catalog and project not in catalog and len(json.loads(catalog)["instances"]) == 1
 
 
-@test(240)
+@test(240, cost="long")
 def rehearsal_is_isolated():
     cluster, directory = prepare(1)
     member = cluster[1]
@@ -185,7 +185,7 @@ def rehearsal_is_isolated():
     fails(member, "no backup", "web", "--command", "true")  # the target has only that of the deleted instance
 
 
-@test(240)
+@test(240, cost="costly")
 def rehearsal_of_applications():
     """In the other format. The backups are of a project that no longer exists."""
     use_restic()
@@ -254,7 +254,7 @@ def rehearsals_follow_their_schedule():
     assert len(events.matching(lambda event: event["metadata"]["action"] == "instance-started")) == 2
 
 
-@test(400)
+@test(400, cost="long")
 def rehearsal_outlives_members():
     cluster, _ = prepare(3, config=SHORT_OFFLINE)
     cluster.import_image()
@@ -280,7 +280,7 @@ def rehearsal_outlives_members():
     assert not conditions(member)
 
 
-@test(900)
+@test(900, cost="long", needs="machine")
 def rehearsal_of_a_machine():
     machines.need_machines()
     use_restic()

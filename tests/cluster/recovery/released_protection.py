@@ -71,7 +71,7 @@ def stored_files() -> dict[pathlib.Path, bytes]:
             if path.is_file()}
 
 
-@test(420)
+@test(420, cost="costly")
 def released_protection_continues() -> None:
     """The due start, the queued alert, the backups and the failover."""
     receiver = WebReceiver()

@@ -48,7 +48,7 @@ def lose_three(cluster):
     return ahead, behind, acknowledged
 
 
-@test(240)
+@test(240, cost="long")
 def rescue_from_a_survivor_that_is_behind():
     """Three of five are dead; the command runs on the survivor that is behind: the other one's copy counts, nothing acknowledged that it knows is missing."""
     cluster = five_voters()
@@ -76,7 +76,7 @@ def rescue_from_a_survivor_that_is_behind():
     cluster.assert_equal_state()
 
 
-@test(180)
+@test(180, cost="long")
 def rescue_on_a_stopped_member():
     """The command works on a member whose daemon is stopped and that holds the newest copy itself; one that once saw a better copy than it can reach refuses."""
     cluster = five_voters()
@@ -110,7 +110,7 @@ def rescue_refuses_while_a_majority_works():
     cluster.assert_equal_state()
 
 
-@test(240)
+@test(240, cost="long")
 def rescue_killed_half_way():
     """The command, and the member that is promoted, are killed at many moments; running it again always ends in one cluster with everything."""
     cluster = five_voters()

@@ -125,7 +125,7 @@ def restore_with_interruptions(new, server):
     fails(new, "no backup: 1", "restore", "off")
 
 
-@test(600)
+@test(600, cost="slow")
 def restore_from_s3():
     speed_up(10)
     cluster = OverlayCluster(4, formed=False)
@@ -189,7 +189,7 @@ def restore_from_s3():
     fails(new, "several clusters", "restore", "off")
 
 
-@test(300)
+@test(300, cost="long")
 def restore_after_changes():
     """The backups no longer fit the configuration, and two members' instances go to one."""
     cluster = Cluster(3, formed=False)

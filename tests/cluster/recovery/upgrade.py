@@ -121,7 +121,7 @@ def upgrade():
     all_ready(cluster)
 
 
-@test(240)
+@test(240, cost="slow")
 def upgrade_leader_first():
     """The leader goes first: the older members lead and serve meanwhile."""
     cluster = Cluster(3)
@@ -129,21 +129,21 @@ def upgrade_leader_first():
     roll(cluster, [leader] + [member for member in cluster if member is not leader])
 
 
-@test(240)
+@test(240, cost="long")
 def upgrade_leader_last():
     cluster = Cluster(3)
     leader = cluster.leader()
     roll(cluster, [member for member in cluster if member is not leader] + [leader])
 
 
-@test(120)
+@test(120, cost="long")
 def upgrade_two_leader_first():
     """The only voter of two is upgraded: the stand-by takes over and serves."""
     cluster = Cluster(2)
     roll(cluster, [cluster[1], cluster[2]])
 
 
-@test(120)
+@test(120, cost="long")
 def upgrade_all_at_once():
     """All stopped, all started newer, in any order."""
     cluster = Cluster(3)
@@ -155,7 +155,7 @@ def upgrade_all_at_once():
     serves(cluster, *cluster)
 
 
-@test(120)
+@test(120, cost="long")
 def upgrade_with_a_member_down():
     """While one is down the upgraded ones wait for it; its return as the new version releases them."""
     cluster = Cluster(3)
@@ -181,7 +181,7 @@ def replicated(cluster):
         rest.post(f"/1.0/instances/{name}/replicas", {})
 
 
-@test(120)
+@test(120, cost="long")
 def upgrade_with_a_member_lost():
     """When all others wait for one that will never come back, it is removed by force on a blocked member, and they go on, with
     what they have of its instances."""
@@ -213,7 +213,7 @@ def upgrade_with_a_member_lost():
         cluster[1].rest.put("/1.0/instances/c1/state", {"action": "stop", "force": True})
 
 
-@test(120)
+@test(120, cost="long")
 def downgrade_before_completion():
     """§18.40: back to the old version before the last upgrade is as before; an old one among those that have gone on must not run."""
     cluster = Cluster(3)
@@ -266,7 +266,7 @@ def schema_rows(member):
     return member.admin("sql", "global", "SELECT version FROM schema ORDER BY version").stdout
 
 
-@test(240)
+@test(240, cost="slow")
 def schema_update():
     """An additive update keeps all serving and is applied once when the last member knows it; an incompatible one blocks; kill -9 meanwhile; then the
     old code must not run."""
@@ -307,7 +307,7 @@ def schema_update():
     cluster.wait_online()
 
 
-@test(120)
+@test(120, cost="long")
 def blocked_member_keeps_containers():
     """A blocked member keeps its container running, votes, and is asked nothing."""
     cluster = Cluster(3)
@@ -332,7 +332,7 @@ def blocked_member_keeps_containers():
     cluster[1].lxc("delete", "-f", "c1")
 
 
-@test(120)
+@test(120, cost="long")
 def update_hook():
     """A member that learns of newer ones runs LXD_CLUSTER_UPDATE once, after at most 29 s."""
     needs_covey("the peer's hook needs its own paths")
@@ -354,7 +354,7 @@ def update_hook():
         assert file.read() == "updated\n"
 
 
-@test(300)
+@test(300, cost="long")
 def upgrade_large():
     """§18.39: eight members are upgraded from the last to the first: then all are ready within ten seconds, none Offline."""
     cluster = Cluster(8)

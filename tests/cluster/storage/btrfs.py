@@ -311,7 +311,7 @@ def removal_does_not_wait():
     wait_until(lambda: not volumes_in(folder), 60, "the end of the removal")
 
 
-@test(120)
+@test(120, cost="slow")
 def killed_while_storing():
     """The daemon dies while formatting pools and filling volumes. After a restart each is complete or absent."""
     cluster = Cluster(1)

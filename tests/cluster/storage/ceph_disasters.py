@@ -59,7 +59,7 @@ def ceph_becomes_full(lab):
     wait_until_whole(lab[1])
 
 
-@test(1200)
+@test(1200, cost="long", needs="ceph-disaster")
 def ceph_recovers_from_being_full():
     with CephHosts(3) as lab:
         lab.form_with_ceph()
@@ -121,7 +121,7 @@ def network_is_late(lab):
     wait_until(lambda: not lab[1].ceph("config-key", "dump", "covey/"), SECONDS, "the end of the shutdowns", every=3)
 
 
-@test(1800)
+@test(1800, cost="long", needs="ceph-disaster")
 def ceph_recovers_from_a_power_failure():
     with CephHosts(3) as lab:
         lab.form_with_ceph()
@@ -157,7 +157,7 @@ def managers_lose_their_keys(lab):
     wait_until_whole(lab[1])
 
 
-@test(1200)
+@test(1200, cost="long", needs="ceph-disaster")
 def ceph_recovers_its_daemons():
     with CephHosts(3) as lab:
         lab.form_with_ceph()
@@ -187,7 +187,7 @@ def all_monitors_are_lost(lab):
     assert run_inside(lab[1], "c1", "cat /files/data") == "synced\n"
 
 
-@test(1800)
+@test(1800, cost="long", needs="ceph-disaster")
 def ceph_recovers_from_the_loss_of_all_monitors():
     with CephHosts(3) as lab:
         lab.form_with_ceph()
@@ -233,7 +233,7 @@ def replacements_join(lab):
     wait_until(registered, SECONDS, "the new members' entries in the pool", every=3)
 
 
-@test(2400)
+@test(2400, cost="long", needs="ceph-disaster")
 def ceph_recovers_from_the_loss_of_two_hosts():
     with CephHosts(3) as lab:
         lab.form_with_ceph()

@@ -24,7 +24,7 @@ def complaints(member):
     return [one["description"] for one in problems(member) if one["check"] in ("ceph", "checks", "member")]
 
 
-@test(400)
+@test(400, cost="long")
 def ceph_answers_the_doctor_late():
     member = HostCluster(1)[1]
     programs = pathlib.Path(f"{member.dir}.ceph")

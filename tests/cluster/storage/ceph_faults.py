@@ -149,7 +149,7 @@ def rebuilt_host_joins_before_its_removal(lab):
     assert "mgr.node2-m2" not in users, users
 
 
-@test(1800)
+@test(1800, cost="long", needs="ceph")
 def ceph_changes_meet_faults():
     with CephHosts(3) as lab:
         for host in (lab[1], *lab):

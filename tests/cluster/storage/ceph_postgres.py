@@ -254,7 +254,7 @@ STEPS = [database_is_launched, database_is_protected, every_host_reboots, disk_f
          partition_of_60_s, partition_of_300_s, host_loses_power_and_is_replaced]
 
 
-@test(3600, alone=True)
+@test(3600, alone=True, cost="long", needs="ceph")
 def postgres_on_ceph_loses_no_commit():
     """During a partition, `sync` in any other test would wait for the file systems of the host that is cut off."""
     with CephHosts(3, modules=True) as lab:

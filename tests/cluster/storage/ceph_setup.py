@@ -342,7 +342,7 @@ STEPS = [forming_is_refused, spare_disks_are_offered, forming_resumes, cluster_w
          dead_host_is_replaced, two_monitors_are_lost]
 
 
-@test(3600)
+@test(3600, cost="long", needs="ceph")
 def ceph_from_set_up_to_day_two():
     with CephHosts(3) as lab:
         lab.run_steps(STEPS)
@@ -355,7 +355,7 @@ def daemons_are_of_ceph_18(lab):
     print(f"  {list(versions)} {status(lab[1])['health_checks']}")
 
 
-@test(3600, real_network=True)
+@test(3600, real_network=True, cost="long", needs="ceph")
 def ceph_18_from_set_up_to_day_two():
     """Debian 13's packages, whose managers fail to load their modules."""
     with CephHosts(3, modules=True, packages=debian13_packages()) as lab:
@@ -381,14 +381,14 @@ def hosts_are_upgraded(lab):
     write_and_check(lab)
 
 
-@test(1800, real_network=True)
+@test(1800, real_network=True, cost="long", needs="ceph")
 def ceph_16_is_upgraded_to_18():
     with CephHosts(3, modules=True) as lab:
         lab.form_with_ceph()
         lab.run_steps([launch_instance, hosts_are_upgraded, daemons_are_of_ceph_18])
 
 
-@test(900)
+@test(900, cost="long", needs="ceph", every_ci_run=True)
 def ceph_is_awaited_after_a_quick_reboot():
     """The member returns before Ceph has missed its OSD, which does not respond."""
     with CephHosts(3) as lab:
@@ -406,7 +406,7 @@ def ceph_is_awaited_after_a_quick_reboot():
         wait_until(names_the_osd, SECONDS, "Ceph to miss the OSD", every=1)
 
 
-@test(60)
+@test(60, cost="long")
 def ceph_commands_without_ceph():
     needs_covey("LXD does not set up Ceph")
     member = Cluster(1)[1]

@@ -344,13 +344,13 @@ def run_steps(members, steps):
         step(cluster)
 
 
-@test(1800)
+@test(1800, cost="long", needs="ceph")
 def cephfs_is_shared_through_faults():
     run_steps(3, (instances_move_alone, crashes_leave_nothing, dead_client_is_replaced,
                   hanging_server_blocks_nothing_else, volumes_outlive_their_member))
 
 
-@test(1800)
+@test(1800, cost="long", needs="ceph")
 def cephfs_is_shared_on_a_single_server():
     need_ceph()
     machines.need_machines()
@@ -374,7 +374,7 @@ def cephfs_is_shared_on_a_single_server():
     pool_is_deleted(cluster)
 
 
-@test(600)
+@test(600, cost="long", needs="ceph")
 def cephfs_pool_is_created_in_the_browser():
     need_ceph()
     cluster = Cluster(2)
@@ -391,7 +391,7 @@ def cephfs_pool_is_created_in_the_browser():
     covey(cluster[1], "storage", "delete", "shared")
 
 
-@test(3600)
+@test(3600, cost="long", needs="ceph")
 def cephfs_is_shared():
     run_steps(2, ())
 

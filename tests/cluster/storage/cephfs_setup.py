@@ -138,7 +138,7 @@ def add_cephfs(lab, commands, *steps):
     lab.run_steps([missing_package_is_named, manual_is_followed, *steps, shutdown_unmounts])
 
 
-@test(2400)
+@test(2400, cost="long", needs="ceph")
 @follows_guide
 def ceph_gets_cephfs():
     with CephHosts(3) as lab:
@@ -146,13 +146,13 @@ def ceph_gets_cephfs():
                    all_hosts_lose_power, mount_waits_for_a_server, new_host_takes_over_a_server)
 
 
-@test(1200)
+@test(1200, cost="long", needs="ceph")
 def ceph_removes_the_active_metadata_server():
     with CephHosts(3) as lab:
         add_cephfs(lab, blocks("cephfs.md"), node3_becomes_active, new_host_takes_over_a_server)
 
 
-@test(1200, real_network=True)
+@test(1200, real_network=True, cost="long", needs="ceph")
 def ceph_18_gets_cephfs():
     with CephHosts(3, packages=debian13_packages()) as lab:
         add_cephfs(lab, blocks("cephfs.md"), node3_becomes_active, active_server_has_a_warning,

@@ -15,7 +15,7 @@ def lose(directory, name, member):
     os.rename(directory, os.path.join(member.test.dir, name))
 
 
-@test(300)
+@test(300, cost="long")
 def pool_is_recreated_on_a_new_disk():
     needs_covey("LXD cannot create a member's part of a pool again")
     cluster = Cluster(2)
@@ -74,7 +74,7 @@ def pool_is_recreated_on_a_new_disk():
     assert os.readlink(mount_point) == old
 
 
-@test(300)
+@test(300, cost="long")
 def pool_is_recreated_in_a_new_loop_file():
     needs_covey("LXD cannot create a pool again")
     cluster = Cluster(1)

@@ -208,7 +208,7 @@ def check_pool(one, two, pool, other_pool):
     one.covey("delete", "v1")
 
 
-@test(300)
+@test(300, cost="costly")
 def s3_backups_of_machines():
     machines.need_machines()
     cluster = Cluster(1)
@@ -230,7 +230,7 @@ def s3_backups_of_machines():
     check_copy(member, "v1", history)
 
 
-@test(600)
+@test(600, cost="costly")
 def machine_disks():
     machines.need_machines()
     cluster = Cluster(2)
@@ -355,7 +355,7 @@ def check_tpm_of_container(member):
     assert (root_of(member, "keys2").parent / disks.TPM).read_bytes() == b"sealed"
 
 
-@test(600)
+@test(600, cost="long", needs="machine")
 def machine_disks_between_servers():
     machines.need_machines()
     here, there = Cluster(2, formed=False)

@@ -112,7 +112,7 @@ def killed(member, images):
         assert files(member, "images") == images and not os.path.islink(f"{member.dir}/images")
 
 
-@test(100)
+@test(100, cost="costly")
 def own_volumes():
     cluster = Cluster(2)
     one, other = cluster[1], cluster[2]

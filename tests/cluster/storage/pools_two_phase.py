@@ -81,7 +81,7 @@ def pool_create_fails_and_is_repeated():
     assert not os.path.exists(os.path.join(first.dir, "storage-pools", "given-up"))
 
 
-@test(150)
+@test(150, cost="long")
 def pool_with_a_member_away():
     """A member that dies in between: creating and deleting stop half-way and are finished when it is back."""
     needs_covey("a deletion that failed cannot be repeated there")
@@ -122,7 +122,7 @@ def pool_with_a_member_away():
     cluster.assert_equal_state()
 
 
-@test(90)
+@test(90, cost="long")
 def pending_pool_stops_no_join():
     """§18.11: a pending pool that is defined for m1 only does not stop m3 from joining through m2, which does not lead."""
     cluster = Cluster(2)
@@ -140,7 +140,7 @@ def pending_pool_stops_no_join():
     assert sorted(leader.rest.get("/1.0/storage-pools/pending")["locations"]) == ["node1", "node2", "node3"]
 
 
-@test(120)
+@test(120, cost="long")
 def many_pools_stop_no_join():
     """Eighty pools, one of them with a hundred keys: a joiner makes them all."""
     cluster = Cluster(1)
@@ -155,7 +155,7 @@ def many_pools_stop_no_join():
     assert len(joiner.rest.get("/1.0/storage-pools/pool0")["config"]) >= 100
 
 
-@test(120)
+@test(120, cost="long")
 def joiner_with_pools_of_its_own():
     """A pool of the same name is kept with its place; another driver is refused; member keys asked for are those of all members."""
     needs_covey("questions differ from member to member there")

@@ -81,7 +81,7 @@ def snapshots_keep_the_volume_of_their_member():
             for name in ("c1", "c2")] == ["data", "orders"]
 
 
-@test(240)
+@test(240, cost="long")
 def snapshots_follow_acl_renames():
     cluster = OvnCluster(1)
     cluster.create_uplink()

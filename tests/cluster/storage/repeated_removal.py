@@ -5,7 +5,7 @@ import pathlib
 from harness import Cluster, main, test, wait_until
 
 
-@test(120)
+@test(120, cost="long")
 def former_root_is_removed_twice():
     member = Cluster(1)[1]
     member.covey("init", "--empty", "c1", stdin="")

@@ -57,7 +57,7 @@ def check_backups(one, two):
     return written
 
 
-@test(900)
+@test(900, cost="long", needs="machine")
 def running_machine_disks():
     machines.need_machines()
     cluster = Cluster(2)

@@ -18,7 +18,7 @@ def description(member):
     return len(text), json.loads(text)
 
 
-@test(240)
+@test(240, cost="long")
 def large_description_stays_current():
     needs_covey("its own recovery description")
     cluster = Cluster(2)
@@ -42,7 +42,7 @@ def write(path, text):
         file.write(text)
 
 
-@test(400)
+@test(400, cost="long")
 def push_to_slow_disk():
     """A file with two names is written in place, after its last byte has arrived. That takes more than a minute."""
     needs_covey("its own limit")

@@ -133,7 +133,7 @@ def without_disk(member):
         subprocess.run(["umount", source], check=False, capture_output=True)
 
 
-@test(240)
+@test(240, cost="slow")
 def volume_consistency():
     needs_covey("crash points")
     cluster = Cluster(2)

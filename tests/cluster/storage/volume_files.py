@@ -113,7 +113,7 @@ def check_owners(member):
     assert shown == "7 8 440\n9 0 640\n", shown
 
 
-@test(300)
+@test(300, cost="costly")
 def volume_files():
     needs_covey("LXD 5.0 has no access to the files of volumes")
     cluster = Cluster(1)
@@ -157,7 +157,7 @@ def check_instance_move(cluster):
         assert session.recv(1) == b""
 
 
-@test(300)
+@test(300, cost="long")
 def volume_files_during_moves():
     needs_covey("LXD 5.0 has no access to the files of volumes")
     cluster = Cluster(0, formed=False)

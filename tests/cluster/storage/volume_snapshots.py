@@ -202,7 +202,7 @@ def killed(member, point, path, body):
     member.start()
 
 
-@test(90)
+@test(90, cost="long")
 def volume_work_outlives_its_leader():
     """The leader dies between the host's work and its record. The resumed operation finishes without leftovers."""
     needs_covey("crash points")
@@ -226,7 +226,7 @@ def volume_work_outlives_its_leader():
     wait_until(lambda: names(member, "v", "second") == [], 30, "the expired snapshot's end")
 
 
-@test(60)
+@test(60, cost="slow")
 def volume_is_restored_once():
     """The leader dies after a restore but before responding. The next leader knows that the restore was done."""
     needs_covey("crash points")

@@ -135,7 +135,7 @@ def by_covey(one, other):
     one.covey("delete", "c4")
 
 
-@test(150)
+@test(150, cost="quick")
 def custom_volumes():
     cluster = Cluster(2)
     one, other = cluster[1], cluster[2]
@@ -151,7 +151,7 @@ def custom_volumes():
     wait_until(lambda: on_disk(one) == [], 10, "the volume's end")
 
 
-@test(60)
+@test(60, cost="slow")
 def volume_outlives_its_leader():
     """The leader dies after creating the volume but before recording it. The next leader finishes or removes it."""
     member = allow_crashes(Cluster(0, formed=False).add(start=False)).start()

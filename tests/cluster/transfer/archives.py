@@ -176,7 +176,7 @@ def without_idmapped_mounts(member, other):
     subprocess.run(["umount", "--lazy", disk], check=True)
 
 
-@test(300)
+@test(300, cost="long")
 def archives_keep_files():
     cluster = start_server()
     member = cluster[1]
@@ -318,7 +318,7 @@ def metadata_behind_gigabytes(member):
             member.rest.call, "POST", "/1.0/images", image, headers=BINARY)
 
 
-@test(300)
+@test(300, cost="long")
 def archive_formats():
     member = start_server()[1]
     metadata_version_2(member, edited_backups(member))

@@ -110,7 +110,7 @@ def check_trusted(cluster):
     assert not os.path.exists(f"{root_of(cluster, 'warned', other)}/root/stale")
 
 
-@test(240)
+@test(240, cost="costly")
 def attributes_stay():
     needs_covey("LXD's images and refreshed copies lose some of them")
     cluster = Cluster(2)

@@ -95,7 +95,7 @@ def check_crashes(service):
     assert service.server.rest.get(f"/1.0/instances/{service.name}")["status"] == "Running"
 
 
-@test(300)
+@test(300, cost="costly")
 def backup_sets_show_one_instant():
     server, bucket, _ = start_server()
     server.covey("image", "import", busybox_image(), "--alias", "busybox")
@@ -225,7 +225,7 @@ def backups_under_a_former_id():
     assert server.covey("list", "-f", "csv", "-c", "n").stdout.split() == ["c1", "c2"]
 
 
-@test(300)
+@test(300, cost="costly")
 def scheduled_backups_queue():
     server, bucket, clock = start_server()
     names = ["c1", "c2", "c3", "gone"]

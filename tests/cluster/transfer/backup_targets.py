@@ -133,7 +133,7 @@ def check_removal(member, key):
     assert not [name for name in member.rest.get("/1.0")["config"] if name.startswith("backups.target.")]
 
 
-@test(300)
+@test(300, cost="long")
 def backup_targets():
     use_restic()
     cluster, nas = Cluster(1), new_directory("nas")
@@ -241,7 +241,7 @@ def single_server():
     return member, clock, data
 
 
-@test(300)
+@test(300, cost="quick")
 def backup_directory_archives():
     needs_covey("LXD has no backup targets")
     (member, clock, data), nas = single_server(), new_directory("nas")

@@ -341,7 +341,7 @@ def moved_volume_leaves_no_backup_link():
                "the removal of the links")
 
 
-@test(120)
+@test(120, cost="slow")
 def import_that_lost_its_file():
     """The leader, which also holds the upload, dies after creating the empty volume. Nothing remains."""
     os.environ["COVEY_TEST_CRASH_AT"] = f"@{harness.CURRENT.dir}/crash"

@@ -34,17 +34,17 @@ def wait_for_empty(members, pool, kinds=("containers", "custom", "snapshots")):
                                for member in members for kind in kinds), 60, f"no volumes in pool {pool}")
 
 
-@test(300)
+@test(300, cost="slow")
 def copies_are_exact_on_dir():
     check_every_way(start_cluster("dir"), "own", "dir")
 
 
-@test(300)
+@test(300, cost="costly")
 def copies_are_exact_on_btrfs():
     check_every_way(start_cluster("btrfs"), "own", "btrfs")
 
 
-@test(300)
+@test(300, cost="long")
 def evacuation_of_a_full_pool():
     """An instance with a snapshot fills 70 % of a pool, first without a replica and then with one."""
     cluster = start_cluster("btrfs", size="500MiB")
@@ -101,7 +101,7 @@ def bulk_checksum(subject):
     return subject.covey("exec", "c1", "--", "md5sum", "/root/bulk")
 
 
-@test(400)
+@test(400, cost="long")
 def evacuation_of_a_full_dir_pool():
     """No member has space for a second copy. The first move starts from a replica that lacks 30 % of the pool."""
     cluster, subject = fill_dir_pool()
@@ -121,7 +121,7 @@ def evacuation_of_a_full_dir_pool():
     wait_for_empty(cluster, "small")
 
 
-@test(600)
+@test(600, cost="long")
 def interruptions_in_a_full_dir_pool():
     """The former replica stays whole until the switch, and the new one is whole after a crash in its merge."""
     cluster, subject = fill_dir_pool()
@@ -168,7 +168,7 @@ def start_update(member):
     return member.rest.post("/1.0/instances/c1/replicas", {}, wait=False)
 
 
-@test(300)
+@test(300, cost="long")
 def pool_fills_before_a_merge():
     """A delta has reserved the space for its merge. If that fails nevertheless, the replica counts as unusable."""
     cluster, subject = start_with_small_dir_pool()
@@ -202,7 +202,7 @@ def pool_fills_before_a_merge():
     assert "cannot be applied" not in first.covey("admin", "doctor", check=False).stdout
 
 
-@test(300)
+@test(300, cost="long")
 def clients_wait_for_a_frozen_update():
     """The source has no space for snapshots, so the target reads the volumes themselves."""
     cluster, subject = start_with_small_dir_pool()
@@ -225,7 +225,7 @@ def clients_wait_for_a_frozen_update():
     subject.covey("exec", "c1", "--", "sh", "-c", "cd /data/files && cmp direct pushed && ! ls /root/files/always")
 
 
-@test(300)
+@test(300, cost="long")
 def replica_requests_wait_for_a_long_update():
     """A first update of a large instance takes longer than the minute for which other locks wait."""
     first, second = cluster = start_cluster("dir")
@@ -242,7 +242,7 @@ def replica_requests_wait_for_a_long_update():
     subject.check_replica(wanted, second)
 
 
-@test(300)
+@test(300, cost="long")
 def replica_requests_wait_across_a_rename():
     first, _ = start_cluster("dir")
     first.covey("init", "busybox", "c1", "--target", first.name, "-creplica.schedule=@yearly")
@@ -259,7 +259,7 @@ def replica_requests_wait_across_a_rename():
     assert [one["usable"] for one in first.rest.get("/1.0/instances/renamed/replicas")] == [True]
 
 
-@test(300)
+@test(300, cost="long")
 def move_replaces_an_altered_snapshot():
     """On btrfs, a move takes the snapshots of a replica over without reading their contents."""
     _, second = cluster = start_cluster("btrfs")
@@ -279,7 +279,7 @@ def move_replaces_an_altered_snapshot():
         subject.check_restored(wanted, name)
 
 
-@test(300)
+@test(300, cost="long")
 def automatic_work_on_replicas_fails_no_request():
     """An update meets the restore of a volume and the deletion of a snapshot. Then the cleanup meets a move."""
     first, second = cluster = start_cluster("dir")
@@ -321,7 +321,7 @@ def automatic_work_on_replicas_fails_no_request():
     wait_until(lambda: not sql(first, "SELECT id FROM instances_replicas"), 120, "the deletion of the replica")
 
 
-@test(300)
+@test(300, cost="long")
 def pool_is_deleted_during_a_replica_update():
     """The update is still reading the hidden snapshot of an instance that has been deleted."""
     first, _ = start_cluster("dir")
@@ -336,7 +336,7 @@ def pool_is_deleted_during_a_replica_update():
     assert " replicas.missing " not in first.log_tail(1000), "a warning about the deleted instance"
 
 
-@test(300)
+@test(300, cost="long")
 def move_back_is_a_stream():
     """On btrfs, the stream that has brought a volume is the base for its way back, so no files are compared."""
     first, second = cluster = start_cluster("btrfs")
@@ -362,7 +362,7 @@ def move_back_is_a_stream():
     subject.check(early)
 
 
-@test(300)
+@test(300, cost="long")
 def update_repairs_a_replica():
     """Wrong contents as version 0.2 left them, with an interruption; then missing files, and the wrong pool."""
     first, second = cluster = start_cluster("btrfs")
@@ -399,7 +399,7 @@ def update_repairs_a_replica():
     check_update()
 
 
-@test(300)
+@test(300, cost="slow")
 def move_keeps_a_replica():
     """The target dies in a move. Then a move overtakes an update."""
     first, second = cluster = start_cluster("dir")
@@ -436,7 +436,7 @@ def move_keeps_a_replica():
     subject.check_restored(early, "early")
 
 
-@test(120)
+@test(120, cost="long")
 def log_does_not_fail_a_move():
     first, second = start_cluster("dir")
     first.covey("launch", "busybox", "c1", "--target", "node1")

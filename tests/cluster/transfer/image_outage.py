@@ -24,7 +24,7 @@ def start_server() -> tuple[ImageServer, bytes, bytes]:
     return server, *split(busybox_image())
 
 
-@test(400)
+@test(400, cost="long")
 def images_of_a_member_that_is_down() -> None:
     """Each image has its only copy on node3."""
     needs_covey("it looks at files of each member")

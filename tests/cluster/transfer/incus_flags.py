@@ -22,7 +22,7 @@ def instance(member: Member, name: str) -> dict[str, Any]:
     return dict(member.rest.get(f"/1.0/instances/{name}"))
 
 
-@test(300)
+@test(300, cost="long")
 def imports_override_settings() -> None:
     member = start_member()
     member.covey("init", "busybox", "web", "-c", "user.a=old", "-c", "user.b=old", "-c", "user.c=old",
@@ -67,7 +67,7 @@ def imports_override_settings() -> None:
     upload("web", allowed, "?project=tenant")
 
 
-@test(300)
+@test(300, cost="long")
 def restores_keep_the_configuration() -> None:
     member = start_member()
     member.covey("launch", "busybox", "c1", "-c", "user.note=old", "-c", "boot.host_shutdown_timeout=0")
@@ -89,7 +89,7 @@ def restores_keep_the_configuration() -> None:
     assert (after["devices"], after["profiles"]) == (before["devices"], before["profiles"]), after
 
 
-@test(300)
+@test(300, cost="long")
 def refreshes_leave_out_older_snapshots() -> None:
     member = start_member()
     member.covey("init", "--empty", "source")

@@ -111,7 +111,7 @@ def to_other_pools_and_projects(cluster):
     client.lxc("project", "delete", "away")
 
 
-@test(180)
+@test(180, cost="quick")
 def instance_moves_and_renames():
     cluster = Cluster(3)
     cluster.import_image()
@@ -232,7 +232,7 @@ class Walk:
         wait_until(done, 60, "operations ended and one volume for each instance")
 
 
-@test(300)
+@test(300, cost="long")
 def instance_move_crashes():
     cluster = Cluster(3)
     walk = Walk(cluster)

@@ -188,7 +188,7 @@ def source_starts_anew(one, other):
     one.lxc("delete", "far", "near")
 
 
-@test(300)
+@test(300, cost="slow")
 def between_servers():
     cluster = Cluster(3, formed=False)
     one, other, alone = cluster

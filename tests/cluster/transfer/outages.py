@@ -84,12 +84,12 @@ def check_bucket(outage_s):
     assert not Relay.faults and member.rest.request("GET", "/1.0/instances/c2/files?path=/data").body == data
 
 
-@test(300)
+@test(300, cost="costly")
 def outage_of_bucket():
     check_bucket(4)
 
 
-@test(500)
+@test(500, cost="long")
 def minute_without_bucket():
     check_bucket(61)
 

@@ -94,13 +94,13 @@ def check_transfers(subject: LockedSubject) -> None:
         assert not fallbacks, fallbacks
 
 
-@test(400)
+@test(400, cost="slow")
 def privileged_metadata_travels_on_dir() -> None:
     with locked_subject("dir", 2) as subject:
         check_transfers(subject)
 
 
-@test(400)
+@test(400, cost="long")
 def privileged_metadata_travels_on_btrfs() -> None:
     with locked_subject("btrfs", 2) as subject:
         check_transfers(subject)
@@ -138,7 +138,7 @@ def check_restic(subject: LockedSubject, wanted: State) -> None:
     assert not volumes_in(f"{member.dir}/backups")
 
 
-@test(400)
+@test(400, cost="slow")
 def privileged_metadata_in_backups() -> None:
     use_restic()
     with locked_subject("btrfs", 1) as subject:

@@ -135,19 +135,19 @@ def check_restic_alone(member):
                 {name: [*facts[:2], *facts[3:5]] for name, facts in describe(copy).items()})
 
 
-@test(600)
+@test(600, cost="costly")
 def restic_backups_restore_exactly():
     cluster, member = start_member()
     check_listing(member, check_states(cluster, member, snapshots=1, exports=False))
     check_restic_alone(member)
 
 
-@test(900)
+@test(900, cost="long")
 def restic_exports_and_many_snapshots():
     check_states(*start_member(), snapshots=4, exports=True)
 
 
-@test(900)
+@test(900, cost="long")
 def restic_without_clones():
     check_states(*start_member("dir"), snapshots=1, exports=False)
 
@@ -242,7 +242,7 @@ def check_new_key(member):
     assert pull(member, key, "-x") == b"-xnew"
 
 
-@test(900)
+@test(900, cost="long")
 def restic_space_names_maps_and_keys():
     _, member = start_member()
     check_space(member)
@@ -251,7 +251,7 @@ def restic_space_names_maps_and_keys():
     check_new_key(member)
 
 
-@test(900)
+@test(900, cost="long")
 def restic_restores_a_new_cluster():
     """First in place, where only the deleted snapshot comes back."""
     cluster, member = start_member()
@@ -288,7 +288,7 @@ def write_disk(path, offset, data):
     return pathlib.Path(path).read_bytes()
 
 
-@test(600)
+@test(600, cost="long", needs="machine")
 def restic_backups_of_machines():
     """Blocks are written and become holes again, and the disk grows."""
     cluster, member = start_member()

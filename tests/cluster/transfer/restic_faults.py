@@ -106,7 +106,7 @@ def check_damage_of_unused_data(member):
     assert (result["damaged"], result["damaged_repositories"]) == ([], ["default"]), result
 
 
-@test(600)
+@test(600, cost="long")
 def restic_damage_and_a_killed_prune():
     cluster, clock, _ = start_cluster(1)
     check_damage(cluster[1], clock)
@@ -159,7 +159,7 @@ def check_missing_program(member, clock):
     wait_until(lambda: [one for one in warnings(member, MAINTENANCE) if "too old" in one], SECONDS, "the condition")
 
 
-@test(900)
+@test(900, cost="long")
 def restic_with_missing_parts():
     cluster, clock, _ = start_cluster(1)
     member, top = cluster[1], pathlib.Path(cluster[1].test.dir, "backups")
@@ -189,7 +189,7 @@ def add_attempt(key, year):
     return restic("backup", "--stdin", "--tag", key, "--time", f"{year}-01-01 00:00:00", stdin=b"other")["snapshot_id"]
 
 
-@test(300)
+@test(300, cost="long")
 def restic_prunes_superseded_attempts():
     """A later attempt may still store its record, and a damaged record does not say which attempt counts."""
     cluster, _, _ = start_cluster(1)
@@ -232,7 +232,7 @@ def check_full_directory(member, top):
     assert pull(member, key, "data") == pull(member, back_up(member, f"{VOLUMES}/v"), "data") == kept
 
 
-@test(600)
+@test(600, cost="long")
 def restic_frees_a_full_directory():
     cluster, _, _ = start_cluster(1)
     top = pathlib.Path(cluster[1].test.dir, "backups")
@@ -244,7 +244,7 @@ def restic_frees_a_full_directory():
         subprocess.run(["umount", "--lazy", top], check=True)
 
 
-@test(600)
+@test(600, cost="long")
 def restic_ignores_files_that_vanish():
     """A volume in a `dir` pool is read while it is in use, here like a mail queue."""
     cluster, _, _ = start_cluster(1)
@@ -312,7 +312,7 @@ def with_outage(member, server, operation, progress):
     return member.rest.wait(operation, SECONDS)
 
 
-@test(1200)
+@test(1200, cost="long")
 def restic_on_s3_with_kills_and_outages():
     cluster, _, server = start_cluster(3, s3=True)
     check_killed_member(cluster, lambda: repository(server.bucket / "a b#%") / "locks")

@@ -20,7 +20,7 @@ def start() -> Member:
     return member
 
 
-@test(300)
+@test(300, cost="costly")
 def restic_uses_a_directory_of_another_user() -> None:
     member = start()
     top = pathlib.Path(member.test.dir, "backups")
@@ -39,7 +39,7 @@ def restic_uses_a_directory_of_another_user() -> None:
         subprocess.run(["umount", "--lazy", repository()], check=True)
 
 
-@test(300)
+@test(300, cost="costly")
 def restic_reads_files_in_the_volumes_of_an_instance() -> None:
     member = start()
     member.covey("launch", "bb", "web", "--volume", "store:/srv")

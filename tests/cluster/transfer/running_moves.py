@@ -318,7 +318,7 @@ def check_plans(cluster, mover):
         assert len(logged(cluster, LAST_PASS_BYTES)) == passes + 2
 
 
-@test(300)
+@test(300, cost="costly")
 def running_moves_are_exact():
     needs_covey("LXD stops a container for the whole copy, and leaves its volumes behind")
     cluster = Cluster(3)
@@ -429,7 +429,7 @@ def copies_of(leader):
     return leader.rest.post("/internal/sql", query)["Results"][0]["rows"]
 
 
-@test(600)
+@test(600, cost="long")
 def running_move_crashes():
     """The leader dies, and then the source and the target in the middle of a pass. Then the target dies after the
     stop, and the container during the copy."""
@@ -458,7 +458,7 @@ def running_move_crashes():
     check_crash_in_copy(mover, leader, other, lambda: mover.move(leader, other, wait=False))
 
 
-@test(600)
+@test(600, cost="long")
 def running_move_loses_source_or_target():
     crash_moves(["source", "target"])
 

@@ -261,7 +261,7 @@ def check_hung_bucket(cluster, server):
     wait_until(lambda: [name for name in server.objects("alone/") if "/database/" in name], SECONDS, "the backup")
 
 
-@test(600)
+@test(600, cost="costly")
 def backups_to_s3():
     cluster, clock, server = prepare(2)
     member = cluster[1]
@@ -288,7 +288,7 @@ def small_disk(directory):
         subprocess.run(["umount", "--lazy", directory], check=True)
 
 
-@test(600)
+@test(600, cost="long")
 def s3_backups_killed_or_full():
     cluster, _, server = prepare(3)
     holder = next(member for member in cluster if member is not cluster.leader())

@@ -54,7 +54,7 @@ def seconds_of(member, *arguments):
     return time.monotonic() - began
 
 
-@test(300)
+@test(300, cost="long")
 def s3_backups_through_faults():
     cluster = Cluster(1)
     member, server = cluster[1], S3Server(f"{cluster.prefix}.50", tls=False)

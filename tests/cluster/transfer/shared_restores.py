@@ -94,7 +94,7 @@ def check_space(member, file):
     assert reply.body == data and reply.headers["X-LXD-uid"] == "0", reply.headers
 
 
-@test(300)
+@test(300, cost="costly")
 def restored_snapshots_share_data():
     cluster, member = start_member()
     file = f"{member.test.dir}/backup.tar"

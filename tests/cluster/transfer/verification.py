@@ -61,7 +61,7 @@ def expect_unchecked(result: dict[str, Any], keys: list[str], reason: str) -> No
     assert [one["key"] for one in result["unchecked"] if reason in one["reason"]] == keys, result
 
 
-@test(600)
+@test(600, cost="costly")
 def restic_verification_repairs_nothing_that_it_cannot_read() -> None:
     use_restic()
     cluster = Cluster(1)
@@ -90,7 +90,7 @@ def restic_verification_repairs_nothing_that_it_cannot_read() -> None:
     assert not server.objects("covey-test-")
 
 
-@test(600)
+@test(600, cost="costly")
 def restic_verification_stops_a_repair_that_cannot_read() -> None:
     """The bucket refuses downloads of packs from the moment at which a repair has taken its lock."""
     use_restic()
@@ -129,7 +129,7 @@ def store_state_of_0_3(member: Member, damaged: str) -> None:
                    stdout=subprocess.DEVNULL)
 
 
-@test(300)
+@test(300, cost="long")
 def prune_keeps_a_damaged_state() -> None:
     """The state may have named damaged backups, so only a verification may replace it."""
     use_restic()
@@ -143,7 +143,7 @@ def prune_keeps_a_damaged_state() -> None:
     member.covey("backup", "prune", "off")
 
 
-@test(600)
+@test(600, cost="long")
 def restic_verification_rebuilds_a_lost_index() -> None:
     """After a read error, version 0.3 has emptied the index and called the backups damaged."""
     use_restic()
@@ -165,7 +165,7 @@ def restic_verification_rebuilds_a_lost_index() -> None:
                    env={"RESTIC_PASSWORD": ENCRYPTION_KEY})
 
 
-@test(600)
+@test(600, cost="long")
 def restic_verification_finds_short_and_wrong_files() -> None:
     use_restic()
     member, _ = start(directory_config())

@@ -13,7 +13,7 @@ from s3_server import ACCESS_KEY, BUCKET, ENCRYPTION_KEY, SECRET_KEY
 DOMAIN = "s3.test"
 
 
-@test(300)
+@test(300, cost="long")
 def buckets_are_addressed_by_virtual_host():
     use_restic()
     cluster = Cluster(1)

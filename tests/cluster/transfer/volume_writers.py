@@ -108,7 +108,7 @@ def copies_pause_all_writers() -> None:
     assert not frozen(server)
 
 
-@test(240)
+@test(240, cost="long")
 def snapshots_of_shared_volumes_show_one_instant() -> None:
     """Each snapshot on btrfs is atomic, but b must not write between the two."""
     server = start_server()
@@ -190,7 +190,7 @@ def a_stop_does_not_wait_for_a_copy() -> None:
     wait_until(lambda: first_page(server, "b") != before, 60, "a write after the backup")
 
 
-@test(240)
+@test(240, cost="long")
 def a_forced_stop_does_not_wait_for_its_backup() -> None:
     server = start_server()
     launch(server, "a")
