@@ -173,7 +173,7 @@ def changes_that_fail_are_withdrawn():
     assert in_effect(lab.pid) == lab.last_change()
 
 
-@test(600, cost="long")
+@test(600, cost="long", every_ci_run=True)
 def changes_of_a_profile_reach_every_instance():
     lab = Lab()
     other = lab.launch("c2", lab.leader)
@@ -214,7 +214,7 @@ def changes_of_a_profile_reach_every_instance():
     assert lab.settled().processes == "777"
 
 
-@test(600, cost="long")
+@test(600, cost="long", every_ci_run=True)
 def changes_of_a_profile_are_not_lost():
     lab = Lab()
     # The pass outlasts the wait for a busy instance, and then fails.

@@ -193,13 +193,13 @@ def check_volumes(member, pool):
         request_all(member, pool, ON_VOLUMES, "Claims on custom volumes", is_possible)
 
 
-@test(300, cost="long")
+@test(300, cost="long", every_ci_run=True)
 def jobs_on_instances_follow_the_table():
     with concurrent.futures.ThreadPoolExecutor(len(ON_INSTANCES) ** 2) as pool:
         check_instances(create_server(), pool)
 
 
-@test(240, cost="long")
+@test(240, cost="long", every_ci_run=True)
 def jobs_on_volumes_follow_the_table():
     with concurrent.futures.ThreadPoolExecutor(len(ON_VOLUMES) ** 2) as pool:
         check_volumes(create_server(), pool)
@@ -227,7 +227,7 @@ def jobs_let_a_forced_stop_end_a_restart():
     assert member.rest.get(f"{INSTANCES}/deaf")["expanded_devices"]["root"]["pool"] == "other"
 
 
-@test(300, cost="long")
+@test(300, cost="long", every_ci_run=True)
 def jobs_on_schedules_do_not_fail_a_request():
     member = create_server()
     member.rest.post(INSTANCES, {"name": "c1", "source": IMAGE})
@@ -240,7 +240,7 @@ def jobs_on_schedules_do_not_fail_a_request():
         assert start.result() is None
 
 
-@test(120, cost="long")
+@test(120, cost="long", every_ci_run=True)
 def jobs_on_hosts_leave_file_sessions_alone():
     """The host examines the exit of a container only after a forced stop, when an SFTP session has begun."""
     member = create_server()
