@@ -11,6 +11,7 @@
 #include "request.h"
 #include "covey/v1/image.pb-c.h"
 #include "covey/v1/instance.pb-c.h"
+#include "proto/rpc/input_end.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -198,6 +199,7 @@ static int send_header(struct request *r, struct upload *u, bool split, struct e
         read_aliases(r, &header, err) != STATUS_OK)
         return err->code;
     message.header = &header;
+    input_end_promise(&message.base);
     return rpc_try_send(u->call, &message.base, err);
 }
 
@@ -264,6 +266,8 @@ static bool open_call(struct request *r, struct upload *u, enum opening how)
         u->way = WAY_OPEN;
         u->passage = passage_open(&metadata, on_told, u);
     }
+    if (how != OPEN_SINGLE_MESSAGE && u->first != NULL)
+        input_end_promise(u->first);
     u->call = rpc_open(gateway_channel(), method->service, method->name, how == OPEN_SINGLE_MESSAGE ? u->first : NULL, &options, &err);
     if (u->call == NULL) {
         answer_status(r, &err);
@@ -359,6 +363,16 @@ static bool flush(struct upload *u, bool all)
         drop_first_chunk(u); /* sent, or the call is over and nobody wants it */
     }
     return true;
+}
+
+/* False: the stream is full. After any other failure, the call is over or has had its single message. */
+static bool send_end(struct upload *u)
+{
+    ProtobufCMessage *last = input_end_message_new(rpc_call_method(u->call)->input);
+    covey_assert(last != NULL);
+    const int status = rpc_try_send(u->call, last, ERROR_IGNORED);
+    free(last);
+    return status != STATUS_RESOURCE_EXHAUSTED;
 }
 
 /* Suspends until there may be room. */
@@ -509,7 +523,7 @@ static enum MHD_Result run(struct request *r)
     if (u->call == NULL && !send_small_file(r, u))
         return answer_send(r);
     if (!u->sent_all) {
-        if (!flush(u, true)) {
+        if (!flush(u, true) || !send_end(u)) {
             wait_for_room(r, u);
             return MHD_YES;
         }

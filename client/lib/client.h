@@ -27,6 +27,7 @@ struct covey_stream {
     const struct method *method;
     struct arena arena; /* of the message received last */
     bool ended;         /* data streams: the peer's end of data has been seen */
+    bool begun, owes_end; /* a first message was sent; it has promised a final one, which has not followed yet */
 };
 
 int client_connect_local(const char *dir, struct covey_client **client, struct error *err);
@@ -64,6 +65,10 @@ struct rpc_call *client_open(struct covey_client *client, const struct method *m
 int client_stream_open(struct covey_client *client, const char *method, json_t *request, int64_t timeout_ms, struct covey_stream **stream,
                        struct error *err);
 int client_stream_send(struct covey_stream *stream, json_t *message, struct error *err); /* consumes message */
+/* The first message promises a final one, if its type can (proto/rpc/input_end.h). Use rpc_send() only for the data between them. */
+int client_stream_send_message(struct covey_stream *stream, ProtobufCMessage *message, struct error *err);
+/* Confirms that the input is complete, and closes the request stream. */
+int client_stream_close_send(struct covey_stream *stream);
 int client_stream_receive(struct covey_stream *stream, ProtobufCMessage **message, struct error *err); /* valid until the next receive */
 int client_stream_status(struct covey_stream *stream, struct error *err); /* waits for the end of the call */
 int client_attach(struct covey_client *client, const char *operation, const char *secret, struct covey_stream **stream, struct error *err);

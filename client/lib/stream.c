@@ -3,6 +3,7 @@
 #include "client.h"
 #include "warnings.h"
 #include "covey/v1/operation.pb-c.h"
+#include "proto/rpc/input_end.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -36,12 +37,32 @@ int client_stream_open(struct covey_client *client, const char *name, json_t *re
     return STATUS_OK;
 }
 
+int client_stream_send_message(struct covey_stream *stream, ProtobufCMessage *message, struct error *err)
+{
+    if (!stream->begun) {
+        input_end_promise(message);
+        stream->begun = stream->owes_end = true;
+    }
+    if (input_end_is_final(message))
+        stream->owes_end = false;
+    return rpc_send(stream->call, message, err);
+}
+
+int client_stream_close_send(struct covey_stream *stream)
+{
+    ProtobufCMessage *last = stream->owes_end ? input_end_message_new(stream->method->input) : NULL;
+    if (last)
+        (void)client_stream_send_message(stream, last, ERROR_IGNORED); /* the call's status has the reason */
+    free(last);
+    return rpc_half_close(stream->call);
+}
+
 int client_stream_send(struct covey_stream *stream, json_t *message, struct error *err)
 {
     struct arena arena;
     arena_init(&arena);
     ProtobufCMessage *in = client_message(stream->method, message, &arena, err);
-    int status = in ? rpc_send(stream->call, in, err) : (int)err->code;
+    int status = in ? client_stream_send_message(stream, in, err) : (int)err->code;
     json_decref(message);
     arena_clear(&arena);
     return status;
@@ -92,7 +113,7 @@ int covey_stream_send(struct covey_stream *stream, const char *message, struct c
     return covey__result(client_stream_send(stream, in, &e), &e, err);
 }
 
-int covey_stream_close_send(struct covey_stream *stream) { return rpc_half_close(stream->call); }
+int covey_stream_close_send(struct covey_stream *stream) { return client_stream_close_send(stream); }
 
 int covey_stream_receive(struct covey_stream *stream, char **message, struct covey_error *err)
 {
@@ -118,7 +139,7 @@ int covey_stream_status(struct covey_stream *stream, struct covey_error *err)
 
 static int send_frame(struct covey_stream *stream, Covey__V1__StreamFrame *frame, struct error *err)
 {
-    return rpc_send(stream->call, &frame->base, err);
+    return client_stream_send_message(stream, &frame->base, err);
 }
 
 int client_attach(struct covey_client *client, const char *operation, const char *secret, struct covey_stream **stream, struct error *err)

@@ -53,6 +53,7 @@ struct session {
     bool reading;
     int stop_fd; /* ends the reader */
     int in_fd;
+    int read_error; /* errno of the reader */
     struct termios before;
     bool raw;
 };
@@ -188,6 +189,11 @@ static void *copy_input(void *ud)
         ssize_t len = read(session->in_fd, data, sizeof(data));
         if (len < 0 && (errno == EINTR || errno == EAGAIN))
             continue;
+        if (len < 0 && !session->interactive && errno != EBADF && errno != EISDIR && !isatty(session->in_fd)) {
+            session->read_error = errno;
+            covey_stream_cancel(session->in); /* the server kills the command, whose input is incomplete */
+            return NULL;
+        }
         if (len <= 0)
             break;
         size_t count;
@@ -288,6 +294,8 @@ static int stop_threads(struct session *session, bool failed, struct error *err)
     }
     if (session->reading)
         pthread_join(session->reader, NULL);
+    if (session->read_error && !failed)
+        status = error_errno(err, session->read_error, "cannot read the command's input");
     return status;
 }
 

@@ -272,9 +272,11 @@ static int run_stream(struct cli *cli, struct covey_client *client, const struct
         else
             json_decref(message);
     }
+    if (sends && !status && cli_switch(cli, "stream") && ferror(cli->in))
+        status = error_set(err, STATUS_INTERNAL, "Failed to read the standard input");
     free(line);
     if (sends && !status)
-        (void)rpc_half_close(stream->call); /* the status tells */
+        (void)client_stream_close_send(stream); /* the status tells */
     ProtobufCMessage *reply;
     while (!status && !(status = client_stream_receive(stream, &reply, err))) {
         status = print_response(reply, JSON_COMPACT, err);

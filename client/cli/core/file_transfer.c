@@ -156,7 +156,7 @@ int cli_upload_end(struct covey_stream *stream, int status, struct error *sendin
     ProtobufCMessage *message = NULL;
     json_t *answer = NULL;
     if (status == STATUS_OK) {
-        rpc_half_close(stream->call);
+        client_stream_close_send(stream);
         status = client_stream_receive(stream, &message, sending);
     }
     if (status == STATUS_OK) {

@@ -107,7 +107,7 @@ void covey_message_free(ProtobufCMessage *message);
 /* Opens a streaming method; request (JSON) is for methods that only the server streams, NULL for the others. */
 int covey_stream_open(struct covey_client *client, const char *method, const char *request, struct covey_stream **stream, struct covey_error *err);
 int covey_stream_send(struct covey_stream *stream, const char *message, struct covey_error *err);
-int covey_stream_close_send(struct covey_stream *stream); /* nothing more from here */
+int covey_stream_close_send(struct covey_stream *stream); /* the input is complete; to abort it, cancel the stream instead */
 /* The next message as JSON; COVEY_OUT_OF_RANGE at the end. */
 int covey_stream_receive(struct covey_stream *stream, char **message, struct covey_error *err);
 /* Waits for the call's final status; messages not read are dropped. */

@@ -7,6 +7,7 @@ import { homedir } from "node:os";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import tls from "node:tls";
+import { create, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError, createClient } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import YAML from "yaml";
@@ -150,11 +151,39 @@ async function openTransport(dial) {
     notifyResponseByteRead: (stream) => sessions.notifyResponseByteRead(stream),
     async request(...parameters) {
       await (pending ??= reconnect().finally(() => (pending = undefined)));
-      return sessions.request(...parameters);
+      return resetOnClose(await sessions.request(...parameters));
     },
   };
-  return createGrpcTransport({ baseUrl, sessionManager, interceptors: [retry, reportLoss] });
+  return createGrpcTransport({ baseUrl, sessionManager, interceptors: [retry, markEnd, reportLoss] });
 }
+
+// Connect cancels a call with close(), which first ends the request stream normally. A server before 0.5 would take
+// that for a complete input. destroy() sends only the reset, with the code CANCEL for an AbortError.
+function resetOnClose(stream) {
+  stream.close = (code, done) => {
+    if (done) stream.once("close", done);
+    stream.destroy(Object.assign(new Error("the call was cancelled"), { name: "AbortError", code: "ABORT_ERR" }));
+  };
+  return stream;
+}
+
+// Promises a final message in the first one, and adds it only if the program's input ends normally.
+const markEnd = (next) => (request) => {
+  const type = request.method.input;
+  if (!type.field.explicitEnd) return next(request);
+  const final = type.field.end ? "end" : "closeStdin";
+  async function* marked(messages) {
+    let [begun, ended] = [false, false];
+    for await (const message of messages) {
+      ended ||= message[final];
+      yield begun ? message : { ...message, explicitEnd: true };
+      begun = true;
+    }
+    request.signal.throwIfAborted(); // an abort also ends the program's generator
+    if (begun && !ended) yield create(type, { [final]: true });
+  }
+  return next({ ...request, message: marked(request.message) });
+};
 
 // gRPC cancels, without a reason, the calls that a stopping daemon has not begun.
 const wasLost = ({ code, rawMessage }) =>
@@ -177,11 +206,37 @@ const retry = (next) => async (request) => {
   return next(request);
 };
 
+// Returns an error if the message cannot be encoded.
+function checkEncoding(type, message) {
+  try {
+    if (message !== undefined) toBinary(type, message);
+  } catch (error) {
+    return new ConnectError(`invalid request: ${error.message}`, Code.InvalidArgument, undefined, undefined, error);
+  }
+}
+
 // The transport has several codes for a broken connection. Other gRPC libraries, and the API's manual, use Unavailable.
+// It reports the program's own errors with the same codes, so this watches the input.
 const reportLoss = (next) => async (request) => {
+  let last = request.stream ? undefined : request.message;
+  let inputError;
+  async function* watched(messages) {
+    let reading = true; // otherwise the transport has thrown the error into this generator
+    try {
+      for await (last of messages) {
+        reading = false;
+        yield last;
+        reading = true;
+      }
+    } catch (error) {
+      if (reading) inputError = ConnectError.from(error);
+      throw error;
+    }
+  }
   const rethrow = (error) => {
-    const broken = error instanceof ConnectError && !error.metadata.has("grpc-status") && !request.signal.aborted;
-    throw broken ? new ConnectError(error.rawMessage, Code.Unavailable, undefined, undefined, error) : error;
+    if (!(error instanceof ConnectError) || error.metadata.has("grpc-status") || request.signal.aborted) throw error;
+    const own = inputError ?? checkEncoding(request.method.input, last);
+    throw own ?? new ConnectError(error.rawMessage, Code.Unavailable, undefined, undefined, error);
   };
   async function* checked(messages) {
     try {
@@ -190,7 +245,8 @@ const reportLoss = (next) => async (request) => {
       rethrow(error);
     }
   }
-  const response = await next(request).catch(rethrow);
+  const sent = request.stream ? { ...request, message: watched(request.message) } : request;
+  const response = await next(sent).catch(rethrow);
   return response.stream ? { ...response, message: checked(response.message) } : response;
 };
 

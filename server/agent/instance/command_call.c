@@ -70,6 +70,7 @@ static bool queue_input(struct exec_session *session, const Covey__V1__RunComman
         if (message->stdin.len > 0) {
             buf_add(&session->in, message->stdin.data, message->stdin.len);
         }
+        session->in_promised = session->in_promised || message->explicit_end;
         session->in_end = session->in_end || message->close_stdin;
         if (resizes) {
             session->width = (int)message->terminal->width;
@@ -95,6 +96,14 @@ static void raise_flag(struct exec_session *session, bool *flag)
     exec__ring(session);
 }
 
+static bool is_broken_off(struct exec_session *session, const struct rpc_call *call)
+{
+    pthread_mutex_lock(&session->lock);
+    const bool lacks_end = session->in_promised && !session->in_end;
+    pthread_mutex_unlock(&session->lock);
+    return lacks_end || rpc_call_cancelled(call);
+}
+
 static bool on_message(struct rpc_call *call, const ProtobufCMessage *message, void *ud)
 {
     struct exec_session *session = ud;
@@ -102,7 +111,7 @@ static bool on_message(struct rpc_call *call, const ProtobufCMessage *message, v
     struct error err = ERROR_INIT;
     if (request == NULL) {
         /* The command must not take input that broke off for the whole. */
-        raise_flag(session, rpc_call_cancelled(call) ? &session->cancelled : &session->in_end);
+        raise_flag(session, is_broken_off(session, call) ? &session->cancelled : &session->in_end);
         exec__unref(session);
         return false;
     }

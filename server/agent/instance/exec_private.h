@@ -23,6 +23,7 @@ struct exec_link {
     int stream;                           /* valid once session is set */
     struct exec_session *_Atomic session; /* set once, at the first frame; holds a reference */
     int64_t since_ms;
+    bool explicit_end;                    /* of the first frame */
     struct migration_stream *_Atomic carried; /* set once instead of `session`: it is of a migration (migrate.c) */
     char *operation, *secret; /* of a first frame that came before its session; host->execs->lock while the link is on the list */
 };
@@ -60,6 +61,8 @@ struct exec_session {
     struct exec_waiter *waiters;
     struct buf in;          /* from the client to the command */
     bool in_end, in_paused;
+    bool in_broken; /* the input broke off before its promised end, so the command is killed and never sees an end */
+    bool in_promised; /* RunCommand: only close_stdin ends the input */
     int signals[EXEC_SIGNALS_MAX]; /* waiting to be delivered; more at a time are dropped */
     unsigned signal_count;
     int width, height;      /* of a resize to do; 0: none */

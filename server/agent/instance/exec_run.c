@@ -184,7 +184,8 @@ static void take_requests(struct run *run)
         s->width = s->height = 0;
     const struct exec_stream *control = &s->streams[EXEC_CONTROL], *main_out = &s->streams[s->interactive ? EXEC_STDIN : EXEC_STDOUT];
     bool lost = s->wait && (control->used ? control->lost || (s->console && main_out->lost) : main_out->lost);
-    bool kill_it = (s->kill || s->cancelled || lost) && run->started && !run->killed;
+    bool kill_it = (s->kill || s->cancelled || s->in_broken || lost) && run->started && !run->killed;
+    const bool kills_group = s->call || s->in_broken; /* otherwise ExecInstance leaves the command's children, as LXD does */
     pthread_mutex_unlock(&s->lock);
     if (run->master >= 0 && size.ws_col)
         resize_terminal(run, &size);
@@ -192,7 +193,7 @@ static void take_requests(struct run *run)
         signal_command(run, signals[i]);
     if (kill_it) {
         run->killed = true;
-        if (s->call) /* ExecInstance leaves the command's children, as LXD does */
+        if (kills_group)
             send_to_helper(run, "{\"signal\":9,\"group\":true}\n");
         else
             signal_command(run, SIGKILL);

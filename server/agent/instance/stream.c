@@ -161,6 +161,7 @@ static bool attach(struct exec_link *link, const Covey__V1__StreamFrame *frame)
     struct host *host = link->host;
     if (!attempt_end(link))
         return true; /* it came too late and is being refused */
+    link->explicit_end = frame->explicit_end;
     struct exec_session *session = exec__find(host, frame->id);
     if (session) {
         attach_to(link, session, frame->secret);
@@ -264,6 +265,15 @@ static bool take_frame(struct exec_link *link, const Covey__V1__StreamFrame *fra
     return more;
 }
 
+/* The stream of the input has closed or broken. The caller holds the session's lock. */
+static void end_input(const struct exec_link *link, struct exec_session *session)
+{
+    if (link->explicit_end && !session->interactive && !session->in_end)
+        session->in_broken = true;
+    else
+        session->in_end = true;
+}
+
 static bool on_message(struct rpc_call *call, const ProtobufCMessage *message, void *ud)
 {
     struct exec_link *link = ud;
@@ -272,7 +282,7 @@ static bool on_message(struct rpc_call *call, const ProtobufCMessage *message, v
         if (session) {
             pthread_mutex_lock(&session->lock);
             if (link->stream == EXEC_STDIN)
-                session->in_end = true;
+                end_input(link, session);
             if (link->stream == EXEC_CONTROL)
                 session->streams[EXEC_CONTROL].lost = true;
             pthread_mutex_unlock(&session->lock);
@@ -302,7 +312,7 @@ static void on_done(struct rpc_call *call, void *ud)
         pthread_mutex_lock(&session->lock);
         session->streams[link->stream].lost = true;
         if (link->stream == EXEC_STDIN)
-            session->in_end = true;
+            end_input(link, session);
         pthread_cond_broadcast(&session->changed);
         pthread_mutex_unlock(&session->lock);
         exec__ring(session);

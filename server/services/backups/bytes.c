@@ -4,6 +4,7 @@
 
 #include "covey/v1/backup_target.pb-c.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/input_end.h"
 #include "server/agent/images/archive_extension.h"
 #include "server/agent/transfer/backup_files.h"
 #include "server/agent/transfer/uploaded_disk.h"
@@ -149,12 +150,19 @@ static int receive_upload(struct rpc_call *call, const ProtobufCMessage *first, 
                           struct error *err)
 {
     struct arena arena;
+    struct input_end end = {0};
+    if (input_end_note(&end, first, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     int status = host_backup_write(upload, data_of(first)->data, data_of(first)->len, err);
     arena_init(&arena);
     while (status == STATUS_OK) {
         ProtobufCMessage *message = NULL;
         arena_clear(&arena);
         status = rpc_recv(call, &message, &arena, err);
+        if (status == STATUS_OK) {
+            status = input_end_note(&end, message, err);
+        }
         if (status == STATUS_OK) {
             const ProtobufCBinaryData *data = data_of(message);
             status = data->len <= CHUNK_BYTES_MAX
@@ -164,11 +172,7 @@ static int receive_upload(struct rpc_call *call, const ProtobufCMessage *first, 
         crash_point("import:half");
     }
     arena_clear(&arena);
-    /* a broken connection is not the end of the file */
-    if (status == STATUS_OUT_OF_RANGE && !rpc_call_cancelled(call)) {
-        return STATUS_OK;
-    }
-    return status == STATUS_OUT_OF_RANGE ? error_set(err, STATUS_CANCELLED, "The upload was interrupted") : status;
+    return input_end_check(&end, call, status, err);
 }
 
 static bool has_type(const ProtobufCMessage *request, const char *type)

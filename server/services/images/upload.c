@@ -2,6 +2,7 @@
  * is this member's business, the record the leader's. An upload that fails before its record was asked for leaves nothing behind. */
 #include "admission.h"
 #include "proto/rpc/roles.h"
+#include "proto/rpc/input_end.h"
 #include "server/agent/images/image_files.h"
 #include "server/core/base/project.h"
 
@@ -106,9 +107,14 @@ static int check_header(struct rpc_call *call, const Covey__V1__UploadImageHeade
 
 /* All chunks into the file; consumes the upload. What exceeds `bytes_left` is read but not stored, so that a client
  * that reads the answer only after sending everything sees the reason. */
-static int receive(struct rpc_call *call, const Covey__V1__UploadImageHeader *header, int64_t bytes_left,
+static int receive(struct rpc_call *call, const ProtobufCMessage *first, int64_t bytes_left,
                    struct host_image_info *info, struct error *err)
 {
+    const Covey__V1__UploadImageHeader *header = ((const Covey__V1__UploadImageRequest *)first)->header;
+    struct input_end end = {0};
+    if (input_end_note(&end, first, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct host_image_upload *upload = NULL;
     struct error too_large = ERROR_INIT;
     int64_t size = 0;
@@ -118,6 +124,9 @@ static int receive(struct rpc_call *call, const Covey__V1__UploadImageHeader *he
     while (status == STATUS_OK) {
         ProtobufCMessage *message = NULL;
         status = rpc_recv(call, &message, &arena, err);
+        if (status == STATUS_OK) {
+            status = input_end_note(&end, message, err);
+        }
         if (status != STATUS_OK) {
             break;
         }
@@ -134,11 +143,12 @@ static int receive(struct rpc_call *call, const Covey__V1__UploadImageHeader *he
         arena_clear(&arena);
     }
     arena_clear(&arena);
-    if (status != STATUS_OUT_OF_RANGE || rpc_call_cancelled(call)) { /* a broken connection is no end of the file */
+    status = input_end_check(&end, call, status, err);
+    if (status != STATUS_OK) {
         if (upload != NULL) {
             host_image_abort(upload);
         }
-        return status != STATUS_OUT_OF_RANGE ? status : error_set(err, STATUS_CANCELLED, "The upload was interrupted");
+        return status;
     }
     if (too_large.code != STATUS_OK) {
         host_image_abort(upload);
@@ -287,7 +297,7 @@ int upload_image(struct rpc_call *call, const Covey__V1__UploadImageRequest *unu
     struct host_image_info info = {0};
     status = admit(call, header, err);
     status = status == STATUS_OK ? check_header(call, header, &expires_ns, &bytes_left, err) : status;
-    status = status == STATUS_OK ? receive(call, header, bytes_left, &info, err) : status;
+    status = status == STATUS_OK ? receive(call, first, bytes_left, &info, err) : status;
     if (status != STATUS_OK) {
         return status;
     }

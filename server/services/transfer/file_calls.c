@@ -5,6 +5,7 @@
 #include "proto/rpc/bytes.h"
 #include "proto/rpc/codec.h"
 #include "proto/rpc/data_field.h"
+#include "proto/rpc/input_end.h"
 #include "server/core/base/bytes.h"
 #include "server/core/base/daemon.h"
 #include "server/core/listener/gateway_socket.h"
@@ -133,25 +134,26 @@ static int read_change(const ProtobufCMessage *request, const Covey__V1__FileAtt
 
 /* Receives everything that the client sends, which is only the end if the gateway writes the file itself. *taken is
  * false if the helper stopped accepting data. */
-static int receive_content(struct rpc_call *call, struct host_file *file, bool *taken, struct error *err)
+static int receive_content(struct rpc_call *call, const ProtobufCMessage *first, struct host_file *file, bool *taken,
+                           struct error *err)
 {
     struct arena arena;
-    int status = STATUS_OK;
+    struct input_end end = {0};
+    int status = input_end_note(&end, first, err);
     arena_init(&arena);
     while (status == STATUS_OK && *taken) {
         ProtobufCMessage *message = NULL;
         ssize_t written = 0;
         arena_clear(&arena);
         status = rpc_recv_to(call, host_file_pipe(file), &message, &written, &arena, err);
+        if (status == STATUS_OK) {
+            status = input_end_note(&end, message, err);
+        }
         const ProtobufCBinaryData part = message != NULL ? *data_field(message) : (ProtobufCBinaryData){0};
         *taken = message != NULL ? host_file_put(file, part.data, part.len) : written >= 0;
     }
     arena_clear(&arena);
-    /* a broken connection is not the end of the file */
-    if (status == STATUS_OUT_OF_RANGE && !rpc_call_cancelled(call)) {
-        return STATUS_OK;
-    }
-    return status == STATUS_OUT_OF_RANGE ? error_set(err, STATUS_CANCELLED, "The file upload was interrupted") : status;
+    return input_end_check(&end, call, status, err);
 }
 
 int file_call_write(const struct file_call *in, ProtobufCMessage *first, const Covey__V1__FileAttributes *attributes,
@@ -176,7 +178,7 @@ int file_call_write(const struct file_call *in, ProtobufCMessage *first, const C
         /* The gateway may still send the rest through the call. */
         (void)gateway_has_pipe(call, host_file_pipe(file), true);
     }
-    int status = receive_content(call, file, &taken, err);
+    int status = receive_content(call, first, file, &taken, err);
     taken = taken || str_eq(change.type, "directory"); /* whose content is ignored */
     /* The event travels to the leader while the helper flushes the directory. */
     const bool visible = status == STATUS_OK && taken && host_file_commit(file);

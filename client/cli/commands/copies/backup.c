@@ -216,7 +216,7 @@ static int send_header(struct covey_stream *stream, const json_t *header, struct
             return (int)err->code;
         }
     }
-    const int status = rpc_send(stream->call, message, err);
+    const int status = client_stream_send_message(stream, message, err);
     arena_clear(&arena);
     return status;
 }

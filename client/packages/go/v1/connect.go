@@ -31,6 +31,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"gopkg.in/yaml.v3"
 )
 
@@ -253,7 +255,58 @@ func openChannel(ctx context.Context, dial func(context.Context, string) (net.Co
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
-		grpc.WithUnaryInterceptor(retry))
+		grpc.WithUnaryInterceptor(retry),
+		grpc.WithStreamInterceptor(markEnd))
+}
+
+// markEnd lets the server tell a complete upload or input from one that broke off.
+func markEnd(ctx context.Context, description *grpc.StreamDesc, channel *grpc.ClientConn, method string,
+	open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	stream, err := open(ctx, description, channel, method, options...)
+	if err != nil || !description.ClientStreams {
+		return stream, err
+	}
+	return &markedStream{ClientStream: stream, ctx: ctx}, nil
+}
+
+// markedStream promises a final message in the first one, and sends it at CloseSend.
+type markedStream struct {
+	grpc.ClientStream
+	ctx   context.Context
+	begun bool
+	last  protoreflect.Message         // the final message, while it is owed
+	final protoreflect.FieldDescriptor // the field that marks it
+}
+
+func (s *markedStream) SendMsg(request interface{}) error {
+	message, known := request.(proto.Message)
+	if !known {
+		return s.ClientStream.SendMsg(request)
+	}
+	fields := message.ProtoReflect().Descriptor().Fields()
+	if promise := fields.ByName("explicit_end"); promise != nil && !s.begun && message.ProtoReflect().IsValid() {
+		if s.final = fields.ByName("end"); s.final == nil {
+			s.final = fields.ByName("close_stdin")
+		}
+		s.last = message.ProtoReflect().New()
+		s.last.Set(s.final, protoreflect.ValueOfBool(true))
+		message = proto.Clone(message) // the program's message stays as it is
+		message.ProtoReflect().Set(promise, protoreflect.ValueOfBool(true))
+	}
+	s.begun = true
+	if s.last != nil && message.ProtoReflect().Get(s.final).Bool() {
+		s.last = nil
+	}
+	return s.ClientStream.SendMsg(message)
+}
+
+// CloseSend confirms nothing after a cancellation, which gRPC may not have acted on yet.
+func (s *markedStream) CloseSend() error {
+	if s.last != nil && s.ctx.Err() == nil {
+		_ = s.ClientStream.SendMsg(s.last.Interface()) // RecvMsg returns the reason
+	}
+	s.last = nil
+	return s.ClientStream.CloseSend()
 }
 
 // wasLost includes the calls that a stopping daemon has not begun, which gRPC cancels without a reason.

@@ -11,7 +11,7 @@ import tempfile
 import time
 import uuid
 from pathlib import Path
-from typing import Any, Callable, NamedTuple, Optional, Sequence
+from typing import Any, Callable, Iterable, Iterator, NamedTuple, Optional, Sequence
 
 import grpc
 import yaml  # type: ignore
@@ -88,7 +88,8 @@ def _connect_local() -> grpc.Channel:
             probe.connect(path)
         except OSError as error:
             raise ConnectionError(f"cannot connect to {path}: {error}") from error
-    return grpc.intercept_channel(grpc.insecure_channel(f"unix:{path}", list(OPTIONS.items())), _Retry())
+    return grpc.intercept_channel(grpc.insecure_channel(f"unix:{path}", list(OPTIONS.items())), _Retry(),
+                                  _MarkEnd())
 
 
 def _connect_cluster(config: Path, cluster: _Cluster, token: Optional[str]) -> grpc.Channel:
@@ -101,7 +102,8 @@ def _connect_cluster(config: Path, cluster: _Cluster, token: Optional[str]) -> g
     options = [*OPTIONS.items(), ("grpc.default_authority", _name(certificate))]
 
     def open_channel(addresses: list[str]) -> grpc.Channel:
-        return grpc.intercept_channel(grpc.secure_channel(_target(addresses), credentials, options), _Retry())
+        channel = grpc.secure_channel(_target(addresses), credentials, options)
+        return grpc.intercept_channel(channel, _Retry(), _MarkEnd())
 
     with open_channel([first, *known]) as channel:
         server = v1.ServerStub(channel).GetServer(v1.GetServerRequest(), timeout=ENROLL_SECONDS)
@@ -244,3 +246,28 @@ class _Retry(grpc.UnaryUnaryClientInterceptor):  # type: ignore[misc]
             time.sleep(pause)
             call = continuation(details, request)
         return call
+
+
+def _with_end(requests: Iterable[Any]) -> Iterator[Any]:
+    """Promises a final message in the first one, and adds it only if the program's input ends normally."""
+    kind, field, ended = None, None, False
+    for request in requests:
+        if kind is None:
+            kind, names = type(request), getattr(getattr(request, "DESCRIPTOR", None), "fields_by_name", ())
+            if "explicit_end" in names:
+                field = "end" if "end" in names else "close_stdin"
+                first, request = request, kind(explicit_end=True)  # the program's message stays as it is
+                request.MergeFrom(first)
+        ended = ended or (field is not None and getattr(request, field))
+        yield request
+    if kind is not None and field is not None and not ended:
+        yield kind(**{field: True})
+
+
+class _MarkEnd(grpc.StreamUnaryClientInterceptor, grpc.StreamStreamClientInterceptor):  # type: ignore[misc]
+    """Lets the server tell a complete upload or input from one that broke off."""
+
+    def intercept_stream_unary(self, continuation: Any, details: Any, requests: Any) -> Any:
+        return continuation(details, _with_end(requests))
+
+    intercept_stream_stream = intercept_stream_unary

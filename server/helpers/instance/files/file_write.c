@@ -395,6 +395,33 @@ static int write_through(const struct file_work *work, const struct target *targ
     return status;
 }
 
+/* Collects the data in a draft beside the file, so that an upload that breaks off appends nothing. Kernel files and
+ * single mounted files can have no draft, and receive the data as it arrives. */
+static int append_data(const struct file_work *work, int file, struct error *err)
+{
+    struct file_location place;
+    struct draft draft;
+    if (resolve_location(work->path, &place, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool drafted = open_draft(place.parent, &draft) >= 0;
+    int status = STATUS_OK;
+    if (!drafted && !cannot_create_in_directory(errno)) {
+        status = error_errno(err, errno, "Failed to write the file");
+    } else if (drafted && (copy_data(work->stream, draft.fd, err) || check_complete(work, err))) {
+        status = (int)err->code;
+    } else if ((drafted && lseek(draft.fd, 0, SEEK_SET) < 0) || lseek(file, 0, SEEK_END) < 0) {
+        status = error_errno(err, errno, "Failed to write the file");
+    } else {
+        status = copy_data(drafted ? draft.fd : work->stream, file, err);
+    }
+    if (drafted) {
+        close_draft(place.parent, &draft);
+    }
+    close(place.parent);
+    return status;
+}
+
 static int append_to_file(const struct file_work *work, struct error *err)
 {
     struct stat st;
@@ -403,9 +430,7 @@ static int append_to_file(const struct file_work *work, struct error *err)
         status = refuse_kind(work, st.st_mode, err);
     } else if (item < 0 || (file = file__open_found(work, item, O_WRONLY)) < 0) {
         status = error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
-    } else if (lseek(file, 0, SEEK_END) < 0) {
-        status = error_errno(err, errno, "Failed to write the file");
-    } else if (copy_data(work->stream, file, err) || file__flush(file, err)) {
+    } else if (append_data(work, file, err) || file__flush(file, err)) {
         status = (int)err->code;
     }
     if (file >= 0) {

@@ -1,0 +1,129 @@
+"""An upload or a command's input that has promised a final message counts only with that message."""
+import pathlib
+import socket
+import threading
+
+import harness
+from harness import Cluster, Member, main, needs_covey, request_in_world, test, wait_until
+from replicated import shell
+from typed_api import Api, fails
+
+SECONDS = 60
+APPLY = ["sh", "-c", "touch /begun; (cat >/input && touch /applied) | cat"]
+
+
+def start() -> tuple[Member, Api]:
+    """The calls are forwarded from the other member."""
+    needs_covey("gRPC")
+    cluster = Cluster(2)
+    cluster.import_image()
+    cluster[1].covey("launch", "busybox", "c1", "--target", cluster[1].name)
+    return cluster[1], Api(cluster[2])
+
+
+def send(api: Api, method: str, *requests: dict) -> list:
+    return list(api.stream(method, requests))
+
+
+def check_file(api: Api, method: str, first: dict, read) -> None:
+    send(api, method, first | {"data": b"old"})  # as a released client
+    for write in "overwrite", "append":
+        promise = first | {"explicit_end": True, "write": write, "data": b"HALF"}
+        fails("CANCELLED", "last message", send, api, method, promise)
+        fails("CANCELLED", "last message", send, api, method, promise, {"data": b"MORE"})
+        fails("INVALID_ARGUMENT", "last message", send, api, method, promise, {"end": True}, {"data": b"LATE"})
+        assert read() == "old"
+    send(api, method, first | {"explicit_end": True, "data": b"n"}, {"data": b"e"}, {"data": b"w", "end": True})
+    send(api, method, first | {"explicit_end": True, "write": "append", "data": b"er", "end": True})
+    assert read() == "newer"
+
+
+def check_import(api: Api, method: str, first: dict, data: bytes, count) -> None:
+    before, parts = count(), [{"data": data[at:at + (1 << 20)]} for at in range(0, len(data), 1 << 20)]
+    fails("CANCELLED", "last message", send, api, method, first | {"explicit_end": True}, *parts)
+    assert count() == before
+    api.wait(send(api, method, first | {"explicit_end": True}, *parts, {"end": True})[0])
+    assert count() == before + 1
+
+
+@test(180)
+def upload_counts_only_with_its_final_message() -> None:
+    member, api = start()
+    member.covey("storage", "volume", "create", "default", "data", "--target", member.name)
+    check_file(api, "Instances/WriteInstanceFile", {"name": "c1", "path": "/conf"},
+               lambda: shell(member, "c1", "cat /conf"))
+    check_file(api, "StorageVolumeFiles/WriteVolumeFile",
+               {"pool": "default", "type": "custom", "name": "data", "path": "/conf"},
+               lambda: member.covey("storage", "volume", "file", "pull", "default", "data/conf", "-").stdout)
+    with socket.socket(socket.AF_UNIX) as stream:  # a REST body that is shorter than its Content-Length
+        stream.connect(f"{member.dir}/unix.socket")
+        stream.sendall(request_in_world(b"POST /1.0/instances/c1/files?path=/conf HTTP/1.1\r\nHost: x\r\n"
+                                        b"X-LXD-write: append\r\nContent-Length: 9000000\r\n\r\n") + bytes(8 << 20))
+    assert shell(member, "c1", "cat /conf") == "newer"
+
+    exported = pathlib.Path(harness.CURRENT.dir, "c2.tar.gz")
+    member.covey("init", "c2", "--empty")
+    member.covey("export", "c2", str(exported))
+    check_import(api, "Backups/ImportInstance", {"name": "c3"}, exported.read_bytes(),
+                 lambda: len(member.rest.get("/1.0/instances")))
+    check_import(api, "Backups/ImportVolume", {"pool": "default", "type": "custom", "name": "cd", "import_type": "iso"},
+                 bytes(1 << 16), lambda: len(member.rest.get("/1.0/storage-pools/default/volumes/custom")))
+    member.covey("image", "delete", "busybox")
+    check_import(api, "Images/UploadImage", {"header": {"filename": "image"}},
+                 pathlib.Path(harness.busybox_image()).read_bytes(), lambda: len(member.rest.get("/1.0/images")))
+
+
+def outcome(member: Member) -> bool:
+    """Whether the command has taken its input for complete."""
+    wait_until(lambda: "/input" not in shell(member, "c1", "ps"), SECONDS, "the end of the command")
+    return shell(member, "c1", "ls /applied 2>/dev/null; rm -f /applied /begun") != ""
+
+
+def wait_for_begin(member: Member) -> None:
+    wait_until(lambda: shell(member, "c1", "ls /begun 2>/dev/null; true"), SECONDS, "the command")
+
+
+def exec_with_input(member: Member, api: Api, first: dict, *last: dict) -> None:
+    operation = member.rest.request("POST", "/1.0/instances/c1/exec",
+                                    {"command": APPLY, "wait-for-websocket": True}).json["metadata"]
+    secrets, ended = operation["metadata"]["fds"], threading.Event()
+
+    def idle(name: str):
+        yield {"id": operation["id"], "secret": secrets[name]}
+        ended.wait(SECONDS)
+
+    def half():
+        yield first | {"id": operation["id"], "secret": secrets["0"]}
+        yield {"data": b"HALF"}
+        wait_for_begin(member)
+        yield from last
+    streams = [api.stream("Operations/Connect", requests) for requests in (idle("1"), idle("2"), half())]
+    member.rest.get(f"/1.0/operations/{operation['id']}/wait")
+    ended.set()
+    for stream in streams:
+        stream.cancel()
+
+
+@test(120)
+def command_sees_no_end_of_an_input_that_broke_off() -> None:
+    member, api = start()
+    command = {"name": "c1", "command": APPLY, "stdin": b"HALF"}
+
+    def broken():
+        yield command | {"explicit_end": True}
+        wait_for_begin(member)
+    fails("CANCELLED", "", lambda: list(api.stream("Instances/RunCommand", broken())))
+    assert not outcome(member)
+    send(api, "Instances/RunCommand", command | {"explicit_end": True}, {"close_stdin": True})
+    assert outcome(member)
+    send(api, "Instances/RunCommand", command)  # as a released client
+    assert outcome(member)
+    exec_with_input(member, api, {"explicit_end": True})
+    assert not outcome(member)
+    exec_with_input(member, api, {"explicit_end": True}, {"end": True})
+    assert outcome(member)
+    exec_with_input(member, api, {})
+    assert outcome(member)
+
+
+main()
