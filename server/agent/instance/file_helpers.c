@@ -1,8 +1,10 @@
 /* See file_helpers.h. Each helper has a thread that enforces its deadline, waits for its exit and frees it. */
 #include "file_helpers.h"
 
+#include "proto/core/cleanup.h"
 #include "proto/core/program.h"
 #include "server/agent/system/helper.h"
+#include "server/agent/system/limits.h"
 #include "server/agent/system/step.h"
 #include "server/agent/system/threads.h"
 #include "server/agent/system/tools.h"
@@ -166,7 +168,8 @@ static int receive_answer(const struct file_helper *helper, bool *reusable, stru
 /* ---- starting ---- */
 
 /* Returns NULL on failure. */
-static struct file_helper *spawn_helper(struct host *host, const char *path, int64_t deadline_ms, struct error *err)
+static struct file_helper *spawn_helper(struct host *host, const char *path, const char *command, int64_t deadline_ms,
+                                        struct error *err)
 {
     static const char *const env[] = {HOST_TOOLS_ENV, "LC_ALL=C.UTF-8", NULL};
     int ends[2];
@@ -174,7 +177,7 @@ static struct file_helper *spawn_helper(struct host *host, const char *path, int
         error_errno(err, errno, "Failed to create a socket for the file helper");
         return NULL;
     }
-    const char *const argv[] = {path, "serve-files", NULL};
+    const char *const argv[] = {path, command, NULL};
     const int fds[] = {ends[1], PROGRAM_FD_NULL, PROGRAM_FD_INHERIT};
     const struct program program = {.argv = argv, .env = env, .fds = fds, .fd_count = 3, .isolated = true};
     pid_t pid = 0;
@@ -198,7 +201,7 @@ static struct file_helper *spawn_helper(struct host *host, const char *path, int
 static struct file_helper *start_helper(struct host *host, const struct file_command *command, struct id_ranges *ids,
                                         int64_t deadline_ms, struct error *err)
 {
-    struct file_helper *helper = spawn_helper(host, command->program, deadline_ms, err);
+    struct file_helper *helper = spawn_helper(host, command->program, "serve-files", deadline_ms, err);
     if (helper == NULL) {
         return NULL;
     }
@@ -281,5 +284,55 @@ int file_helper__end(struct file_helper *helper, struct error *err)
     bool reusable = false;
     const int status = receive_answer(helper, &reusable, err);
     release_helper(helper, reusable);
+    return status;
+}
+
+/* ---- the disks of a stopped container ---- */
+
+static int receive_tree(const struct file_helper *helper, int *tree, json_t **answer, struct error *err)
+{
+    union {
+        struct cmsghdr header;
+        char space[CMSG_SPACE(sizeof(int))];
+    } rights;
+    AUTO(free_memory) char *text = xmalloc(FILE_MESSAGE_BYTES_MAX);
+    struct iovec part = {text, FILE_MESSAGE_BYTES_MAX};
+    struct msghdr message = {
+        .msg_iov = &part, .msg_iovlen = 1, .msg_control = &rights, .msg_controllen = CMSG_LEN(sizeof(int))};
+    const ssize_t length = TEMP_FAILURE_RETRY(recvmsg(helper->socket, &message, MSG_CMSG_CLOEXEC));
+    const struct cmsghdr *header = length > 0 ? CMSG_FIRSTHDR(&message) : NULL;
+    if (header != NULL && header->cmsg_type == SCM_RIGHTS) {
+        memcpy(tree, CMSG_DATA(header), sizeof *tree);
+    }
+    *answer = length > 0 ? json_loadb(text, (size_t)length, 0, NULL) : NULL;
+    if (!json_is_object(*answer)) {
+        return describe_silence(helper, err);
+    }
+    if (host__answer_status(*answer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return *tree >= 0 ? STATUS_OK : error_set(err, STATUS_RESOURCE_EXHAUSTED, "Failed to receive the instance's disks");
+}
+
+int file_helper__mount_disks(struct host *host, const json_t *request, int *tree, json_t **answer, struct error *err)
+{
+    AUTO(free_memory) char *text = json_dumps(request, JSON_COMPACT);
+    if (text == NULL || strlen(text) > FILE_MESSAGE_BYTES_MAX) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The disks of the stopped instance cannot be described in %d bytes of UTF-8: start it first",
+                         FILE_MESSAGE_BYTES_MAX);
+    }
+    const int64_t deadline_ms = time_mono_ms() + HELPER_QUICK_MS_MAX * host_patience;
+    struct file_helper *helper = spawn_helper(host, host_helper_path(host), "mount-disks", deadline_ms, err);
+    if (helper == NULL) {
+        return (int)err->code;
+    }
+    int status = send_message(helper, text, NULL, 0, err);
+    if (status == STATUS_OK) {
+        status = receive_tree(helper, tree, answer, err);
+    }
+    char byte = 0; /* the socket closes when the helper exits, and its mounts keep no volume busy any more */
+    (void)TEMP_FAILURE_RETRY(recv(helper->socket, &byte, 1, status == STATUS_OK ? 0 : MSG_DONTWAIT));
+    release_helper(helper, false);
     return status;
 }

@@ -26,4 +26,7 @@ bool file_helper__wait_for(const struct file_helper *helper, int fd);
 /* Waits for the command's result. The helper has then closed all descriptors of the command. */
 int file_helper__end(struct file_helper *helper, struct error *err);
 
+/* Runs `mount-disks` (server/helpers/instance/container/mount_disks.c). The caller closes *tree and frees *answer. */
+int file_helper__mount_disks(struct host *host, const json_t *request, int *tree, json_t **answer, struct error *err);
+
 #endif

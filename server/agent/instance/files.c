@@ -17,16 +17,19 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { HEAD_BYTES_MAX = 4096 };
 
 struct host_file {
     struct host *host;
-    const InstanceSpec *spec;    /* borrowed; NULL for a custom volume */
-    struct volume_visit *visit;  /* borrowed; only for a custom volume */
-    struct volume_visit *change; /* only while a container's files are being changed */
-    char *key;                   /* the ID of that visit */
+    const InstanceSpec *spec;               /* borrowed; NULL for a custom volume */
+    struct volume_visit *visit;             /* borrowed; only for a custom volume */
+    struct volume_visit *change;            /* only while a container's files are being changed */
+    const struct disk_admission *admission; /* borrowed; NULL for a custom volume */
+    struct stopped_disks *disks;            /* of a stopped container that has any */
+    char *key;                              /* the ID of that visit */
     char *volume;
     char *relay;           /* the helper program of a virtual machine, or NULL */
     struct host_job *held; /* of the stopped container that is being written to, or NULL */
@@ -40,7 +43,7 @@ struct host_file {
 /* What a command exchanges with the helper. */
 struct file_pipes {
     enum { STREAM_NONE, STREAM_TO_HELPER, STREAM_FROM_HELPER } stream;
-    enum { ASIDE_NONE, ASIDE_PIPE, ASIDE_SOCKET } aside;
+    enum { ASIDE_NONE, ASIDE_REQUESTS, ASIDE_SOCKET } aside;
 };
 
 static void close_fd(int *fd)
@@ -80,8 +83,13 @@ static int open_running_root(struct host *host, const InstanceSpec *spec, int64_
 static struct host_file *file_new(struct host *host, struct host_files files)
 {
     struct host_file *file = xmalloc(sizeof(*file));
-    *file = (struct host_file){
-        .host = host, .spec = files.instance, .visit = files.volume, .root = -1, .stream = -1, .aside = -1};
+    *file = (struct host_file){.host = host,
+                               .spec = files.instance,
+                               .visit = files.volume,
+                               .admission = files.disks,
+                               .root = -1,
+                               .stream = -1,
+                               .aside = -1};
     return file;
 }
 
@@ -90,6 +98,7 @@ static void file_free(struct host_file *file)
     close_fd(&file->root);
     close_fd(&file->stream);
     close_fd(&file->aside);
+    stopped_disks_end(file->disks);
     host_job_end(&file->held);
     volume_visit_end(file->change);
     free(file->key);
@@ -130,6 +139,11 @@ static int find_relay(struct host_file *file, const struct runtime *runtime, str
     return file->root >= 0 ? STATUS_OK : error_errno(err, reason, "Failed to open the run-time directory");
 }
 
+static bool changes_files(struct file_pipes pipes)
+{
+    return pipes.aside != ASIDE_NONE || pipes.stream == STREAM_NONE;
+}
+
 /* The commands that have an `aside` change files for as long as a client wants, so they keep a stopped container from
  * being moved or started until the transfer ends. */
 static int locate_files(struct host_file *file, struct file_pipes pipes, struct error *err)
@@ -150,7 +164,7 @@ static int locate_files(struct host_file *file, struct file_pipes pipes, struct 
     if (runtime->find_file_relay != NULL) {
         return find_relay(file, runtime, err);
     }
-    if (holds || pipes.stream == STREAM_NONE) { /* the command changes files */
+    if (changes_files(pipes)) {
         file->key = instances__key(file->spec->project, file->spec->name);
         if (volume_visit_begin(file->host, file->key, &file->change, err) != STATUS_OK) {
             return (int)err->code;
@@ -181,6 +195,20 @@ static int open_stopped_root(const char *volume, int *root, struct error *err)
         *root >= 0 ? STATUS_OK : error_errno(err, errno, "Failed to open the root directory of the instance");
     close(directory);
     return status;
+}
+
+/* Adds the disks that a stopped container would mount. */
+static int open_stopped_disks(struct host_file *file, struct file_pipes pipes, json_t *request, struct error *err)
+{
+    const struct stopped_root root = {.host = file->host,
+                                      .spec = file->spec,
+                                      .volume = file->volume,
+                                      .admission = file->admission,
+                                      .writes = changes_files(pipes)};
+    if (file->visit != NULL || file->root >= 0) {
+        return STATUS_OK;
+    }
+    return stopped_disks_begin(&root, &file->disks, &file->root, request, err);
 }
 
 static int open_pipe(int *from, int *to, struct error *err)
@@ -224,10 +252,11 @@ static int open_descriptors(struct host_file *file, struct file_pipes pipes, int
     if (fcntl(file->stream, F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0) {
         log_debug("file.pipe", "errno=%d", errno); /* the default size works, but is slower */
     }
-    if (pipes.aside == ASIDE_SOCKET) {
+    /* A container's helper reports its changes on the socket that carries the requests. */
+    if (pipes.aside == ASIDE_SOCKET || (pipes.aside == ASIDE_REQUESTS && file->relay == NULL)) {
         return open_socket_pair(&theirs[FILE_FD_ASIDE], &file->aside, err);
     }
-    return pipes.aside == ASIDE_PIPE ? open_pipe(&theirs[FILE_FD_ASIDE], &file->aside, err) : STATUS_OK;
+    return pipes.aside == ASIDE_REQUESTS ? open_pipe(&theirs[FILE_FD_ASIDE], &file->aside, err) : STATUS_OK;
 }
 
 /* Takes `request`, which is NULL if the path could not be encoded. Returns NULL on failure. */
@@ -243,8 +272,9 @@ static struct host_file *begin_command(struct host *host, struct host_files file
                                    .fds = {-1, -1, -1},
                                    .timeout_ms =
                                        pipes.stream == STREAM_NONE ? HELPER_QUICK_MS_MAX : HELPER_TRANSFER_MS_MAX};
-    const bool opened =
-        locate_files(file, pipes, err) == STATUS_OK && open_descriptors(file, pipes, command.fds, err) == STATUS_OK;
+    const bool opened = locate_files(file, pipes, err) == STATUS_OK &&
+                        open_stopped_disks(file, pipes, request, err) == STATUS_OK &&
+                        open_descriptors(file, pipes, command.fds, err) == STATUS_OK;
     command.program = file->relay != NULL ? file->relay : host_helper_path(host);
     command.volume = file->volume;
     const int status = opened ? file_helper__begin(host, &command, &file->helper, err) : (int)err->code;
@@ -312,6 +342,7 @@ int host_file_read(struct host *host, struct host_files files, const char *path,
     if (files.volume != NULL) {
         volume_visit_detach(files.volume);
     }
+    stopped_disks_detach((*out)->disks);
     *fd = (*out)->stream;
     return read_head(*fd, info) ? STATUS_OK : end_without_header(*out, err);
 }
@@ -343,6 +374,17 @@ bool host_file_rests(const struct host_file *file)
     return file->held != NULL;
 }
 
+static bool has_run_all_along(const struct host_file *file)
+{
+    int64_t pid = 0;
+    return file->pid > 0 && instances__alive(instances__status(file->host, file->spec, &pid)) && pid == file->pid;
+}
+
+bool host_file_is_offline(const struct host_file *file)
+{
+    return file->visit != NULL || (file->relay == NULL && (file->held != NULL || !has_run_all_along(file)));
+}
+
 int host_file_pipe(const struct host_file *file)
 {
     return file->stream;
@@ -356,7 +398,7 @@ int host_sftp_begin(struct host *host, struct host_files files, struct host_file
     struct host_file_info ready;
     json_t *request = json_pack("{s:s}", "command", "sftp");
     struct host_file *file =
-        begin_command(host, files, request, (struct file_pipes){STREAM_FROM_HELPER, ASIDE_PIPE}, err);
+        begin_command(host, files, request, (struct file_pipes){STREAM_FROM_HELPER, ASIDE_REQUESTS}, err);
     if (file == NULL) {
         return (int)err->code;
     }
@@ -364,10 +406,64 @@ int host_sftp_begin(struct host *host, struct host_files files, struct host_file
         return end_without_header(file, err);
     }
     *from = file->stream;
-    *to = file->aside;
-    file->aside = -1;
+    *to = fcntl(file->aside, F_DUPFD_CLOEXEC, 0);
+    if (*to < 0) {
+        error_errno(err, errno, "Failed to duplicate a descriptor");
+        host_file_end(file, ERROR_IGNORED);
+        return (int)err->code;
+    }
+    if (file->relay != NULL) { /* a pipe ends only when all its writers have closed it */
+        close_fd(&file->aside);
+    }
     *out = file;
     return STATUS_OK;
+}
+
+void host_sftp_close_requests(int to)
+{
+    (void)shutdown(to, SHUT_WR); /* fails for a pipe */
+    close(to);
+}
+
+bool host_sftp_take_change(struct host_file *file)
+{
+    char notices[4096];
+    bool changed = false;
+    for (ssize_t count = sizeof notices; file->aside >= 0 && count == (ssize_t)sizeof notices;) {
+        count = TEMP_FAILURE_RETRY(recv(file->aside, notices, sizeof notices, MSG_DONTWAIT));
+        changed = changed || count > 0;
+    }
+    return changed;
+}
+
+static bool is_awaited(const struct host_file *file)
+{
+    const struct volume_visit *visit = file->visit != NULL ? file->visit : file->change;
+    return (visit != NULL && volume_visit_is_awaited(visit)) || stopped_disks_are_awaited(file->disks);
+}
+
+bool host_sftp_delays_copy(const struct host_file *file)
+{
+    return file->held != NULL && host_job_delays_only_copies(file->held) && !is_awaited(file);
+}
+
+/* Another job may slip in between the two visits, and start the container or replace its root. */
+int host_sftp_pause(struct host_file *file, struct error *err)
+{
+    AUTO(free_memory) char *root = xasprintf("%s/rootfs", file->volume);
+    struct stat before, after;
+    int64_t pid = 0;
+    if (lstat(root, &before) < 0) {
+        return error_errno(err, errno, "Failed to open the root directory of the instance");
+    }
+    host_job_end(&file->held);
+    if (instances__visit(file->host, file->spec, &file->held, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool is_same = lstat(root, &after) == 0 && after.st_dev == before.st_dev && after.st_ino == before.st_ino;
+    return is_same && !instances__alive(instances__status(file->host, file->spec, &pid))
+               ? STATUS_OK
+               : error_set(err, STATUS_UNAVAILABLE, "The instance was started or changed: connect again");
 }
 
 static bool instance_is_unchanged(const struct host_file *file)
@@ -381,8 +477,7 @@ static bool instance_is_unchanged(const struct host_file *file)
 
 int host_sftp_check(const struct host_file *file, struct error *err)
 {
-    const struct volume_visit *visit = file->visit != NULL ? file->visit : file->change;
-    if (visit != NULL && volume_visit_is_awaited(visit)) {
+    if (is_awaited(file)) {
         return error_set(err, STATUS_UNAVAILABLE, "Another operation needs the storage volume: connect again");
     }
     return file->visit != NULL || instance_is_unchanged(file)
@@ -425,9 +520,15 @@ int host_file_end(struct host_file *file, struct error *err)
     return status;
 }
 
-int host_file_remove(struct host *host, struct host_files files, const char *path, struct error *err)
+int host_file_remove(struct host *host, struct host_files files, const char *path, bool *is_offline, struct error *err)
 {
     json_t *request = json_pack("{s:s, s:s}", "command", "remove", "path", path);
     struct host_file *file = begin_command(host, files, request, (struct file_pipes){STREAM_NONE, ASIDE_NONE}, err);
-    return file != NULL ? host_file_end(file, err) : (int)err->code;
+    if (file == NULL) {
+        return (int)err->code;
+    }
+    const int status = file_helper__end(file->helper, err);
+    *is_offline = host_file_is_offline(file);
+    file_free(file);
+    return status;
 }

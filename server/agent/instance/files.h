@@ -3,11 +3,12 @@
 #ifndef COVEY_SERVER_AGENT_INSTANCE_FILES_H
 #define COVEY_SERVER_AGENT_INSTANCE_FILES_H
 
-#include "server/agent/system/specs.h"
+#include "stopped_disks.h"
 
-/* Whose files. One of the two is set, and is borrowed until the transfer ends. */
+/* Whose files. `instance` and `disks`, or `volume`, are set, and are borrowed until the transfer ends. */
 struct host_files {
     const InstanceSpec *instance;
+    const struct disk_admission *disks;
     struct volume_visit *volume; /* after volume_visit_open() */
 };
 
@@ -36,6 +37,9 @@ int host_file_write(struct host *host, struct host_files files, const struct hos
 bool host_file_put(struct host_file *file, const void *data, size_t len);
 /* Whether the container is stopped. It then stays stopped until the transfer ends. */
 bool host_file_rests(const struct host_file *file);
+/* Whether the files belong to a custom volume, or to a container that has not been running all along. The next stop of
+ * an instance then does not account for a change. */
+bool host_file_is_offline(const struct host_file *file);
 /* Returns the pipe to which host_file_put() writes, for callers that write to it themselves. */
 int host_file_pipe(const struct host_file *file);
 /* Confirms that the whole content was written. Returns true if the new file is visible, which it can be before it is on
@@ -44,11 +48,20 @@ bool host_file_commit(struct host_file *file);
 /* Waits for the helper and returns its result. A write without host_file_commit() is abandoned: an existing file stays
  * unchanged, and a new one does not appear. */
 int host_file_end(struct host_file *file, struct error *err);
-int host_file_remove(struct host *host, struct host_files files, const char *path, struct error *err);
+/* *is_offline is the result of host_file_is_offline(). */
+int host_file_remove(struct host *host, struct host_files files, const char *path, bool *is_offline, struct error *err);
 
-/* Starts an SFTP server. Write the requests to *to and close it after the last one; read the responses from *from. */
+/* Starts an SFTP server. Write the requests to *to, and read the responses from *from. */
 int host_sftp_begin(struct host *host, struct host_files files, struct host_file **out, int *from, int *to,
                     struct error *err);
+/* Closes *to, after the last request. */
+void host_sftp_close_requests(int to);
+/* Whether the helper has changed a file since the last call. Ask after reading responses: they are covered. */
+bool host_sftp_take_change(struct host_file *file);
+/* Whether only copies of the stopped container are waiting for the session. */
+bool host_sftp_delays_copy(const struct host_file *file);
+/* Lets them run, and waits for their end. Pass no request meanwhile. After a failure, end the session. */
+int host_sftp_pause(struct host_file *file, struct error *err);
 /* Writes all of `data`. Returns false if the helper no longer reads. */
 bool host_file_pass(int to, const void *data, size_t len);
 /* UNAVAILABLE once the container has started or stopped, or is waiting to, so that the session no longer shows its

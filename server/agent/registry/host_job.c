@@ -249,6 +249,20 @@ bool host_job_is_wanted(const struct host_job *job)
     return waiting != NULL || job->host->stopping;
 }
 
+bool host_job_delays_only_copies(const struct host_job *job)
+{
+    size_t copies = 0, others = 0;
+    registry__lock(job->host);
+    for (const struct host_job *waiting = job->host->registry->waiting; waiting != NULL; waiting = waiting->next) {
+        if (should_end_for(job, waiting)) {
+            copies += waiting->kind == HOST_JOB_COPY;
+            others += waiting->kind != HOST_JOB_COPY;
+        }
+    }
+    registry__unlock(job->host);
+    return copies > 0 && others == 0 && !job->host->stopping;
+}
+
 bool host_job_was_interrupted(const struct host_job *job)
 {
     registry__lock(job->host);

@@ -73,6 +73,8 @@ void host_job_share(struct host_job *job);
 /* Whether the job should end soon: the daemon is stopping, or a forced stop is waiting. A visit ends for any other
  * kind. */
 bool host_job_is_wanted(const struct host_job *job);
+/* Whether it is wanted, and only by jobs of the kind HOST_JOB_COPY. */
+bool host_job_delays_only_copies(const struct host_job *job);
 /* Whether a forced stop has begun beside the job. */
 bool host_job_was_interrupted(const struct host_job *job);
 

@@ -20,7 +20,7 @@ foreach(file error file file_name log memory process program random text time)
   list(APPEND agent_sources "${PROJECT_SOURCE_DIR}/proto/core/${file}.c")
 endforeach()
 foreach(file helpers/common/command helpers/common/fields helpers/common/interfaces helpers/common/splice
-    helpers/common/socket_states
+    helpers/common/socket_states helpers/common/link_path helpers/instance/files/closed_disks
     helpers/instance/files/files helpers/instance/files/file_write helpers/instance/files/sftp
     helpers/instance/files/sftp_handles helpers/instance/files/sftp_paths helpers/instance/files/sftp_wire
     model/id_ranges)

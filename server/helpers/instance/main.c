@@ -62,6 +62,8 @@ int main(int argc, char **argv)
     }
     if (argc == 2 && str_eq(argv[1], "serve-files"))
         return helper__serve_files();
+    if (argc == 2 && str_eq(argv[1], "mount-disks"))
+        return helper__mount_disks();
     if (argc == 3 && str_eq(argv[1], "record-supervisors"))
         return monitor__record_all(argv[2]);
     if (argc == 8 && str_eq(argv[1], "serve-syscalls")) {

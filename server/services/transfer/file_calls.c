@@ -186,22 +186,28 @@ int file_call_write(const struct file_call *in, ProtobufCMessage *first, const C
         emit_file_event(in, "pushed", change.path);
     }
     struct error why = ERROR_INIT;
+    const bool is_offline = host_file_is_offline(file);
     if (host_file_end(file, &why) != STATUS_OK && status == STATUS_OK) {
         *err = why;
         return (int)why.code;
     }
-    if (status == STATUS_OK && !taken) {
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (!taken) {
         return error_set(err, STATUS_INTERNAL, "The file could not be written completely");
     }
-    if (status == STATUS_OK && !visible) {
+    if (!visible) {
         emit_file_event(in, "pushed", change.path);
     }
-    return status;
+    return is_offline ? in->record_change(in, err) : STATUS_OK;
 }
 
 int file_call_delete(const struct file_call *in, const char *path, struct error *err)
 {
-    if (check_path(path, err) != STATUS_OK || host_file_remove(the_daemon->host, in->files, path, err) != STATUS_OK) {
+    bool is_offline = false;
+    if (check_path(path, err) != STATUS_OK ||
+        host_file_remove(the_daemon->host, in->files, path, &is_offline, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* A move might bring the file back. */
@@ -209,5 +215,5 @@ int file_call_delete(const struct file_call *in, const char *path, struct error 
         return (int)err->code;
     }
     emit_file_event(in, "deleted", path);
-    return STATUS_OK;
+    return is_offline ? in->record_change(in, err) : STATUS_OK;
 }

@@ -12,6 +12,8 @@ struct file_call {
     struct host_files files;
     /* Fails if a move that has begun might miss a change. NULL for a volume, whose visit excludes moves. */
     int (*check_stays)(struct rpc_call *call, const InstanceSpec *spec, struct error *err);
+    /* Makes a change known to the cluster, before it is acknowledged (server/services/volumes/content_change.h). */
+    int (*record_change)(const struct file_call *in, struct error *err);
     /* Emits a lifecycle event. `verb` is "retrieved", "pushed" or "deleted", and `context` is a JSON object. */
     void (*emit)(const struct file_call *in, const char *verb, const char *context);
 };

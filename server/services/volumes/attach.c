@@ -1,6 +1,7 @@
 /* See attach.h. */
 #include "attach.h"
 
+#include "content_change.h"
 #include "devices.h"
 #include "files.h"
 #include "remote.h"
@@ -210,6 +211,11 @@ int volumes_attach_begin(const Covey__Internal__V1__InstanceSpec *spec, uint64_t
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_ids, &in, NULL, err) != STATUS_OK ||
         claim_volumes(&in, within, &out->volumes, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    for (size_t i = 0; i < in.count; i++) {
+        if (!in.disks[i].volume->remote && content_change_record_attachment(in.disks[i].id, err) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
     return claim_owners(&in, &out->owners, err);
 }

@@ -1,5 +1,6 @@
 /* Updates and renames custom volumes. On the leader, on worker threads. */
 #include "admission.h"
+#include "content_change.h"
 #include "handlers.h"
 
 #include "server/cluster/agents.h"
@@ -101,7 +102,8 @@ static int write_update(struct sql *sql, void *ud, struct buf *result, struct er
         return error_because(err, CAUSE_CONFLICT, STATUS_ABORTED,
                              "Storage volume \"%s\" was changed meanwhile: try again", in->volume->name);
     }
-    if (volume_store_config(sql, in->volume->id, &in->next, err) != STATUS_OK) {
+    if ((concerns_host(in) && content_change_mark_volume(sql, in->volume->id, err) != STATUS_OK) ||
+        volume_store_config(sql, in->volume->id, &in->next, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (mask_has(in->request->update_mask, "description") &&

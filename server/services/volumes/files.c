@@ -2,6 +2,7 @@
 #include "files.h"
 
 #include "admission.h"
+#include "content_change.h"
 #include "covey/internal/v1/volume_visit.call.h"
 #include "covey/internal/v1/volume_visit.rpc.h"
 #include "covey/v1/volume_file.rpc.h"
@@ -13,6 +14,7 @@
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
+#include "server/services/pools/rules.h"
 #include "server/services/transfer/file_calls.h"
 
 #define VISITS_SERVICE "covey.internal.v1.VolumeVisits"
@@ -211,13 +213,51 @@ static void emit_file_event(const struct file_call *in, const char *verb, const 
     }
 }
 
+static int record_change(const struct file_call *in, struct error *err)
+{
+    const struct volume_location *location = rpc_call_object(in->call);
+    Covey__Internal__V1__RecordChangeRequest change = COVEY__INTERNAL__V1__RECORD_CHANGE_REQUEST__INIT;
+    Covey__Internal__V1__ChangedVolume volume = COVEY__INTERNAL__V1__CHANGED_VOLUME__INIT, *volumes = &volume;
+    volume.row = location->answer->row;
+    volume.id = location->answer->spec->id;
+    change.volumes = &volumes;
+    change.n_volumes = 1;
+    return content_change_report(&change, err);
+}
+
+int volume_files_confirm(struct rpc_call *call, const char *project, const char *name, const VolumeSpec *expected,
+                         const Covey__Internal__V1__LocateVolumeResponse **out, struct error *err)
+{
+    struct volume_location location = {.question = COVEY__INTERNAL__V1__LOCATE_VOLUME_REQUEST__INIT};
+    char member[256] = "";
+    if (daemon_clustered(the_daemon) && !pool_driver_remote(expected->pool->driver)) {
+        daemon_name(the_daemon, member, sizeof member);
+    }
+    location.question.project = (char *)project;
+    location.question.pool = expected->pool->name;
+    location.question.type = "custom";
+    location.question.name = (char *)name;
+    location.question.target = member;
+    if (request_location(call, &location, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (location.answer->member != daemon_id(the_daemon)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Another cluster member has the volume at the moment");
+    }
+    if (!str_eq(location.answer->spec->id, expected->id)) {
+        return error_set(err, STATUS_UNAVAILABLE, "The volume was changed meanwhile");
+    }
+    *out = location.answer;
+    return STATUS_OK;
+}
+
 /* The caller ends out->files.volume, after a failure too. */
 static int begin_visit(struct rpc_call *call, struct file_call *out, struct error *err)
 {
     const struct volume_location *routed = rpc_call_object(call);
     covey_assert(routed != NULL);
     struct volume_location now = *routed;
-    *out = (struct file_call){.call = call, .emit = emit_file_event};
+    *out = (struct file_call){.call = call, .record_change = record_change, .emit = emit_file_event};
     if (volume_visit_begin(the_daemon->host, routed->answer->spec->id, &out->files.volume, err) != STATUS_OK ||
         request_location(call, &now, err) != STATUS_OK) {
         return (int)err->code;
@@ -296,6 +336,7 @@ void volume_files_bind(void)
     static const struct rpc_binding for_members[] = {
         RPC_METHOD(Internal_VolumeVisits, LocateVolume, locate_volume),
         RPC_METHOD(Internal_VolumeVisits, EmitVolumeEvent, emit_volume_event),
+        RPC_METHOD(Internal_VolumeVisits, RecordChange, content_change_serve),
     };
     holder_register("covey.v1.StorageVolumeFiles", find_holder);
     rpc_bind("covey.v1.StorageVolumeFiles", for_clients, sizeof for_clients / sizeof *for_clients, NULL);

@@ -1,6 +1,7 @@
 /* Reads the rows of custom volumes and finds their users, inside transactions. */
 #include "volumes.h"
 
+#include "content_change.h"
 #include "proto/core/url.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
@@ -300,7 +301,8 @@ char *volume_snapshot_url(const struct volume *volume, const char *type, const c
 int volume_replace(struct sql *sql, const struct volume *volume, const char *id, const char *owner, struct error *err)
 {
     const struct copy_owner former = {.uuid = owner, .project = "", .name = "", .pool_id = volume->pool_id};
-    if (sql_exec(sql, err, "UPDATE storage_volumes SET volume = ?2 WHERE id = ?1", "is", volume->id, id) != STATUS_OK) {
+    if (sql_exec(sql, err, "UPDATE storage_volumes SET volume = ?2 WHERE id = ?1", "is", volume->id, id) != STATUS_OK ||
+        content_change_mark_volume(sql, volume->id, err) != STATUS_OK) {
         return (int)err->code;
     }
     return copy_add(sql, former, VOLUME_CUSTOM, volume->member, volume->volume, "", err);

@@ -1,4 +1,5 @@
 /* Restores the content of a custom volume from a snapshot, within the request. Its settings do not change. */
+#include "content_change.h"
 #include "snapshots.h"
 #include "volumes.h"
 
@@ -26,6 +27,9 @@ static int write_nothing(struct sql *sql, void *ud, struct buf *result, struct e
 static int write_restored(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct volume_restoration *in = ud;
+    if (content_change_mark_volume(sql, in->target.object.id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     volume_lifecycle(in->requestor, "storage-volume-restored", in->target.object.record, NULL,
                      snapshot_event_context("snapshot", in->request.name, in->target.arena));
     return STATUS_OK;

@@ -4,6 +4,7 @@
 #include "commands.h"
 #include "mounts.h"
 #include "server/helpers/common/confine.h"
+#include "server/helpers/common/link_path.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -15,10 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum {
-    LINKS_MAX = 40, /* on one path, as in the kernel */
-    ROUNDS_MAX = 8, /* for disks whose path depends on a link in another disk */
-};
+enum { ROUNDS_MAX = 8 }; /* for disks whose path depends on a link in another disk */
 
 /* Paths here have no leading, trailing or double slash; "" is the root. */
 struct mount_point {
@@ -36,19 +34,13 @@ struct layout {
     size_t count;
 };
 
-static bool is_within(const char *path, const char *directory)
-{
-    const size_t length = strlen(directory);
-    return strncmp(path, directory, length) == 0 && (path[length] == '/' || path[length] == '\0');
-}
-
 /* Returns the innermost other mount that covers the path, or NULL if the path is on the root file system. */
 static struct mount_point *find_cover(const struct layout *layout, const struct mount_point *self, const char *path)
 {
     struct mount_point *cover = NULL;
     for (size_t i = 0; i < layout->count; i++) {
         struct mount_point *other = &layout->places[i];
-        if (other != self && other->path != NULL && is_within(path, other->path) &&
+        if (other != self && other->path != NULL && link_path_is_within(path, other->path) &&
             (cover == NULL || strlen(other->path) > strlen(cover->path))) {
             cover = other;
         }
@@ -72,17 +64,24 @@ static int open_entry(const struct layout *layout, const struct mount_point *sel
             cover->opened = true;
         }
         directory = cover->tree;
-    } else if (!layout->mounted && (is_within(path, "dev") || is_within(path, "proc") || is_within(path, "sys"))) {
+    } else if (!layout->mounted && (link_path_is_within(path, "dev") || link_path_is_within(path, "proc") ||
+                                    link_path_is_within(path, "sys"))) {
         return -1; /* liblxc mounts separate file systems over these */
     }
     return helper__open_within(directory, path, O_PATH | O_NOFOLLOW | O_CLOEXEC, 0,
                                RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
 }
 
+struct place_walk {
+    const struct layout *layout;
+    const struct mount_point *self;
+};
+
 /* Returns false if it is not a link. That includes what cannot be opened; the mount reports the reason later. */
-static bool read_link(const struct layout *layout, const struct mount_point *self, const char *path, char out[PATH_MAX])
+static bool read_link(void *ud, const char *path, bool is_last, char out[PATH_MAX])
 {
-    const int fd = open_entry(layout, self, path);
+    const struct place_walk *walk = ud;
+    const int fd = open_entry(walk->layout, walk->self, path);
     if (fd < 0) {
         return false;
     }
@@ -90,12 +89,6 @@ static bool read_link(const struct layout *layout, const struct mount_point *sel
     close(fd);
     out[length > 0 ? length : 0] = '\0';
     return length > 0;
-}
-
-static void remove_last_component(char *path)
-{
-    char *slash = strrchr(path, '/');
-    *(slash != NULL ? slash : path) = '\0';
 }
 
 static int refuse_path(const struct mount_point *place, const char *why, struct error *err)
@@ -107,43 +100,14 @@ static int refuse_path(const struct mount_point *place, const char *why, struct 
 static int resolve_mount_point(const struct layout *layout, struct mount_point *place, char out[PATH_MAX],
                                struct error *err)
 {
-    char rest[PATH_MAX];
-    char target[PATH_MAX];
-    unsigned links = 0;
-    if (snprintf(rest, sizeof rest, "%s", helper__text(place->mount, "path")) >= PATH_MAX) {
-        return refuse_path(place, "is too long", err);
+    struct link_path walk = {.read = read_link, .ud = &(struct place_walk){layout, place}};
+    const int failure = link_path_resolve(&walk, helper__text(place->mount, "path"));
+    if (failure != 0) {
+        return refuse_path(
+            place, failure == ELOOP ? "has too many levels of symbolic links in the instance" : "is too long", err);
     }
-    out[0] = '\0';
-    place->indirect = false;
-    for (const char *at = rest + strspn(rest, "/"); *at != '\0'; at += strspn(at, "/")) {
-        const char *name = at;
-        const size_t length = strcspn(at, "/");
-        const size_t used = strlen(out);
-        at += length;
-        if (length <= 2 && strspn(name, ".") == length) {
-            place->indirect = true;
-            if (length == 2) {
-                remove_last_component(out);
-            }
-            continue;
-        }
-        if (used + length + 2 > PATH_MAX) {
-            return refuse_path(place, "is too long", err);
-        }
-        snprintf(out + used, PATH_MAX - used, "%s%.*s", used > 0 ? "/" : "", (int)length, name);
-        if (!read_link(layout, place, out, target)) {
-            continue;
-        }
-        const size_t head = strlen(target);
-        if (++links > LINKS_MAX || head + strlen(at) >= PATH_MAX) {
-            return refuse_path(place, "has too many levels of symbolic links in the instance", err);
-        }
-        place->indirect = true;
-        out[target[0] == '/' ? 0 : used] = '\0';
-        memcpy(target + head, at, strlen(at) + 1);
-        memcpy(rest, target, strlen(target) + 1);
-        at = rest;
-    }
+    place->indirect = walk.indirect;
+    memcpy(out, walk.resolved, PATH_MAX);
     return out[0] != '\0' ? STATUS_OK : refuse_path(place, "leads to the root directory of the instance", err);
 }
 

@@ -31,6 +31,10 @@ int file__run(struct file_work *work, struct error *err);
 bool file__leave(const struct file_work *work);
 /* Opens the path with O_PATH, resolving it only inside the container. */
 int file__find(const char *path, int flags);
+/* The same for reading only the attributes, which the mount point of a closed disk has too (closed_disks.h). */
+int file__find_attributes(const char *path, int flags);
+/* Returns false with EBUSY for a mount point. The kernel protects only those of the process's own mount namespace. */
+bool file__may_unlink(int parent, const char *name);
 /* Reopens the result of file__find for use, so that the file cannot have been replaced in between. */
 int file__open_found(const struct file_work *work, int item, int flags);
 /* Opens the path's parent directory and sets *name to its last component. Changes `copy`. Returns -1 with an error. */

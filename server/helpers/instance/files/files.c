@@ -4,6 +4,7 @@
  *
  * The data passes through the pipe `stream`. A file's type is checked before it is opened, through the
  * same descriptor, so the container's devices, sockets and pipes are never opened for reading. */
+#include "closed_disks.h"
 #include "file_work.h"
 #include "server/helpers/common/splice.h"
 
@@ -46,9 +47,32 @@ bool file__leave(const struct file_work *work)
            chroot(".") == 0 && close_range(STDERR_FILENO + 1, ~0U, 0) == 0;
 }
 
+static int find_for(const char *path, int flags, unsigned use)
+{
+    if (!closed_disks_allow(path, use | ((flags & O_NOFOLLOW) != 0 ? 0 : PATH_FOLLOWS))) {
+        return -1;
+    }
+    return helper__open_within(AT_FDCWD, path, O_PATH | flags, 0, RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS);
+}
+
 int file__find(const char *path, int flags)
 {
-    return helper__open_within(AT_FDCWD, path, O_PATH | flags, 0, RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS);
+    return find_for(path, flags, 0);
+}
+
+int file__find_attributes(const char *path, int flags)
+{
+    return find_for(path, flags, PATH_ONLY_INSPECTS);
+}
+
+bool file__may_unlink(int parent, const char *name)
+{
+    struct statx info;
+    if (statx(parent, name, AT_SYMLINK_NOFOLLOW, 0, &info) == 0 && (info.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
+        errno = EBUSY;
+        return false;
+    }
+    return true;
 }
 
 int file__open_found(const struct file_work *work, int item, int flags)
@@ -63,6 +87,10 @@ int file__find_parent(char *copy, const char **name, struct error *err)
     size_t len = strlen(copy);
     while (len > 1 && copy[len - 1] == '/') {
         copy[--len] = '\0';
+    }
+    if (!closed_disks_allow(copy, 0)) {
+        error_errno(err, errno, "Failed to open \"%.200s\"", copy);
+        return -1;
     }
     char *slash = strrchr(copy, '/');
     *name = slash ? slash + 1 : copy;
@@ -301,8 +329,9 @@ static int remove_item(struct file_work *work, struct error *err)
     char *copy = xstrdup(work->path);
     const char *name;
     int parent = file__find_parent(copy, &name, err), status = parent < 0 ? (int)err->code : STATUS_OK;
-    if (status == STATUS_OK && unlinkat(parent, name, 0) < 0 &&
-        (errno != EISDIR || unlinkat(parent, name, AT_REMOVEDIR) < 0)) {
+    if (status == STATUS_OK &&
+        (!file__may_unlink(parent, name) ||
+         (unlinkat(parent, name, 0) < 0 && (errno != EISDIR || unlinkat(parent, name, AT_REMOVEDIR) < 0)))) {
         status = error_errno(err, errno, "Failed to remove \"%.200s\"", work->path);
     } else if (status == STATUS_OK) {
         status = file__flush_directory(parent, err);
@@ -337,7 +366,11 @@ int file__run(struct file_work *work, struct error *err)
     }
     for (size_t i = 0; i < sizeof commands / sizeof *commands; i++) {
         if (str_eq(helper__text(work->in, "command"), commands[i].name)) {
-            return commands[i].run(work, err);
+            closed_disks_set(json_object_get(work->in, "closed"));
+            const int status = commands[i].run(work, err);
+            const char *refusal = commands[i].run != serve_sftp ? closed_disks_refusal() : NULL;
+            return status != STATUS_OK && refusal != NULL ? error_set(err, STATUS_FAILED_PRECONDITION, "%s", refusal)
+                                                          : status;
         }
     }
     return error_set(err, STATUS_INVALID_ARGUMENT, "Unknown file command");

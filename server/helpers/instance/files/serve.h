@@ -2,7 +2,11 @@
  * JSON object, and each gets one answer as described in ../../README.md. An error with "last" also ends the helper.
  *
  * The first message has "ids", the container's UID/GID map. Each further one has "command" (files.c) and "path", and
- * carries the descriptors that the command needs, in the order below. The helper exits when the socket is closed. */
+ * carries the descriptors that the command needs, in the order below. The helper exits when the socket is closed.
+ *
+ * For a stopped container, "closed" lists the disks that are not mounted. Each has "path", the resolved mount point
+ * (../../common/link_path.h), and "text", which names the disk and the reason. With "blocked", the entry at that path
+ * is the container's own. */
 #ifndef COVEY_HELPERS_INSTANCE_FILES_SERVE_H
 #define COVEY_HELPERS_INSTANCE_FILES_SERVE_H
 
@@ -13,7 +17,8 @@ enum file_descriptor {
     FILE_FD_STREAM, /* a pipe with the data */
     /* For `write`, a stream socket. The sender writes one byte after the last data; closing it without one aborts the
      * upload. The helper may reply with one byte when the file is in place, before it flushes the directory.
-     * For SFTP, a pipe that carries the requests. */
+     * For SFTP, it carries the requests. If it is a socket, the helper writes a byte to it after each change, before it
+     * sends the response. */
     FILE_FD_ASIDE,
     FILE_FDS
 };

@@ -2,7 +2,7 @@
  * with OpenSSH's order of a link's paths and some of its extensions. The child's root directory is the container's; see
  * files.c.
  *
- * Requests come from the pipe "aside" and answers go to "stream". They are handled in order, by the functions of
+ * Requests come from "aside" and answers go to "stream". They are handled in order, by the functions of
  * sftp_handles.c and sftp_paths.c. */
 #include "sftp.h"
 
@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 enum {
@@ -110,6 +111,10 @@ static void serve_one(struct sftp *s, enum request type)
 
 static bool flush_answers(struct sftp *s)
 {
+    if (s->has_changed) { /* fails on a pipe, or if earlier notices are still unread */
+        (void)TEMP_FAILURE_RETRY(send(s->work->aside, "c", 1, MSG_NOSIGNAL | MSG_DONTWAIT));
+        s->has_changed = false;
+    }
     for (size_t done = 0; done < s->wire.out.len;) {
         ssize_t n = write(s->work->stream, s->wire.out.data + done, s->wire.out.len - done);
         if (n < 0 && errno != EINTR) {

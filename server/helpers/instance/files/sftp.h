@@ -21,6 +21,7 @@ struct sftp {
     struct handle handles[SFTP_HANDLES_MAX];
     struct buf in;
     struct sftp_wire wire;
+    bool has_changed; /* a file, since the last answers were sent */
 };
 
 /* ---- sftp_handles.c: requests on open handles ---- */

@@ -93,14 +93,16 @@ static int open_flags(uint32_t flags)
     return out | (flags & OPEN_APPEND ? O_APPEND : 0) | (flags & OPEN_TRUNCATE && flags & OPEN_WRITE ? O_TRUNC : 0);
 }
 
-static int open_file(const struct sftp *s, const char *path, uint32_t flags, const struct attributes *wanted)
+static int open_file(struct sftp *s, const char *path, uint32_t flags, const struct attributes *wanted)
 {
     struct stat st;
     int item = file__find(path, 0), file = -1;
     if (item < 0 && errno == ENOENT && flags & OPEN_CREATE) {
         mode_t mode = wanted->has & HAS_MODE ? wanted->mode & FILE_PERMISSIONS : FILE_MODE;
-        return helper__open_within(AT_FDCWD, path, open_flags(flags) | O_CREAT | O_EXCL | O_NOCTTY, (int)mode,
+        file = helper__open_within(AT_FDCWD, path, open_flags(flags) | O_CREAT | O_EXCL | O_NOCTTY, (int)mode,
                                    RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS);
+        s->has_changed = s->has_changed || file >= 0;
+        return file;
     }
     if (item < 0 || fstat(item, &st) < 0) {
         return -1;
@@ -113,6 +115,7 @@ static int open_file(const struct sftp *s, const char *path, uint32_t flags, con
         errno = S_ISDIR(st.st_mode) ? EISDIR : EACCES;
     } else {
         file = file__open_found(s->work, item, open_flags(flags));
+        s->has_changed = s->has_changed || (file >= 0 && (open_flags(flags) & O_TRUNC) != 0);
     }
     int reason = errno;
     close(item);
@@ -180,6 +183,7 @@ void sftp__write(struct sftp *s)
     for (uint32_t done = 0; done < len && n >= 0; done += n > 0 ? (uint32_t)n : 0) {
         n = pwrite(handle->fd, data + done, len - done, (off_t)(offset + done));
         n = n < 0 && errno == EINTR ? 0 : n;
+        s->has_changed = s->has_changed || n > 0;
     }
     sftp__answer_result(&s->wire, n < 0 ? -1 : 0);
 }
@@ -205,6 +209,7 @@ void sftp__fsetstat(struct sftp *s)
     const struct handle *handle = take_handle(s);
     const struct attributes wanted = sftp__take_attributes(&s->wire);
     if (handle && !s->wire.bad) {
+        s->has_changed = true;
         sftp__answer_result(&s->wire, sftp__set_attributes(s, handle->fd, &wanted));
     } else if (!s->wire.bad) {
         sftp__answer_status(&s->wire, FAILURE, "Bad handle");

@@ -18,7 +18,7 @@ static void answer_stat(struct sftp *s, int flags)
 {
     struct stat st;
     char *path = sftp__take_path(&s->wire);
-    int item = s->wire.bad ? -1 : file__find(path, flags);
+    int item = s->wire.bad ? -1 : file__find_attributes(path, flags);
     if (s->wire.bad) {
         /* answered by the caller */
     } else if (item < 0 || fstat(item, &st) < 0) {
@@ -76,6 +76,7 @@ void sftp__setstat(struct sftp *s)
     const struct attributes wanted = sftp__take_attributes(&s->wire);
     if (!s->wire.bad) {
         int item = file__find(path, 0), result = item < 0 ? -1 : sftp__set_attributes(s, item, &wanted);
+        s->has_changed = s->has_changed || item >= 0; /* a failure may follow a first change */
         sftp__answer_result(&s->wire, result);
         if (item >= 0) {
             close(item);
@@ -134,14 +135,22 @@ static void close_location(struct path_location *place)
     errno = reason;
 }
 
+static void answer_change(struct sftp *s, int result)
+{
+    s->has_changed = s->has_changed || result == 0;
+    sftp__answer_result(&s->wire, result);
+}
+
 static void remove_name(struct sftp *s, int flags)
 {
     char *path = sftp__take_path(&s->wire);
     if (!s->wire.bad) {
         struct path_location place = open_location(path);
-        int result = place.parent < 0 ? -1 : unlinkat(place.parent, place.name, flags);
+        int result = place.parent < 0 || !file__may_unlink(place.parent, place.name)
+                         ? -1
+                         : unlinkat(place.parent, place.name, flags);
         close_location(&place);
-        sftp__answer_result(&s->wire, result);
+        answer_change(s, result);
     }
     free(path);
 }
@@ -165,7 +174,7 @@ void sftp__mkdir(struct sftp *s)
         mode_t mode = wanted.has & HAS_MODE ? wanted.mode : MKDIR_MODE;
         int result = place.parent < 0 ? -1 : mkdirat(place.parent, place.name, mode);
         close_location(&place);
-        sftp__answer_result(&s->wire, result);
+        answer_change(s, result);
     }
     free(path);
 }
@@ -192,12 +201,14 @@ static void rename_path(struct sftp *s, bool replaces)
     if (!s->wire.bad) {
         struct path_location old = open_location(from),
                              new = old.parent < 0 ? (struct path_location){.parent = -1} : open_location(to);
-        int result = new.parent < 0 ? -1
-                     : replaces     ? renameat2(old.parent, old.name, new.parent, new.name, 0)
-                                    : rename_new(&old, &new);
+        const bool allowed =
+            new.parent >= 0 && file__may_unlink(old.parent, old.name) && file__may_unlink(new.parent, new.name);
+        int result = !allowed   ? -1
+                     : replaces ? renameat2(old.parent, old.name, new.parent, new.name, 0)
+                                : rename_new(&old, &new);
         close_location(&new);
         close_location(&old);
-        sftp__answer_result(&s->wire, result);
+        answer_change(s, result);
     }
     free(from);
     free(to);
@@ -222,7 +233,7 @@ void sftp__hardlink(struct sftp *s)
         int result = new.parent < 0 ? -1 : linkat(old.parent, old.name, new.parent, new.name, 0);
         close_location(&new);
         close_location(&old);
-        sftp__answer_result(&s->wire, result);
+        answer_change(s, result);
     }
     free(from);
     free(to);
@@ -235,7 +246,7 @@ void sftp__symlink(struct sftp *s)
         struct path_location place = open_location(path);
         int result = place.parent < 0 ? -1 : symlinkat(target, place.parent, place.name);
         close_location(&place);
-        sftp__answer_result(&s->wire, result);
+        answer_change(s, result);
     }
     free(target);
     free(path);

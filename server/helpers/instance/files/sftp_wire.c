@@ -1,5 +1,6 @@
 #include "sftp_wire.h"
 
+#include "closed_disks.h"
 #include <endian.h>
 #include <errno.h>
 #include <stdio.h>
@@ -134,7 +135,8 @@ void sftp__answer_result(struct sftp_wire *s, int result)
                      : reason == ENOENT || reason == ENOTDIR ? NO_SUCH_FILE
                      : reason == EACCES || reason == EPERM   ? PERMISSION_DENIED
                                                              : FAILURE;
-    sftp__answer_status(s, code, reason ? strerror(reason) : "Success");
+    const char *text = reason == CLOSED_DISK_ERRNO ? closed_disks_refusal() : NULL;
+    sftp__answer_status(s, code, text != NULL ? text : reason ? strerror(reason) : "Success");
 }
 
 void sftp__put_attributes(struct sftp_wire *s, const struct stat *st)

@@ -135,10 +135,16 @@ int instance_held_here(const struct rpc_call *call, Covey__Internal__V1__Instanc
                                "The instance's cluster member must be upgraded to support this request");
 }
 
+bool instance_is_leased(const struct rpc_call *call)
+{
+    const struct leased_location *location = rpc_call_object(call);
+    return time_mono_ms() < location->until_ms;
+}
+
 int instance_stays(struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, struct error *err)
 {
     struct leased_location location = *(const struct leased_location *)rpc_call_object(call);
-    if (time_mono_ms() >= location.until_ms &&
+    if (!instance_is_leased(call) &&
         request_location(call, spec->project, spec->name, false, &location, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -14,6 +14,8 @@ int instance_held_here(const struct rpc_call *call, Covey__Internal__V1__Instanc
 /* Asks the leader, unless the call's lease is still valid. UNAVAILABLE if the instance has, or is about to get, another
  * root volume. */
 int instance_stays(struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, struct error *err);
+/* Whether the call has a lease (location_leases.h) that is still valid. */
+bool instance_is_leased(const struct rpc_call *call);
 /* Has the leader emit a lifecycle event for the instance. `context` is a JSON object or NULL. A failure is only logged.
  */
 void instance_tell(const struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, const char *action,

@@ -4,6 +4,7 @@
 #include "server/core/base/project.h"
 #include "server/services/instances/handlers.h"
 #include "server/services/instances/instance.h"
+#include "server/services/volumes/content_change.h"
 
 static int find_reachable(struct rpc_call *call, const char *project, const char *name, struct instance **instance,
                           Covey__Internal__V1__InstanceSpec **spec, struct error *err)
@@ -31,14 +32,17 @@ static int begin_change(const struct instance *instance, struct job **job, struc
     return *job != NULL ? STATUS_OK : refuse_moving(err);
 }
 
-/* After a change: the root may have been replaced, or moved just before the job began. */
-static int check_stays(struct rpc_call *call, const struct instance *instance, struct error *err)
+/* Records the change for the replicas. The root may have been replaced, or moved just before the job began. */
+static int confirm_change(struct rpc_call *call, const struct instance *instance, struct error *err)
 {
     struct instance *now = NULL;
     if (instance_find(instance->project, instance->name, rpc_arena(call), &now, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return now->member == instance->member && str_eq(now->volume, instance->volume) ? STATUS_OK : refuse_moving(err);
+    if (now->member != instance->member || !str_eq(now->volume, instance->volume)) {
+        return refuse_moving(err);
+    }
+    return power_should_run(now->power.state) ? STATUS_OK : content_change_record_instance(now->id, err);
 }
 
 int get_instance_metadata(struct rpc_call *call, const Covey__V1__GetInstanceMetadataRequest *request,
@@ -66,7 +70,7 @@ int update_instance_metadata(struct rpc_call *call, const Covey__V1__UpdateInsta
     if (find_reachable(call, request->project, request->name, &instance, &change.spec, err) != STATUS_OK ||
         begin_change(instance, &job, err) != STATUS_OK ||
         agent_update_metadata(to_agent(instance->member, rpc_arena(call), 0), &change, NULL, err) != STATUS_OK ||
-        check_stays(call, instance, err) != STATUS_OK) {
+        confirm_change(call, instance, err) != STATUS_OK) {
         return (int)err->code;
     }
     instance_event("instance-metadata-updated", instance, rpc_caller(call), NULL);
@@ -111,7 +115,7 @@ static int call_for_template(struct rpc_call *call, const Covey__V1__InstanceTem
                  : action == TEMPLATE_WRITE ? agent_write_template(route, &file, NULL, err)
                                             : agent_delete_template(route, &file, NULL, err);
     if (status == STATUS_OK && action != TEMPLATE_READ) {
-        status = check_stays(call, instance, err);
+        status = confirm_change(call, instance, err);
     }
     if (status == STATUS_OK) {
         struct buf context = {0};

@@ -8,6 +8,7 @@
 #include "proto/rpc/response_warnings.h"
 #include "report.h"
 #include "server/cluster/members.h"
+#include "server/services/volumes/content_change.h"
 
 enum {
     PASSES_PER_MEMBER = 4,
@@ -86,6 +87,10 @@ static int write_result(struct sql *sql, void *ud, struct buf *result, struct er
             config_put(sql, run->instance->id, key->key, key->value, err) != STATUS_OK) {
             return (int)err->code;
         }
+    }
+    if ((run->delivery.applied & CHANGE_SIZE) != 0 &&
+        content_change_mark_if_stopped(sql, run->instance->id, err) != STATUS_OK) {
+        return (int)err->code;
     }
     const struct pending_result done = {run->pending.generation, run->delivery.applied, run->error};
     return pending_record(sql, run->instance, &done, run->arena, err);

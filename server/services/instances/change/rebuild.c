@@ -10,6 +10,7 @@
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/run/halted.h"
+#include "server/services/volumes/content_change.h"
 #include "server/services/volumes/replica_rows.h"
 
 #include "server/cluster/members.h"
@@ -121,6 +122,7 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
     }
     if (store_image(sql, in, err) != STATUS_OK || saved_state_forget(sql, in->instance, err) != STATUS_OK ||
         replicas_mark(sql, &(struct replica_filter){.instance = id}, REPLICA_OUTDATED, err) != STATUS_OK ||
+        content_change_mark_instance(sql, id, err) != STATUS_OK ||
         config_put(sql, id, "volatile.apply_template", *in->image != '\0' ? "create" : NULL, err) != STATUS_OK) {
         return (int)err->code;
     }

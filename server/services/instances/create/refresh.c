@@ -16,6 +16,7 @@
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/transfer/migration.h"
+#include "server/services/volumes/content_change.h"
 #include "source_table.h"
 #include <string.h>
 
@@ -79,6 +80,7 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
     }
     if (copy_add(sql, instance_owner(now), VOLUME_ROOT, now->member, in->spec->volume, "", err) != STATUS_OK ||
         root_transfer_store(sql, &in->transfer, now->id, err) != STATUS_OK ||
+        content_change_mark_instance(sql, now->id, err) != STATUS_OK ||
         saved_state_forget(sql, now, err) != STATUS_OK ||
         (in->disk_bytes > 0 && disk_size_follow(sql, now->id, in->disk_bytes, true, in->arena, err) != STATUS_OK)) {
         return (int)err->code;

@@ -23,6 +23,7 @@
 #include "server/model/machine_hardware.h"
 #include "server/services/instances/policy/start_protection.h"
 #include "server/services/volumes/admission.h"
+#include "server/services/volumes/content_change.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/volumes.h"
 #include <inttypes.h>
@@ -297,7 +298,8 @@ static int64_t root_size(const struct spec *expanded)
 static int restore_root(struct restoring *in, struct error *err)
 {
     in->target.volume->size = root_size(&in->next.expanded);
-    if (snapshot_restore_content(&instance_snapshot_owner, &in->target, err) != STATUS_OK) {
+    if (snapshot_restore_content(&instance_snapshot_owner, &in->target, err) != STATUS_OK ||
+        content_change_record_instance(in->instance_id, err) != STATUS_OK) {
         return err->code;
     }
     const int status = op_write(in->op, "restored", write_restored, in, NULL, err);
@@ -413,7 +415,8 @@ static int write_stopped(struct sql *sql, void *ud, struct buf *result, struct e
 {
     const struct restoring *in = ud;
     struct power_change change = {.instance = in->instance_id, .event = POWER_STOP};
-    if (power_apply(sql, &change, err) != STATUS_OK) {
+    if (content_change_mark_instance(sql, in->instance_id, err) != STATUS_OK ||
+        power_apply(sql, &change, err) != STATUS_OK) {
         return (int)err->code;
     }
     change.event = POWER_STOP_DONE;
