@@ -3,6 +3,7 @@
 
 #include "server/services/instances/policy/rest_mark.h"
 #include "server/services/instances/run/power.h"
+#include "server/services/volumes/content_change.h"
 #include "suspension.h"
 
 static int read_rest_mark(struct sql *sql, int64_t instance, int64_t *mark, struct error *err)
@@ -22,10 +23,11 @@ int replica_date_next(struct sql *sql, const struct instance *instance, struct r
     struct planned_shutdown shutdown;
     if (planned_shutdown_load(sql, instance->member, &shutdown, err) != STATUS_OK ||
         read_rest_mark(sql, instance->id, &out->rest_mark, err) != STATUS_OK ||
+        content_change_load(sql, instance->id, &out->changed_ns, err) != STATUS_OK ||
         sql_get_int(sql, &out->taken_ns, err,
-                    "SELECT max(?2, ?3 + 1, coalesce(max(taken_date), 0) + 1) FROM instances_replicas"
+                    "SELECT max(?2, ?3 + 1, ?4 + 1, coalesce(max(taken_date), 0) + 1) FROM instances_replicas"
                     " WHERE instance_id = ?1",
-                    "iii", instance->id, now_ns, shutdown.stopped_ns) != STATUS_OK) {
+                    "iiii", instance->id, now_ns, shutdown.stopped_ns, out->changed_ns) != STATUS_OK) {
         return (int)err->code;
     }
     out->ahead_ns = out->taken_ns - now_ns;
@@ -37,8 +39,13 @@ int replica_date_check(struct sql *sql, const struct instance *instance, const s
                        struct error *err)
 {
     struct planned_shutdown shutdown;
-    if (planned_shutdown_load(sql, instance->member, &shutdown, err) != STATUS_OK) {
+    int64_t changed_ns = 0;
+    if (planned_shutdown_load(sql, instance->member, &shutdown, err) != STATUS_OK ||
+        content_change_load(sql, instance->id, &changed_ns, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (changed_ns != date->changed_ns && date->taken_ns > changed_ns) {
+        return error_set(err, STATUS_ABORTED, "The instance's files were changed meanwhile");
     }
     if (shutdown.stopped_ns != 0 && shutdown.stopped_ns != date->shutdown_ns && date->taken_ns > shutdown.stopped_ns) {
         return error_set(err, STATUS_ABORTED, "The instance's member has shut down meanwhile");

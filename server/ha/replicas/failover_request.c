@@ -8,6 +8,7 @@
 #include "server/core/scheduler/self_request.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/rules.h"
+#include "server/services/volumes/content_change.h"
 #include "server/services/volumes/remote.h"
 #include "suspension.h"
 #include <stdlib.h>
@@ -67,13 +68,24 @@ static const char *without_missed_stops(bool known)
                  : "";
 }
 
+/* The same for those that wait after a change of their files. */
+static const char *without_missed_changes(bool known)
+{
+    return known ? " AND (?2 OR i.power IN ('starting', 'running', 'overdue')"
+                   " OR EXISTS (SELECT 1 FROM instances_due_starts WHERE instance_id = i.id)"
+                   " OR NOT EXISTS (SELECT 1 FROM instances_content_changes c WHERE c.instance_id = i.id"
+                   " AND c.changed_date >= (SELECT max(taken_date) FROM instances_replicas"
+                   " WHERE instance_id = i.id AND snapshot_id = 0)))"
+                 : "";
+}
+
 /* The member's lease must be limited, and it must have something that can fail over. */
 static int check_failover(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     const Covey__Internal__V1__TakeOverRequest *request = ud;
     int64_t due = 0, shared = 0, longest_ms = 0;
     struct planned_shutdown shutdown = {0};
-    bool knows_stops = false;
+    bool knows_stops = false, knows_changes = false;
     if (request->only_bar) {
         return STATUS_OK;
     }
@@ -83,6 +95,7 @@ static int check_failover(struct sql *sql, void *ud, const char *uuid, struct er
                     (int64_t)request->member) != STATUS_OK ||
         (!request->gone && planned_shutdown_load(sql, request->member, &shutdown, err) != STATUS_OK) ||
         replica_evidence_known(sql, &knows_stops, err) != STATUS_OK ||
+        content_change_known(sql, &knows_changes, err) != STATUS_OK ||
         shared_count(sql, request->member, request->gone, &shared, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -90,8 +103,8 @@ static int check_failover(struct sql *sql, void *ud, const char *uuid, struct er
     char *query = xasprintf(
         "SELECT count(*) FROM instances i LEFT JOIN nodes_leases l ON l.node_id = i.node_id"
         " WHERE (?2 OR l.longest_ms > 0) AND (NOT ?3 OR (?4 > 0 AND NOT i.stateful AND EXISTS"
-        " (SELECT 1 FROM instances_replicas WHERE instance_id = i.id AND taken_date > ?4))) AND" TO_BE_TAKEN "%s",
-        without_missed_stops(knows_stops));
+        " (SELECT 1 FROM instances_replicas WHERE instance_id = i.id AND taken_date > ?4))) AND" TO_BE_TAKEN "%s%s",
+        without_missed_stops(knows_stops), without_missed_changes(knows_changes));
     const int status = sql_get_int(sql, &due, err, query, "iiii", (int64_t)request->member, (int64_t)request->gone,
                                    (int64_t)shutdown.planned, shutdown.stopped_ns);
     free(query);

@@ -18,6 +18,7 @@
 #include "server/services/instances/run/power.h"
 #include "suspension.h"
 #include "verify.h"
+#include <inttypes.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -159,9 +160,9 @@ static int check_instance(struct sql *sql, struct sweep *in, const struct instan
         (due.need == NULL && warned != NULL && review_warning(sql, in, warned, &due, scratch, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    if (due.need != NULL) { /* a move or a member's return makes a new attempt worthwhile */
-        due.need =
-            arena_printf(&in->arena, "%s %zu %s", one->member_name, in->online.count - in->online.lost_count, due.need);
+    if (due.need != NULL) { /* a move, a member's return or another change makes a new attempt worthwhile */
+        due.need = arena_printf(&in->arena, "%s %zu %" PRId64 " %s", one->member_name,
+                                in->online.count - in->online.lost_count, assessment.changed_ns, due.need);
     }
     if (due.minute != 0 || due.need != NULL) {
         in->due = arena_grow(&in->arena, in->due, in->due_count, sizeof due);

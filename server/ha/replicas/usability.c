@@ -8,6 +8,7 @@
 #include "server/services/instances/policy/rest_mark.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/power.h"
+#include "server/services/volumes/content_change.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/replica_exact.h"
 #include "suspension.h"
@@ -22,6 +23,10 @@
     "it "                                                                                                              \
     "waits for its host. \"covey replica promote\" fails it over nevertheless."
 
+#define MISSES_CHANGE_TEXT                                                                                             \
+    "It is stopped, and was changed after its replicas were last updated, so it waits for its host. \"covey replica "  \
+    "promote\" fails it over without its last changes."
+
 struct subject {
     const struct instance *instance;
     struct followers followers;
@@ -29,6 +34,7 @@ struct subject {
     struct power power;
     bool knows_stops;     /* replicas record whether they were taken after a stop */
     bool stopped_by_user; /* and no start is due */
+    bool stays_down;      /* for any reason, and no start is due */
     struct arena *arena;
     struct replica_assessment *out;
 };
@@ -137,7 +143,9 @@ static void assess_age(const struct subject *in, struct replica_status *status)
     status->date_ns =
         status->in_future ? now_ns - copy_age_s(date_ns, in->instance->created_ns, now_ns) * NS_PER_S : date_ns;
     status->has_stop = mark != 0 && status->replica->rest_mark == mark;
-    if ((status->in_future || (mark != 0 && !status->has_stop)) && is_updated_automatically(in)) {
+    status->lacks_change = status->replica->taken_ns <= in->out->changed_ns;
+    const bool lacks_rest = mark != 0 && (!status->has_stop || status->missing_snapshots > 0);
+    if ((status->in_future || status->lacks_change || lacks_rest) && is_updated_automatically(in)) {
         status->needs_update = true;
     }
 }
@@ -153,14 +161,14 @@ static int assess_replica(struct sql *sql, const struct subject *in, struct repl
         return (int)err->code;
     }
     status->needs_update = fault != NULL || replica->state == REPLICA_OUTDATED || (can_be_exact && !exact);
-    assess_age(in, status);
-    /* A failover does not resume a machine's saved state. */
-    status->final =
-        in->shutdown.stopped_ns != 0 && replica->taken_ns > in->shutdown.stopped_ns && !in->instance->stateful;
     if (check_snapshots(sql, in, status, err) != STATUS_OK ||
         find_pool_fault(sql, in, replica->member, &fault, err) != STATUS_OK) {
         return (int)err->code;
     }
+    assess_age(in, status);
+    /* A failover does not resume a machine's saved state. */
+    status->final = in->shutdown.stopped_ns != 0 && replica->taken_ns > in->shutdown.stopped_ns &&
+                    !in->instance->stateful && !status->lacks_change;
     status->faulty = fault != NULL;
     if (fault != NULL) {
         status->problem = arena_printf(in->arena, "%s: %s", replica->location, fault);
@@ -196,10 +204,12 @@ static int load_power(struct sql *sql, struct subject *in, struct error *err)
     bool start_is_due = false;
     if (replica_evidence_known(sql, &in->knows_stops, err) != STATUS_OK ||
         power_read(sql, in->instance->id, in->arena, &in->power, err) != STATUS_OK ||
+        content_change_load(sql, in->instance->id, &in->out->changed_ns, err) != STATUS_OK ||
         due_start_exists(sql, in->instance->id, &start_is_due, err) != STATUS_OK) {
         return (int)err->code;
     }
     in->stopped_by_user = in->knows_stops && power_stopped_by_user(in->power.state) && !start_is_due;
+    in->stays_down = !power_should_run(in->power.state) && !start_is_due;
     return STATUS_OK;
 }
 
@@ -212,6 +222,8 @@ static void decide_suspension(const struct subject *in, const struct replica_sta
         out->suspension = FAILOVER_SUSPENDED_TEXT;
     } else if (in->stopped_by_user && !best->has_stop && !best->final) {
         out->suspension = replica_predates_evidence(best->replica) ? MAY_MISS_STOP_TEXT : MISSES_STOP_TEXT;
+    } else if (in->stays_down && best->lacks_change) {
+        out->suspension = MISSES_CHANGE_TEXT;
     }
     out->suspended = out->suspension != NULL;
 }

@@ -17,6 +17,7 @@ struct replica_status {
     bool needs_update;             /* it should not wait for the schedule; it may still be usable */
     bool faulty;                   /* the problem lies in its data or its pool */
     bool has_stop;                 /* it was taken after the instance's last stop, and the instance has not run since */
+    bool lacks_change;             /* covey has changed the files since (server/services/volumes/content_change.h) */
     bool in_future;                /* the clock was ahead when it was taken */
     int64_t date_ns;               /* when it was taken; with `in_future`, the earliest possible time */
     bool final;                    /* it was taken after a planned shutdown had stopped the instance */
@@ -27,6 +28,7 @@ struct replica_assessment {
     struct replica_status *items; /* on other members, newest first */
     size_t count, usable;
     int64_t newest_usable_ns; /* its `date_ns`; 0 if none is usable */
+    int64_t changed_ns;       /* of the last content change, or 0 */
     const char *problems;     /* of all unusable replicas; NULL if there is no such replica */
     bool suspended;           /* the instance waits for its member, because a failover would lose data needlessly */
     const char *suspension;   /* then, the reason as a sentence */
