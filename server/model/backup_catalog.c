@@ -2,6 +2,7 @@
 #include "backup_catalog.h"
 
 #include "catalog_private.h"
+#include "consistency.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -32,6 +33,17 @@ bool stored_same_object(const struct stored_name *a, const struct stored_name *b
 bool stored_same_name(const struct stored_name *a, const struct stored_name *b)
 {
     return a->kind == b->kind && str_eq(a->project, b->project) && str_eq(a->pool, b->pool) && str_eq(a->name, b->name);
+}
+
+int stored_compare_names(const struct stored_name *a, const struct stored_name *b)
+{
+    if (a->kind != b->kind) {
+        return COMPARE(a->kind, b->kind);
+    }
+    if (!str_eq(a->project, b->project)) {
+        return strcmp(a->project, b->project);
+    }
+    return !str_eq(a->pool, b->pool) ? strcmp(a->pool, b->pool) : strcmp(a->name, b->name);
 }
 
 static int compare_by_object(const void *a, const void *b)
@@ -97,7 +109,7 @@ static int compare_instants(const struct stored_name *a, const struct stored_nam
 static int compare_by_set(const void *a, const void *b)
 {
     const struct stored *x = *(struct stored *const *)a, *y = *(struct stored *const *)b;
-    const int instants = compare_instants(&x->name, &y->name);
+    const int instants = compare_instants(stored_made_as(x), stored_made_as(y));
     if (instants != 0) {
         return instants;
     }
@@ -116,7 +128,7 @@ static void find_sets(const struct backup_catalog *catalog, struct arena *arena)
             one->instance = one;
             one->volumes = sorted + i + 1;
         } else if (one->name.kind == STORED_VOLUME && instance != NULL &&
-                   compare_instants(&one->name, &instance->name) == 0) {
+                   compare_instants(stored_made_as(one), stored_made_as(instance)) == 0) {
             one->instance = instance;
             instance->volume_count++;
         }
@@ -155,20 +167,64 @@ const struct stored *catalog__unread_part(const struct stored *backup)
     return NULL;
 }
 
-static bool is_sound(const struct stored *backup)
+static bool is_intact(const struct stored *backup)
 {
     return backup->is_whole && catalog__unread_part(backup) == NULL;
 }
 
+bool catalog_is_inconsistent(const struct stored *backup)
+{
+    bool found = str_eq(backup->facts.consistency, CONSISTENCY_NONE);
+    for (size_t i = 0; i < backup->volume_count && !found; i++) {
+        found = str_eq(backup->volumes[i]->facts.consistency, CONSISTENCY_NONE);
+    }
+    return found;
+}
+
+bool catalog_is_sound(const struct stored *backup)
+{
+    return is_intact(backup) && !catalog_is_inconsistent(backup);
+}
+
 bool catalog__is_verified(const struct stored *backup)
 {
-    return backup->verdict.kind == VERDICT_GOOD && is_sound(backup);
+    return backup->verdict.kind == VERDICT_GOOD && is_intact(backup);
 }
 
 /* A verification of a share of the data finds no backup good. */
 static bool has_no_finding(const struct stored *backup)
 {
-    return backup->verdict.attempted && is_sound(backup);
+    return backup->verdict.attempted && is_intact(backup);
+}
+
+/* ---- flaws ---- */
+
+/* A backup with an expiry date, such as that of an export, is only passing. */
+static const struct stored *last_lasting(const struct backup_catalog *catalog, const struct stored_name *object,
+                                         bool must_be_sound)
+{
+    struct stored **history = NULL;
+    const size_t count = catalog_history(catalog, object, &history);
+    for (size_t i = 0; i < count; i++) {
+        if (!history[i]->has_expiry && (!must_be_sound || catalog_is_sound(history[i]))) {
+            return history[i];
+        }
+    }
+    return NULL;
+}
+
+struct backup_flaw catalog_find_flaw(const struct backup_catalog *catalog, const struct stored_name *object)
+{
+    const struct stored *last = last_lasting(catalog, object, false);
+    if (last == NULL || (catalog_missing_volumes(last) == 0 && !catalog_is_inconsistent(last))) {
+        return (struct backup_flaw){0};
+    }
+    const struct stored *sound = last_lasting(catalog, object, true), *instance = last->instance;
+    return (struct backup_flaw){.created_ms = last->name.created_ms,
+                                .missing_volumes = catalog_missing_volumes(last),
+                                .sound = sound != NULL ? sound->key : NULL,
+                                .is_of_set = instance != NULL && instance != last &&
+                                             last_lasting(catalog, &instance->name, false) == instance};
 }
 
 /* ---- holds ---- */
@@ -210,7 +266,7 @@ static struct stored *last_with(struct stored *const *history, size_t count, boo
     return flawed;
 }
 
-/* Holds and returns the result of last_with(). If that is unreadable, the last sound one is held as well. */
+/* Holds and returns the result of last_with(). If that is unreadable, the last intact one is held as well. */
 static struct stored *hold_last(struct stored *const *history, size_t count, bool (*has_quality)(const struct stored *),
                                 enum backup_hold hold)
 {
@@ -220,7 +276,7 @@ static struct stored *hold_last(struct stored *const *history, size_t count, boo
     }
     hold_set(last, hold);
     for (size_t i = 0; i < count; i++) {
-        if (has_quality(history[i]) && is_sound(history[i])) {
+        if (has_quality(history[i]) && is_intact(history[i])) {
             hold_set(history[i], hold);
             break;
         }
@@ -246,6 +302,22 @@ static bool has_contents(const struct stored *backup)
 static bool may_have_contents(const struct stored *backup)
 {
     return !backup->facts.empty;
+}
+
+/* A manual backup is no substitute, because it may lack the volumes, or be deleted after an export. */
+static bool is_consistent_scheduled(const struct stored *backup)
+{
+    return backup->name.scheduled && !backup->has_expiry && !catalog_is_inconsistent(backup);
+}
+
+static bool needs_consistent(struct stored *const *history, size_t count)
+{
+    for (size_t i = 0; i < count && !(is_consistent_scheduled(history[i]) && is_intact(history[i])); i++) {
+        if (history[i]->name.scheduled && catalog_is_inconsistent(history[i])) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* The failed backup may have been deleted. The later ones then say that rehearsals were failing when they were made. */
@@ -313,6 +385,9 @@ static void decide_history(struct stored *const *history, size_t count)
         hold_last(history, count, catalog__is_verified, HOLD_LAST_WHOLE) == NULL) {
         hold_last(history, count, has_no_finding, HOLD_LAST_WHOLE);
     }
+    if (needs_consistent(history, count)) {
+        hold_last(history, count, is_consistent_scheduled, HOLD_LAST_CONSISTENT);
+    }
     if (needs_rehearsed(history, count) &&
         hold_last(history, count, catalog__has_passed, HOLD_LAST_REHEARSED) == NULL) {
         hold_last(history, count, has_ever_passed, HOLD_LAST_REHEARSED);
@@ -366,6 +441,7 @@ struct backup_catalog catalog_build(struct stored *backups, size_t count, int64_
 const char *backup_hold_name(enum backup_hold hold)
 {
     static const char *const names[] = {[HOLD_NONE] = "",
+                                        [HOLD_LAST_CONSISTENT] = "last-consistent",
                                         [HOLD_LAST_WHOLE] = "last-whole",
                                         [HOLD_LAST_REHEARSED] = "last-rehearsed",
                                         [HOLD_LAST_CONTENTS] = "last-contents"};
@@ -375,6 +451,7 @@ const char *backup_hold_name(enum backup_hold hold)
 const char *catalog_explain_hold(const struct stored *backup, struct arena *arena)
 {
     static const char *const reasons[] = {
+        [HOLD_LAST_CONSISTENT] = "that is scheduled and consistent",
         [HOLD_LAST_WHOLE] = "that is not damaged, incomplete or dated in the future",
         [HOLD_LAST_REHEARSED] = "that has passed a rehearsal",
         [HOLD_LAST_CONTENTS] = "before the empty ones",

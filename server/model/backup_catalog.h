@@ -13,7 +13,7 @@
 enum { CATALOG_CLOCK_TOLERANCE_MS = 5 * 60 * 1000 }; /* a time that is less far ahead does not lie in the future */
 
 /* Why retention keeps a backup, whatever its rule says. */
-enum backup_hold { HOLD_NONE, HOLD_LAST_WHOLE, HOLD_LAST_REHEARSED, HOLD_LAST_CONTENTS };
+enum backup_hold { HOLD_NONE, HOLD_LAST_CONSISTENT, HOLD_LAST_WHOLE, HOLD_LAST_REHEARSED, HOLD_LAST_CONTENTS };
 
 /* What was known when a backup was made. All zero for an ordinary backup, and for those of versions before 0.4. */
 struct backup_facts {
@@ -33,6 +33,10 @@ struct stored {
     const char *key;
     int64_t size;
     struct stored_name name;
+    const char *target; /* the name of the target that has it; may be NULL */
+    /* After catalog_adopt(): the name in its key, if `name` is that of a present object. Otherwise NULL. */
+    const struct stored_name *made_as;
+    bool has_expiry; /* it is deleted on a date, whatever holds it */
 
     /* From its marks; see catalog_read_marks(). */
     struct backup_facts facts;
@@ -94,6 +98,12 @@ int64_t stored_order(const struct stored *backup);
 /* IDs survive a rename, but another copy of the database may have used them again. */
 bool stored_same_object(const struct stored_name *a, const struct stored_name *b);
 bool stored_same_name(const struct stored_name *a, const struct stored_name *b);
+/* Orders by kind, project, pool and name. */
+int stored_compare_names(const struct stored_name *a, const struct stored_name *b);
+static inline const struct stored_name *stored_made_as(const struct stored *backup)
+{
+    return backup->made_as != NULL ? backup->made_as : &backup->name;
+}
 /* Returns the backup with this key, or NULL. */
 struct stored *catalog_entry(const struct backup_catalog *catalog, const char *key);
 /* Sets *out to the backups of an object, from the last one to the first, and returns their number. */
@@ -102,6 +112,20 @@ size_t catalog_history(const struct backup_catalog *catalog, const struct stored
 int64_t catalog_missing_volumes(const struct stored *backup);
 /* Returns the backup or, for an instance, a backup in its set that is damaged; otherwise NULL. */
 const struct stored *catalog_damaged_part(const struct stored *backup);
+
+/* Whether the backup or, for an instance, a backup in its set shows no single instant. */
+bool catalog_is_inconsistent(const struct stored *backup);
+/* Whether the backup is whole and consistent, and no verification has failed to read it. */
+bool catalog_is_sound(const struct stored *backup);
+
+/* What is wrong with the last backup of an object. Damage is not included, because the verdicts report it. */
+struct backup_flaw {
+    int64_t created_ms;      /* of that backup; 0 if it has no flaw */
+    int64_t missing_volumes; /* 0 if the backup is only inconsistent */
+    const char *sound;       /* the key of the last sound backup, or NULL */
+    bool is_of_set;          /* the last backup of an instance has the flaw too, because they form a set */
+};
+struct backup_flaw catalog_find_flaw(const struct backup_catalog *catalog, const struct stored_name *object);
 
 /* `order` for a backup that was requested at `created_ms`. `highest` is the greatest order in the target so far. */
 int64_t catalog_next_order(int64_t highest, int64_t created_ms, int64_t now_ms);
@@ -155,6 +179,8 @@ struct catalog_notes {
 void catalog_note(struct catalog_notes *notes, bool incomplete, struct arena *arena, const char *text);
 /* Appends the reasons why later backups were passed over. */
 void catalog_explain_choice(const struct catalog_choice *choice, struct catalog_notes *notes, struct arena *arena);
+/* Appends a note if the chosen backup is not whole. */
+void catalog_explain_last_resort(const struct stored *chosen, struct catalog_notes *notes, struct arena *arena);
 /* Appends the reservations about a backup and its set, such as a failed rehearsal or missing metadata. */
 void catalog_explain_backup(const struct backup_catalog *catalog, const struct stored *backup,
                             struct catalog_notes *notes, struct arena *arena);

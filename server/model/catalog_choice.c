@@ -212,6 +212,15 @@ void catalog_explain_choice(const struct catalog_choice *choice, struct catalog_
     }
 }
 
+void catalog_explain_last_resort(const struct stored *chosen, struct catalog_notes *notes, struct arena *arena)
+{
+    if (!chosen->is_whole) {
+        catalog_note(notes, true, arena,
+                     arena_printf(arena, "The backup of %s %s, and there is no better one",
+                                  stored_time_text(chosen, arena), catalog_flaw(chosen, arena)));
+    }
+}
+
 static const struct stored *find_earlier(const struct backup_catalog *catalog, const struct stored *backup,
                                          bool (*is_wanted)(const struct stored *))
 {
@@ -256,9 +265,11 @@ void catalog_explain_part(const struct backup_catalog *catalog, const struct sto
                                   stored_time_text(filled, arena)));
     }
     if (str_eq(part->facts.consistency, CONSISTENCY_NONE)) {
-        catalog_note(
-            notes, false, arena,
-            arena_printf(arena, "The backup of %s may be inconsistent, because it was read while in use", subject));
+        const struct stored *sound = find_earlier(catalog, part, catalog_is_sound);
+        catalog_note(notes, false, arena,
+                     arena_printf(arena, "The backup of %s may be inconsistent, because it was read while in use%s%s",
+                                  subject, sound != NULL ? "; the last consistent one is of " : "",
+                                  sound != NULL ? stored_time_text(sound, arena) : ""));
     }
     if (!str_empty(part->facts.omitted)) {
         catalog_note(notes, false, arena,

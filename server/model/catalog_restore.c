@@ -164,15 +164,8 @@ static int compare_ids(const void *a, const void *b)
 
 static int compare_names(const void *a, const void *b)
 {
-    const struct stored_name *x = &(*(struct restored_object *const *)a)->name;
-    const struct stored_name *y = &(*(struct restored_object *const *)b)->name;
-    if (x->kind != y->kind) {
-        return (int)x->kind - (int)y->kind;
-    }
-    if (!str_eq(x->project, y->project)) {
-        return strcmp(x->project, y->project);
-    }
-    return !str_eq(x->pool, y->pool) ? strcmp(x->pool, y->pool) : strcmp(x->name, y->name);
+    return stored_compare_names(&(*(struct restored_object *const *)a)->name,
+                                &(*(struct restored_object *const *)b)->name);
 }
 
 static struct restored_object **sort_objects(const struct restoring *in, int (*compare)(const void *, const void *))
@@ -348,15 +341,6 @@ static struct catalog_choice choose_alone(const struct restoring *in, struct res
     return other;
 }
 
-static void note_flaw(struct restored_object *object, struct arena *arena)
-{
-    if (!object->backup->is_whole) {
-        catalog_note(&object->notes, true, arena,
-                     arena_printf(arena, "The backup of %s %s, and there is no better one",
-                                  stored_time_text(object->backup, arena), catalog_flaw(object->backup, arena)));
-    }
-}
-
 /* Versions before 0.4 did not record the disks of instances. The volume has evidently left the instance's sets if it
  * has a schedule of its own, or a later backup with another instance. */
 static bool has_left_sets(const struct restoring *in, const struct restored_object *volume, const struct stored *part)
@@ -397,7 +381,7 @@ static void choose_instance(const struct restoring *in, struct restored_object *
         return;
     }
     catalog_explain_choice(&choice, &object->notes, in->arena);
-    note_flaw(object, in->arena);
+    catalog_explain_last_resort(object->backup, &object->notes, in->arena);
     if (choice.backup->facts.other_volumes > 0) {
         catalog_note(&object->notes, false, in->arena,
                      arena_printf(in->arena,
@@ -420,7 +404,7 @@ static void choose_volume(const struct restoring *in, struct restored_object *ob
     if (object->backup == NULL && alone.backup != NULL) {
         object->backup = alone.backup;
         catalog_explain_choice(&alone, &object->notes, in->arena);
-        note_flaw(object, in->arena);
+        catalog_explain_last_resort(object->backup, &object->notes, in->arena);
     } else if (alone.backup != NULL && alone.backup->order > object->backup->order) {
         catalog_note(&object->notes, false, in->arena,
                      arena_printf(in->arena,

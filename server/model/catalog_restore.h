@@ -42,4 +42,13 @@ int catalog_choose_objects(struct backup_catalog *catalog, const struct restore_
                            const json_t *configuration, struct arena *arena, struct restore_choice *choice,
                            struct error *err);
 
+/* ---- catalog_targets.c ---- */
+
+/* Until when the target's last configuration of a cluster is known to have been current; 0 if never. A configuration is
+ * stored only when it has changed, but each backup checks that. query->cluster must be a whole ID. */
+int64_t catalog_configured_until(const struct backup_catalog *catalog, const struct restore_query *query);
+/* Returns one catalog with the backups of several targets, of which the first is preferred. It serves
+ * catalog_choose_objects(), but not the choice of a configuration. */
+struct backup_catalog catalog_join(const struct backup_catalog *catalogs, size_t count, struct arena *arena);
+
 #endif

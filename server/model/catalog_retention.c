@@ -39,7 +39,8 @@ static struct retained retained_of(const struct catalog_rule *rule, const struct
     return (struct retained){.created_ms = backup->name.created_ms,
                              .east_s = rule->east_s(backup->name.created_ms),
                              .is_flawed = !backup->is_whole || catalog__unread_part(backup) != NULL,
-                             .is_future = backup->is_future};
+                             .is_future = backup->is_future,
+                             .is_inconsistent = catalog_is_inconsistent(backup)};
 }
 
 void catalog_expire(const struct backup_catalog *catalog, const struct catalog_rule *rule, struct arena *arena)

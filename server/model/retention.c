@@ -45,6 +45,9 @@ static int compare_candidates(const void *a, const void *b)
     if (x->backup->is_flawed != y->backup->is_flawed) {
         return x->backup->is_flawed ? 1 : -1;
     }
+    if (x->backup->is_inconsistent != y->backup->is_inconsistent) {
+        return x->backup->is_inconsistent ? 1 : -1;
+    }
     return (x->backup > y->backup) - (x->backup < y->backup);
 }
 

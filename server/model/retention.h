@@ -15,10 +15,11 @@ struct retention {
 
 struct retained {
     int64_t created_ms;
-    int64_t east_s; /* local time minus UTC when it was created */
-    bool keep;      /* the result */
-    bool is_flawed; /* damaged or incomplete; it displaces no backup that is not */
-    bool is_future; /* its time lies in the future; it displaces only others of that kind */
+    int64_t east_s;       /* local time minus UTC when it was created */
+    bool keep;            /* the result */
+    bool is_flawed;       /* damaged or incomplete; it displaces no backup that is not */
+    bool is_future;       /* its time lies in the future; it displaces only others of that kind */
+    bool is_inconsistent; /* it stands for its period only if that has no consistent backup */
 };
 
 /* `backups` begins with the one that was made last, which is always kept. Their times can be in any order. */

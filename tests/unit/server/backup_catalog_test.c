@@ -1,5 +1,6 @@
 /* The catalog of backups: marks, order, sets, choice and retention. Each test describes a target by its keys. */
 #include "server/model/catalog_restore.h"
+#include "server/model/catalog_superseded.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -471,6 +472,44 @@ static void flawed_backups_displace_no_whole_one(void **state)
     assert_string_equal(days("web"), "2 3");
 }
 
+static const struct backup_facts torn = {.consistency = "none"};
+
+static void inconsistent_sets_keep_the_last_consistent_one(void **state)
+{
+    const struct stored_name instance = name_of(STORED_INSTANCE, "web", WEB, 0);
+    const struct stored_name data = name_of(STORED_VOLUME, "data", DATA, 0);
+    for (int64_t day = 1; day <= 6; day++) {
+        nightly_set(day, day <= 2 ? (struct backup_facts){0} : torn, 2);
+    }
+    assert_string_equal(days("web"), "2 5 6");
+    assert_string_equal(days("wal"), "2 5 6");
+    assert_string_equal(catalog_find_flaw(list(), &instance).sound, key_of(STORED_INSTANCE, "web", WEB, 2));
+    assert_true(catalog_find_flaw(list(), &data).is_of_set);
+    nightly_set(7, (struct backup_facts){0}, 2);
+    assert_string_equal(days("web"), "6 7");
+    assert_int_equal(catalog_find_flaw(list(), &instance).created_ms, 0);
+}
+
+static void a_damaged_or_manual_backup_does_not_end_the_hold_on_consistency(void **state)
+{
+    struct stored_name manual = name_of(STORED_INSTANCE, "web", WEB, 4);
+    manual.scheduled = false;
+    plain(1);
+    web(2, torn);
+    damage(plain(3));
+    store(manual, (struct backup_facts){0});
+    prune(web(5, torn), (struct retention){1});
+    assert_string_equal(days("web"), "1 4 5");
+}
+
+static void a_period_prefers_a_consistent_backup(void **state)
+{
+    plain(1);
+    web(2, torn);
+    prune(plain(40), (struct retention){.last = 1, .monthly = 2});
+    assert_string_equal(days("web"), "1 40");
+}
+
 static void a_period_prefers_a_whole_backup(void **state)
 {
     plain(0);
@@ -743,6 +782,56 @@ static void the_former_id_counts_unless_a_clone_uses_it(void **state)
     assert_int_equal(plan(recorded, (struct restore_query){.configuration = "gone"}, &choice), STATUS_NOT_FOUND);
 }
 
+/* ---- several targets, and superseded backups ---- */
+
+/* A clock that was ahead has raised all later orders in the first target. */
+static void targets_are_compared_by_time(void **state)
+{
+    const struct restore_query query = {.cluster = CLUSTER, .before_ms = INT64_MAX};
+    const struct catalog_query wanted = {.wanted = name_of(STORED_INSTANCE, "web", WEB, 0), .before_ms = INT64_MAX};
+    struct backup_catalog catalogs[2];
+    plain(2000);
+    store(name_of(STORED_CONFIGURATION, "", 2, 2), (struct backup_facts){0});
+    plain(2);
+    catalogs[0] = *list();
+    target.count = 0;
+    target.highest = 0;
+    store(name_of(STORED_CONFIGURATION, "", 1, 1), (struct backup_facts){0});
+    const char *newest = plain(3);
+    catalogs[1] = *list();
+    const struct backup_catalog joined = catalog_join(catalogs, 2, &target.arena);
+    assert_string_equal(catalog_choose(&joined, &wanted, &target.arena).backup->key, newest);
+    assert_int_equal(catalog_configured_until(&catalogs[0], &query), at(2));
+    assert_int_equal(catalog_configured_until(&catalogs[1], &query), at(3));
+}
+
+static int64_t same_origin(const struct stored *backup, void *ud)
+{
+    return 1;
+}
+
+static size_t count_adopted(void)
+{
+    struct live_object object = {name_of(STORED_INSTANCE, "web", DB, 0), 1};
+    const struct live_objects live = live_objects_index(CLUSTER, 1, &object, 1, &target.arena);
+    const struct adoption adoption = {.live = &live, .of_other_clusters = true, .origin_of = same_origin};
+    const struct backup_catalog adopted = catalog_adopt(list(), &adoption, &target.arena);
+    struct stored **history = NULL;
+    return catalog_history(&adopted, &object.name, &history);
+}
+
+static void a_cluster_that_still_writes_keeps_its_backups(void **state)
+{
+    target.cluster = SERVER;
+    plain(1);
+    target.cluster = CLUSTER;
+    store(name_of(STORED_INSTANCE, "web", DB, 2), (struct backup_facts){0});
+    assert_int_equal(count_adopted(), 2);
+    target.cluster = SERVER;
+    plain(3);
+    assert_int_equal(count_adopted(), 1);
+}
+
 #define TEST(function) cmocka_unit_test_setup_teardown(function, set_up, tear_down)
 
 int main(void)
@@ -762,7 +851,12 @@ int main(void)
                                        TEST(volumes_stay_with_their_sets),
                                        TEST(failed_attempts_replace_each_other),
                                        TEST(flawed_backups_displace_no_whole_one),
+                                       TEST(inconsistent_sets_keep_the_last_consistent_one),
+                                       TEST(a_damaged_or_manual_backup_does_not_end_the_hold_on_consistency),
+                                       TEST(a_period_prefers_a_consistent_backup),
                                        TEST(a_period_prefers_a_whole_backup),
+                                       TEST(targets_are_compared_by_time),
+                                       TEST(a_cluster_that_still_writes_keeps_its_backups),
                                        TEST(the_last_rehearsed_set_stays_until_a_success),
                                        TEST(the_last_contents_stay_with_their_set),
                                        TEST(unknown_contents_stay_without_a_condition),
