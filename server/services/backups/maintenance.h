@@ -7,6 +7,7 @@
  *   verify.c               the verification of a group
  *   verify_object.c        that of one archive, configuration, database backup or record
  *   restic_prune.c         the pruning of a repository
+ *   restic_retire.c        the end of a repository without backups
  *   maintenance_watch.c    the leader's job that starts scheduled tasks and reports conditions */
 #ifndef COVEY_SERVER_BACKUPS_MAINTENANCE_H
 #define COVEY_SERVER_BACKUPS_MAINTENANCE_H
@@ -41,6 +42,8 @@ struct backup_group {
     const char *cluster;
     const char *path, *project; /* of the repository; otherwise "" */
     bool is_own;
+    bool needs_other_key;   /* it is another cluster's, awaits a prune, and no key of this cluster opens it */
+    size_t snapshot_count;  /* of a repository with backups, from survey_read() */
     struct stored *backups; /* ordered by key */
     size_t backup_count;
     const char **deleted; /* the keys of the backups that await a prune */
@@ -63,6 +66,8 @@ struct target_survey {
 int survey_read(const struct bucket *bucket, struct arena *arena, struct target_survey *out, struct error *err);
 /* The rest of this part never blocks. This one returns the group of a backup, and adds it if necessary. */
 struct backup_group *survey_group_of(struct target_survey *survey, const struct stored *backup, struct arena *arena);
+/* Returns NULL if the repository has neither backups nor deleted ones. */
+struct backup_group *survey_find_repository(const struct target_survey *survey, const char *path);
 const struct stored *group_find_backup(const struct backup_group *group, const char *key);
 /* Whether the schedule concerns the group. If so, its times after *since_ms are still to be made up for. */
 bool group_is_scheduled(const struct backup_group *group, enum maintenance_task task, int64_t *since_ms);
@@ -79,9 +84,14 @@ struct survey_report {
 struct survey_report survey_describe(const struct target_survey *survey, struct arena *arena);
 
 /* ---- verdicts.c ---- */
-/* Sets `state` for the group's backups. Fails only as STATE_UNREADABLE, which it sets too. */
+/* Sets `state` for the group's backups. Those of a missing repository are damaged, whatever the stored state says.
+ * Fails only as STATE_UNREADABLE, which it sets too. */
 int group_load_state(const struct bucket *bucket, struct backup_group *group, struct arena *arena, struct error *err);
 int group_store_state(const struct bucket *bucket, const struct backup_group *group, struct error *err);
+int group_delete_state(const struct bucket *bucket, const struct backup_group *group, struct arena *arena,
+                       struct error *err);
+/* Gives all backups the verdict for a repository that is gone. Never blocks. */
+void group_set_lost(struct backup_group *group);
 
 /* ---- maintenance.c ---- */
 struct maintenance {
@@ -133,7 +143,18 @@ int64_t configuration_digest(const struct bucket *bucket, const char *text);
 /* ---- restic_prune.c ---- */
 int restic_prune_repository(struct maintenance *in, struct error *err);
 
+/* ---- restic_retire.c: for a current repository that has no backups ---- */
+/* Before a prune: forgets the repository if it no longer exists. */
+int restic_retire_if_gone(const struct maintenance *in, bool *retired, struct error *err);
+/* After a prune: removes the repository of a deleted project if it has no snapshots. */
+int restic_retire_if_empty(const struct maintenance *in, bool *retired, struct error *err);
+/* After restic has refused to open the repository: removes it if all its snapshots are those of deleted backups.
+ * Otherwise it is forgotten with a warning, unless its project still needs it; the result is then `refusal`. */
+int restic_retire_unopened(const struct maintenance *in, const struct error *refusal, struct error *err);
+
 /* ---- maintenance_watch.c: on the leader ---- */
+/* Has the named target surveyed again. Never blocks. */
+void maintenance_watch_change(const char *name);
 /* Waits until no other task runs on the named target. After success, call maintenance_watch_end(). */
 int maintenance_watch_begin(struct op *op, const char *name, struct error *err);
 /* `failure` counts unless `status` is STATUS_OK. That of a verification or a scheduled prune lasts until a success. */

@@ -2,8 +2,10 @@
  * maintenance.h. */
 #include "maintenance.h"
 
+#include "repository.h"
 #include "server/core/base/timestamp.h"
 #include "server/core/scheduler/timetable.h"
+#include "target.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -49,6 +51,34 @@ struct backup_group *survey_group_of(struct target_survey *survey, const struct 
     return group;
 }
 
+struct backup_group *survey_find_repository(const struct target_survey *survey, const char *path)
+{
+    for (size_t i = 0; i < survey->count; i++) {
+        if (str_eq(survey->groups[i].path, path)) {
+            return &survey->groups[i];
+        }
+    }
+    return NULL;
+}
+
+/* The snapshots are listed after the backups, so each backup has its own among them. */
+static int inspect_repository(const struct bucket *bucket, struct backup_group *group, struct arena *arena,
+                              struct error *err)
+{
+    if (!group_is_repository(group) || group->backup_count == 0) {
+        return STATUS_OK;
+    }
+    const struct stored *last = &group->backups[0];
+    for (size_t i = 1; i < group->backup_count; i++) {
+        last = stored_order(&group->backups[i]) > stored_order(last) ? &group->backups[i] : last;
+    }
+    group->needs_other_key = !group->is_own && group->deleted_count > 0 && target_has_other_key(bucket, last, arena);
+    if (group->state.source == STATE_UNREADABLE) {
+        return STATUS_OK;
+    }
+    return repository_count_snapshots(bucket, group->path, arena, &group->snapshot_count, err);
+}
+
 int survey_read(const struct bucket *bucket, struct arena *arena, struct target_survey *out, struct error *err)
 {
     struct stored_name own = {0};
@@ -82,13 +112,17 @@ int survey_read(const struct bucket *bucket, struct arena *arena, struct target_
             return status;
         }
         out->groups[i].is_own = str_eq(out->groups[i].cluster, own.cluster);
+        if (inspect_repository(bucket, &out->groups[i], arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
     return STATUS_OK;
 }
 
 /* ---- schedules ---- */
 
-/* Another cluster may still use its repository, so that is only pruned after a deletion. */
+/* Another cluster may still use its repository, so that is only pruned after a deletion. Without its key,
+ * that is left to the other cluster. */
 bool group_is_scheduled(const struct backup_group *group, enum maintenance_task task, int64_t *since_ms)
 {
     const int64_t done_ms = group->state.done_ms[task];
@@ -99,7 +133,7 @@ bool group_is_scheduled(const struct backup_group *group, enum maintenance_task 
         *since_ms = 1;
     }
     if (task == TASK_PRUNE) {
-        return group_is_repository(group) && (group->is_own || group->deleted_count > 0);
+        return group_is_repository(group) && (group->is_own || (group->deleted_count > 0 && !group->needs_other_key));
     }
     return group->is_own && group->backup_count > 0;
 }
@@ -139,6 +173,18 @@ static const char *describe_damage(const struct tally *damaged, const char *unre
                         damaged->count > NAMED_MAX ? ", and those that \"covey backup list\" shows" : "");
 }
 
+/* A repository that was emptied or created again looks normal, until a verification compares its snapshots with the
+ * backups. Another cluster's damage may be known under a key that this one lacks. */
+static bool lacks_snapshots(const struct backup_group *group)
+{
+    size_t usable = 0;
+    for (size_t i = 0; i < group->backup_count; i++) {
+        usable += group->state.verdicts[i].kind != VERDICT_DAMAGED;
+    }
+    return group->is_own && group_is_repository(group) && group->state.source != STATE_UNREADABLE &&
+           group->snapshot_count < usable;
+}
+
 struct survey_report survey_describe(const struct target_survey *survey, struct arena *arena)
 {
     struct survey_report report = {.is_certain = true};
@@ -160,6 +206,9 @@ struct survey_report survey_describe(const struct target_survey *survey, struct 
         }
         if (is_unrepaired) {
             unrepaired = state->unrepaired;
+            report.is_certain = false;
+        } else if (lacks_snapshots(group)) {
+            unrepaired = arena_printf(arena, "the restic repository %s has fewer snapshots than backups", group->path);
             report.is_certain = false;
         }
         if (state->source == STATE_UNREADABLE) {

@@ -37,6 +37,7 @@ struct task {
     int64_t since_ms;   /* the oldest completion among the groups; 0 if the task concerns none */
     int64_t checked_ms; /* no scheduled time lies between these two */
     int64_t due_ms;     /* monotonic: since when the task is known to be due, or 0 */
+    bool has_no_work;   /* the last survey has found nothing that the task could fail on */
 };
 
 struct target { /* never freed */
@@ -133,6 +134,14 @@ void maintenance_watch_end(const char *name, enum maintenance_task task, bool sc
     }
 }
 
+void maintenance_watch_change(const char *name)
+{
+    pthread_mutex_lock(&lock.mutex);
+    target_named(name)->changed = true;
+    pthread_mutex_unlock(&lock.mutex);
+    atomic_store(&round_is_due, true);
+}
+
 void restic_watch_deletion(void)
 {
     atomic_store(&has_deletions, true);
@@ -180,6 +189,7 @@ static int survey_target(struct round *round, const struct bucket *bucket, struc
                 oldest_ms = since_ms;
             }
         }
+        target->tasks[task].has_no_work = task == TASK_PRUNE ? oldest_ms == 0 : survey.count == 0;
         if (oldest_ms != target->tasks[task].since_ms) {
             target->tasks[task].since_ms = target->tasks[task].checked_ms = oldest_ms;
         }
@@ -266,6 +276,15 @@ static const char *start_task(struct round *round, const struct bucket *bucket, 
                                                                             : NULL;
 }
 
+/* Whether a task has ended since the last survey, which may then be outdated. */
+static bool has_changed(struct target *target)
+{
+    pthread_mutex_lock(&lock.mutex);
+    const bool changed = target->busy || target->changed;
+    pthread_mutex_unlock(&lock.mutex);
+    return changed;
+}
+
 static void check_task(struct round *round, const struct bucket *bucket, struct target *target,
                        enum maintenance_task number, const char *obstacle)
 {
@@ -278,7 +297,9 @@ static void check_task(struct round *round, const struct bucket *bucket, struct 
         stored == NULL) { /* the next leader cannot tell what is due in a target that it cannot read */
         store_failure(bucket->name, number, failure);
     }
-    if (failure == NULL && stored != NULL) {
+    if (stored != NULL && task->has_no_work && *obstacle == '\0' && !has_changed(target)) {
+        store_failure(bucket->name, number, NULL); /* no later run could end it */
+    } else if (failure == NULL && stored != NULL) {
         failure = stored->text;
     }
     if (failure == NULL && number == TASK_VERIFY) {

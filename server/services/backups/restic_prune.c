@@ -140,6 +140,13 @@ static int prune_snapshots(struct maintenance *in, struct error *err)
     json_decref(ids);
     json_decref(by_key);
     json_decref(answer);
+    return status;
+}
+
+static int delete_markers(const struct maintenance *in, struct error *err)
+{
+    const struct backup_group *repository = in->current;
+    int status = STATUS_OK;
     for (size_t i = 0; i < repository->deleted_count && status == STATUS_OK; i++) {
         const char *key = repository->deleted[i];
         if (group_find_backup(repository, key) == NULL) { /* otherwise its deletion is under way, or has failed */
@@ -149,10 +156,36 @@ static int prune_snapshots(struct maintenance *in, struct error *err)
     return status;
 }
 
+/* Sets *retired if the repository needs no further maintenance. */
+static int prune_without_backups(struct maintenance *in, bool *retired, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    const int found = restic_retire_if_gone(in, retired, err);
+    if (found != STATUS_OK || *retired) {
+        return found;
+    }
+    const int status = prune_snapshots(in, &why);
+    if (status == STATUS_OK) {
+        return restic_retire_if_empty(in, retired, err);
+    }
+    if (status != STATUS_FAILED_PRECONDITION) {
+        *err = why;
+        return status;
+    }
+    *retired = true;
+    return restic_retire_unopened(in, &why, err);
+}
+
 int restic_prune_repository(struct maintenance *in, struct error *err)
 {
     struct group_state *state = &in->current->state;
-    if (prune_snapshots(in, err) != STATUS_OK) {
+    bool retired = false;
+    const int status =
+        in->current->backup_count > 0 ? prune_snapshots(in, err) : prune_without_backups(in, &retired, err);
+    if (status != STATUS_OK || retired) {
+        return status;
+    }
+    if (delete_markers(in, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (state->source == STATE_UNREADABLE) { /* storing the time would discard the verdicts */

@@ -4,6 +4,7 @@
  * a list of keys, and "unrepaired", and drops the other fields when it stores the state. */
 #include "maintenance.h"
 
+#include "repository.h"
 #include "target.h"
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +17,7 @@ enum {
     OLD_LIST_BYTES_MAX = 1 << 18, /* of the keys for version 0.3 */
 };
 
+#define LOST_REASON "Its restic repository was lost"
 #define MORE_REASONS "\"covey backup verify\" shows the reason"
 
 static const struct verdict unverified = {.kind = VERDICT_NOT_CHECKED, .reason = "It has not been verified yet"};
@@ -130,7 +132,7 @@ static void set_unreadable(struct backup_group *group, const char *cause, struct
     set_all(group, (struct verdict){.kind = VERDICT_NOT_CHECKED, .reason = reason});
 }
 
-int group_load_state(const struct bucket *bucket, struct backup_group *group, struct arena *arena, struct error *err)
+static int load_stored(const struct bucket *bucket, struct backup_group *group, struct arena *arena, struct error *err)
 {
     struct error why = ERROR_INIT;
     struct buf text = {0};
@@ -150,6 +152,43 @@ int group_load_state(const struct bucket *bucket, struct backup_group *group, st
     set_all(group, unverified);
     read_state(object, group, arena);
     json_decref(object);
+    return STATUS_OK;
+}
+
+void group_set_lost(struct backup_group *group)
+{
+    set_all(group, (struct verdict){.kind = VERDICT_DAMAGED, .reason = LOST_REASON, .attempted = true});
+    group->state.unrepaired = "";
+    group->state.is_unconfirmed = false;
+}
+
+static void set_without_config(struct backup_group *group)
+{
+    for (size_t i = 0; i < group->backup_count; i++) {
+        if (group->state.verdicts[i].kind != VERDICT_DAMAGED) {
+            group->state.verdicts[i] =
+                (struct verdict){VERDICT_NOT_CHECKED, "Its restic repository has lost the file \"config\"",
+                                 .failed = true, .attempted = true};
+        }
+    }
+}
+
+int group_load_state(const struct bucket *bucket, struct backup_group *group, struct arena *arena, struct error *err)
+{
+    enum repository_presence presence = REPOSITORY_PRESENT;
+    if (load_stored(bucket, group, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (group_is_repository(group) && group->backup_count > 0 &&
+        repository_find(bucket, group->path, arena, &presence, err) != STATUS_OK) {
+        set_unreadable(group, err->text, arena);
+        return (int)err->code;
+    }
+    if (presence == REPOSITORY_GONE) {
+        group_set_lost(group);
+    } else if (presence == REPOSITORY_WITHOUT_CONFIG) {
+        set_without_config(group);
+    }
     return STATUS_OK;
 }
 
@@ -285,6 +324,12 @@ int group_store_state(const struct bucket *bucket, const struct backup_group *gr
     json_decref(object);
     arena_clear(&arena);
     return status == STATUS_OK ? STATUS_OK : error_prefix(err, "Failed to store the results");
+}
+
+int group_delete_state(const struct bucket *bucket, const struct backup_group *group, struct arena *arena,
+                       struct error *err)
+{
+    return group->state.source == STATE_ABSENT ? STATUS_OK : bucket_delete(bucket, state_key(group, arena), arena, err);
 }
 
 int verdict_forget(const struct bucket *bucket, const struct stored *backup, struct arena *arena, struct error *err)
