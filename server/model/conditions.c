@@ -120,6 +120,11 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                        "Delete the named backup, which is the last one that has the data.",
                                 .severity = WARNING_HIGH,
                                 .periodic = true},
+    [WARNING_BACKUP_FLAWED] = {.check = "backup-flawed",
+                               .name = "The last backup is inconsistent or incomplete",
+                               .fix = "Remove the reported cause, and run \"covey backup create TARGET NAME\".",
+                               .severity = WARNING_HIGH,
+                               .periodic = true},
     [WARNING_REPLICA_EMPTIED] = {.check = "replica-emptied",
                                  .name = "Replicated data was emptied",
                                  .fix = "If the data is needed, restore the named snapshot. " CONDITION_LAST_RESORT

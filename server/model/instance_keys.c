@@ -334,7 +334,7 @@ static const struct config_key rows[] = {
     {"backups.freeze", &boolean, NULL, KEY_LIVE,
      "Freeze the instance while a backup copies it and its volumes, so that they show one instant even in pools "
      "without snapshots. Default: if the pool has space for the copies. Otherwise the backup is marked as "
-     "inconsistent."},
+     "inconsistent, which the doctor reports unless this key is `false`."},
     {"backups.keep", &backup_count, "3", KEY_LIVE, "Number of backups from `backups.schedule` to keep."},
     {"backups.keep.daily", &backup_periods, "0", KEY_LIVE,
      "Also keep the last scheduled backup from each of this many days."},

@@ -402,6 +402,10 @@ static const struct config_key server_rows[] = {
     {"backups.target.*.encryption_key", &bucket_keys, NULL, KEY_LIVE,
      "Key that encrypts the target's backups, as 64 hexadecimal digits. Former keys may follow after commas.",
      .later = true},
+    {"backups.target.*.expire_superseded", &server_boolean, "false", KEY_LIVE,
+     "Apply retention to the scheduled backups from before a rename, a move or a restore too. They then count as "
+     "earlier backups of the present instance or volume.",
+     .later = true},
     {"backups.target.*.format", &backup_format, "archive", KEY_LIVE,
      "Format of new backups: `archive` for complete files, or `restic` for incremental backups.", .later = true},
     {"backups.target.*.grace_period", &server_count, "60", KEY_LIVE,

@@ -27,7 +27,7 @@ command_function run_backup_decrypt, run_backup_rehearse;
 /* backup.c */
 command_function run_export, run_volume_export, run_import, run_volume_import;
 /* backup_target.c */
-command_function run_backup_create, run_backup_export, run_backup_import, run_backup_delete;
+command_function run_backup_create, run_backup_export, run_backup_import, run_backup_delete, run_backup_clean;
 /* restore.c, restore_confirm.c */
 command_function run_backup_restore, run_backup_restore_cluster, run_backup_confirm;
 /* recover.c */

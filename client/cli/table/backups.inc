@@ -48,7 +48,8 @@
                 "given. The name is an instance or a POOL/VOLUME.\n"
                 "A table on a terminal has a short ID for each backup, and the verdict of its last verification. All "
                 "other output has the keys instead, and also the stored configurations.\n"
-                "After a table, standard error explains why backups are damaged, not checked, or held by retention.",
+                "After a table, standard error explains why backups are damaged, not checked, held by retention, "
+                "or superseded.",
  .examples = "covey backup list offsite\n"
              "covey backup list offsite web --project shop"},
 {"backup files", "", "[<remote>:]<backup-target> <backup> [<path>]", 2, 3, "format,backup-snapshot",
@@ -93,7 +94,8 @@
                 "With a new name, the result is a copy, which gets volumes of its own.\n"
                 "--in-place replaces the instance and its volumes, so a terminal is asked first. The instance keeps "
                 "running until all data has arrived, and keeps its snapshots. The exit status is 1 if the result lacks "
-                "a volume or a device.\n"
+                "a volume or a device. A warning names another target that has a newer backup.\n"
+                "If the volumes of a deleted instance still exist, choose --keep-volumes or --in-place.\n"
                 "Without a name, the command is an older spelling of \"covey backup restore-cluster\", and does not ask.",
  .examples = "covey backup restore offsite web web-copy\n"
              "covey backup restore offsite web --in-place --before 2026-03-01T12:00:00Z\n"
@@ -105,6 +107,17 @@
 {"backup delete", "rm", "[<remote>:]<backup-target> <backup>", 2, 2, "",
  "Delete a backup from a target", run_backup_delete,
  .examples = "covey backup delete offsite KEY"},
+{"backup clean", "", "[<remote>:]<backup-target> [<name>]", 1, 2, "backup-cluster,backup-include-last,dry-run,yes",
+ "Delete the backups from before a rename, move, restore or deletion", run_backup_clean,
+ .description = "Retention leaves these superseded backups alone. The command shows its plan, and asks before it "
+                "deletes them, including the manual ones. The last sound backup of each instance and volume stays, "
+                "unless you give --include-last.\n"
+                "The name is the former or present one of an instance or a POOL/VOLUME. All projects are cleaned "
+                "unless --project is given. The backups of another cluster, such as the one that this cluster was "
+                "restored from, are cleaned only with --cluster.",
+ .examples = "covey backup clean offsite --dry-run\n"
+             "covey backup clean offsite web\n"
+             "covey backup clean offsite --cluster 4e42894f --include-last"},
 {"backup restore-cluster", "", "[<remote>:]<backup-target>", 1, 1,
  "backup-cluster,backup-before,backup-member,dry-run,yes",
  "Restore everything that a lost cluster had, into a new cluster", run_backup_restore_cluster,
@@ -112,6 +125,8 @@
                 "wrote the backups. This cluster must have no instances, and storage pools of the same names. Objects "
                 "that it already has under those names are replaced, so a terminal is asked first. For one instance, "
                 "use \"covey backup restore\".\n"
+                "If the old cluster had several targets, add them all first. Each instance and volume then comes from "
+                "the target that has its newest backup.\n"
                 "Instances stay stopped, and schedules and exposed addresses paused, until \"covey backup confirm\". "
                 "After an interruption or a failure, run the command again.",
  .examples = "covey backup restore-cluster offsite --dry-run\n"

@@ -210,7 +210,10 @@ static int describe_backups(struct sql *sql, struct protection_plan *plan, struc
              "It is backed up to %s %s%s. Retention keeps at least the newest %" PRId64
              ", and deletes older scheduled backups.%s",
              keys->target, protection__schedule_text(keys->schedule, arena), with_volumes(volumes, count, arena),
-             keys->keep.last, freezes ? " Each backup freezes it while its files are copied." : "");
+             keys->keep.last,
+             freezes ? " Each backup freezes it while its files are copied. That needs space for the copies in its "
+                       "pool, and the doctor reports a backup that lacks it."
+                     : "");
     return STATUS_OK;
 }
 

@@ -156,7 +156,9 @@ int bucket_of_settings(const char *name, const struct settings *keys, struct are
         .prune_schedule = setting(keys, "prune_schedule", arena),
         .verify_percent = strtoll(setting(keys, "verify_percent", arena), NULL, 10),
         .bytes_per_second = bucket_bandwidth(setting(keys, "bandwidth_limit", arena)),
-        .grace_minutes = strtoll(setting(keys, "grace_period", arena), NULL, 10)};
+        .grace_minutes = strtoll(setting(keys, "grace_period", arena), NULL, 10),
+        .expires_superseded =
+            key_bool(&server_keys, TARGET_PREFIX "*.expire_superseded", settings_get(keys, "expire_superseded"))};
     return STATUS_OK;
 }
 

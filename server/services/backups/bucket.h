@@ -25,6 +25,7 @@ struct bucket {        /* no text is NULL */
     int64_t verify_percent;
     int64_t bytes_per_second; /* 0 means no limit */
     int64_t grace_minutes;
+    bool expires_superseded;
     bool unmarked; /* the directory is being added, and need not have BUCKET_MARKER yet */
     bool patient;  /* its requests outlast an outage, because a failure would discard work */
 };

@@ -6,7 +6,9 @@
 #include "recover.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/catalog_restore.h"
+#include "superseded.h"
 #include <stdlib.h>
+#include <string.h>
 
 enum { NS_PER_MS = 1000000 };
 
@@ -23,7 +25,7 @@ static char *text_or_empty(const char *text)
     return (char *)(text != NULL ? text : "");
 }
 
-static Covey__V1__StoredBackup *show_backup(const struct stored *one, struct arena *arena)
+Covey__V1__StoredBackup *stored_show(const struct stored *one, struct arena *arena)
 {
     Covey__V1__StoredBackup *out = arena_alloc(arena, sizeof *out);
     struct stored_name in_key = {0};
@@ -59,6 +61,7 @@ static Covey__V1__StoredBackup *show_backup(const struct stored *one, struct are
         out->hold_reason = (char *)catalog_explain_hold(one, arena);
     }
     out->empty = one->facts.empty;
+    out->backup_target = text_or_empty(one->target);
     return out;
 }
 
@@ -88,8 +91,10 @@ int list_stored_backups(struct rpc_call *call, const Covey__V1__ListStoredBackup
     Covey__V1__ListStoredBackupsResponse *out = arena_alloc(arena, sizeof *out);
     covey__v1__list_stored_backups_response__init(out);
     out->backups = arena_alloc(arena, (catalog.count + 1) * sizeof(void *));
+    const enum superseded *marks = superseded_mark(&bucket, &catalog, arena);
     for (; out->n_backups < catalog.count; out->n_backups++) {
-        out->backups[out->n_backups] = show_backup(&catalog.backups[out->n_backups], arena);
+        out->backups[out->n_backups] = stored_show(&catalog.backups[out->n_backups], arena);
+        out->backups[out->n_backups]->superseded = (char *)superseded_name(marks[out->n_backups]);
     }
     *response = out;
     return STATUS_OK;
@@ -114,12 +119,18 @@ int choose_stored_backup(struct rpc_call *call, const Covey__V1__ChooseStoredBac
     struct recovery recovery = {
         .arena = arena, .request = &asked, .takes_whole = true, .of_database = request->database};
     if (recovery__find(&recovery, err) != STATUS_OK) {
-        return (int)err->code;
+        return recovery__hint_targets(&recovery, err);
+    }
+    struct target_note *elsewhere = NULL;
+    const size_t count = recovery__compare_targets(&recovery, &elsewhere);
+    for (size_t i = 0; i < count; i++) {
+        catalog_note(&recovery.reservations, false, arena, elsewhere[i].text);
     }
     Covey__V1__ChosenBackup *out = arena_alloc(arena, sizeof *out);
     covey__v1__chosen_backup__init(out);
+    catalog_explain_last_resort(recovery.backup, &recovery.reservations, arena);
     catalog_explain_backup(&recovery.catalog, recovery.backup, &recovery.reservations, arena);
-    out->backup = show_backup(recovery.backup, arena);
+    out->backup = stored_show(recovery.backup, arena);
     out->notes = show_notes(&recovery.reservations, &out->n_notes, arena);
     *response = out;
     return STATUS_OK;
@@ -169,7 +180,15 @@ static int choose_readable(struct rpc_call *call, const struct bucket *bucket, s
             return (int)err->code;
         }
         struct stored *chosen = catalog->backups + (choice->configuration - catalog->backups);
-        const int status = read_configuration(call, bucket, chosen, configuration, err);
+        struct bucket holder;
+        if (bucket_of_target(chosen->target, rpc_arena(call), &holder, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        const int status = read_configuration(call, &holder, chosen, configuration, err);
+        if (status != STATUS_OK && status != STATUS_DATA_LOSS && !str_eq(holder.name, bucket->name)) {
+            error_prefix(err, "The configuration %s cannot be read", chosen->key);
+            return error_hint(err, "correct the target %s, or remove it to restore without it", holder.name);
+        }
         if (status != STATUS_DATA_LOSS && status != STATUS_FAILED_PRECONDITION) {
             return status;
         }
@@ -198,7 +217,7 @@ static Covey__V1__ChosenObject *show_object(const struct restored_object *object
     out->project = (char *)object->name.project;
     out->pool = (char *)object->name.pool;
     out->name = (char *)object->name.name;
-    out->backup = object->backup != NULL ? show_backup(object->backup, arena) : NULL;
+    out->backup = object->backup != NULL ? stored_show(object->backup, arena) : NULL;
     out->predecessor = object->is_predecessor;
     out->former_names = (char **)object->former_names;
     out->n_former_names = object->former_name_count;
@@ -210,7 +229,7 @@ static Covey__V1__ChosenClusterBackups *show_cluster(const struct restore_choice
 {
     Covey__V1__ChosenClusterBackups *out = arena_alloc(arena, sizeof *out);
     covey__v1__chosen_cluster_backups__init(out);
-    out->configuration = show_backup(choice->configuration, arena);
+    out->configuration = stored_show(choice->configuration, arena);
     out->former_cluster = (char *)choice->former_cluster;
     out->notes = show_notes(&choice->notes, &out->n_notes, arena);
     out->objects = arena_alloc(arena, (choice->object_count + 1) * sizeof(void *));
@@ -220,26 +239,177 @@ static Covey__V1__ChosenClusterBackups *show_cluster(const struct restore_choice
     return out;
 }
 
+struct cluster_choice {
+    struct rpc_call *call;
+    struct arena *arena;
+    struct bucket bucket; /* the named target */
+    struct restore_query query;
+    struct backup_catalog named;
+    struct other_target *others;
+    size_t other_count;
+    struct restore_choice choice;
+    json_t *configuration;
+};
+
+static bool has_cluster(const struct backup_catalog *catalog, const char *cluster)
+{
+    for (size_t i = 0; i < catalog->count; i++) {
+        if (str_eq(catalog->backups[i].name.cluster, cluster)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Sets *out to the catalogs that have backups of the cluster. The named target is first, and must have some too. */
+static size_t find_catalogs(const struct cluster_choice *in, const char *cluster, struct backup_catalog **out)
+{
+    size_t count = 0;
+    *out = arena_alloc(in->arena, (in->other_count + 1) * sizeof **out);
+    (*out)[count++] = in->named;
+    for (size_t i = 0; i < in->other_count && has_cluster(&in->named, cluster); i++) {
+        if (has_cluster(&in->others[i].catalog, cluster)) {
+            (*out)[count++] = in->others[i].catalog;
+        }
+    }
+    return count;
+}
+
+/* Moves the catalog with the most recent configuration to the front. */
+static void prefer_last_configured(struct backup_catalog *catalogs, size_t count, const struct restore_query *query)
+{
+    for (size_t i = 1; i < count; i++) {
+        if (catalog_configured_until(&catalogs[i], query) > catalog_configured_until(&catalogs[0], query)) {
+            const struct backup_catalog first = catalogs[0];
+            catalogs[0] = catalogs[i];
+            catalogs[i] = first;
+        }
+    }
+}
+
+/* Tries the targets from the one that got the last backup. A repeated restore keeps the configuration with which it
+ * has begun, although a target that was added since may have a later one. */
+static int choose_configuration(struct cluster_choice *in, const struct backup_catalog *catalogs, size_t count,
+                                const struct restore_query *query, struct error *err)
+{
+    struct backup_catalog *left = arena_memdup(in->arena, catalogs, count * sizeof *left);
+    const bool has_begun = !str_empty(query->configuration);
+    const char *passed_over = NULL;
+    int status = STATUS_NOT_FOUND;
+    for (size_t i = 0; i < count && (status == STATUS_NOT_FOUND || (status == STATUS_DATA_LOSS && !has_begun)); i++) {
+        struct error why = ERROR_INIT;
+        prefer_last_configured(left + i, count - i, query);
+        status = choose_readable(in->call, &in->bucket, &left[i], has_begun ? &in->query : query, &in->choice,
+                                 &in->configuration, &why);
+        if (status != STATUS_OK && (status != STATUS_NOT_FOUND || i == 0)) {
+            *err = why;
+        }
+        if (status != STATUS_OK && passed_over == NULL && catalog_configured_until(&left[i], query) > 0) {
+            passed_over = left[i].backups[0].target;
+        }
+    }
+    if (status != STATUS_OK) {
+        return (int)err->code;
+    }
+    *err = (struct error)ERROR_INIT;
+    if (passed_over != NULL) {
+        catalog_note(&in->choice.notes, !has_begun, in->arena,
+                     arena_printf(in->arena,
+                                  "The target %s has later backups than this configuration, but %s. Restore later "
+                                  "instances with \"covey backup restore %s NAME\"",
+                                  passed_over,
+                                  has_begun ? "the restore has begun without them" : "no usable configuration",
+                                  passed_over));
+    }
+    return STATUS_OK;
+}
+
+/* The named target decides which cluster is meant. */
+static int choose_in_all(struct cluster_choice *in, struct error *err)
+{
+    const char *begun = in->query.configuration;
+    struct restore_choice named = {0};
+    struct restore_query query = in->query;
+    struct backup_catalog *catalogs = NULL;
+    if (str_empty(begun) && catalog_choose_configuration(&in->named, &query, in->arena, &named, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    query.cluster = named.configuration != NULL ? named.configuration->name.cluster
+                                                : arena_strndup(in->arena, begun, strcspn(begun, "/"));
+    const size_t count = find_catalogs(in, query.cluster, &catalogs);
+    if (choose_configuration(in, catalogs, count, &query, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct backup_catalog joined = catalog_join(catalogs, count, in->arena);
+    in->choice.rival = named.rival;
+    return catalog_choose_objects(&joined, &query, in->configuration, in->arena, &in->choice, err);
+}
+
+/* For clients that restore from one target. They learn where the better backups are. */
+static int choose_in_named(struct cluster_choice *in, struct error *err)
+{
+    struct restore_query query = in->query;
+    if (choose_readable(in->call, &in->bucket, &in->named, &query, &in->choice, &in->configuration, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    query.cluster = in->choice.configuration->name.cluster;
+    struct backup_catalog *catalogs = NULL;
+    const size_t count = find_catalogs(in, query.cluster, &catalogs);
+    struct backup_catalog joined = catalog_join(catalogs, count, in->arena);
+    struct restore_choice best = {.configuration = in->choice.configuration};
+    if (catalog_choose_objects(&in->named, &query, in->configuration, in->arena, &in->choice, err) != STATUS_OK ||
+        catalog_choose_objects(&joined, &query, in->configuration, in->arena, &best, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < best.object_count; i++) {
+        struct restored_object *object = &in->choice.objects[i];
+        const struct stored *better = best.objects[i].backup;
+        if (better != NULL && !str_eq(better->target, in->bucket.name)) {
+            catalog_note(&object->notes, false, in->arena,
+                         arena_printf(in->arena, "The target %s has a %sbackup, of %s", better->target,
+                                      object->backup != NULL ? "better " : "", stored_time_text(better, in->arena)));
+        }
+    }
+    return STATUS_OK;
+}
+
+static void note_unseen_targets(struct cluster_choice *in)
+{
+    const json_t *used = json_object_get(in->configuration, "backup_targets");
+    for (size_t i = 0; i < in->other_count; i++) {
+        if (in->others[i].problem != NULL) {
+            catalog_note(&in->choice.notes, false, in->arena, listing_explain_problem(&in->others[i], in->arena));
+        }
+    }
+    for (size_t i = 0; i < json_array_size(used); i++) {
+        const char *name = backup_text(json_array_get(used, i), "name");
+        if (bucket_settings(name, in->arena).count == 0) {
+            catalog_note(&in->choice.notes, false, in->arena,
+                         arena_printf(in->arena,
+                                      "The old cluster has sent backups to a target %s, which this cluster lacks. "
+                                      "Add it with \"covey backup target add\", so that the restore sees them",
+                                      name));
+        }
+    }
+}
+
 int choose_cluster_backups(struct rpc_call *call, const Covey__V1__ChooseClusterBackupsRequest *request,
                            Covey__V1__ChosenClusterBackups **response, struct error *err, void *ud)
 {
-    struct arena *arena = rpc_arena(call);
-    struct restore_query query = {.cluster = request->cluster, .configuration = request->configuration};
-    struct bucket bucket;
-    struct backup_catalog catalog = {0};
-    struct restore_choice choice = {0};
-    json_t *configuration = NULL;
-    if (stored_read_before(request->before, &query.before_ms, err) != STATUS_OK ||
-        bucket_of_target(request->backup_target, arena, &bucket, err) != STATUS_OK ||
-        listing_read_all(&bucket, arena, &catalog, err) != STATUS_OK ||
-        choose_readable(call, &bucket, &catalog, &query, &choice, &configuration, err) != STATUS_OK) {
+    struct cluster_choice in = {.call = call,
+                                .arena = rpc_arena(call),
+                                .query = {.cluster = request->cluster, .configuration = request->configuration}};
+    if (stored_read_before(request->before, &in.query.before_ms, err) != STATUS_OK ||
+        bucket_of_target(request->backup_target, in.arena, &in.bucket, err) != STATUS_OK ||
+        listing_read_all(&in.bucket, in.arena, &in.named, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = catalog_choose_objects(&catalog, &query, configuration, arena, &choice, err);
-    json_decref(configuration);
-    if (status != STATUS_OK) {
-        return status;
+    in.other_count = listing_read_others(in.bucket.name, false, in.arena, &in.others);
+    const int status = request->all_targets ? choose_in_all(&in, err) : choose_in_named(&in, err);
+    if (status == STATUS_OK) {
+        note_unseen_targets(&in);
+        *response = show_cluster(&in.choice, in.arena);
     }
-    *response = show_cluster(&choice, arena);
-    return STATUS_OK;
+    json_decref(in.configuration);
+    return status;
 }

@@ -122,6 +122,12 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
         {"members", "SELECT json_object('name', name) FROM nodes WHERE state <> " SQL_MEMBER_PENDING " ORDER BY name"},
         {"settings", "SELECT json_object('key', key, 'value', value) FROM config WHERE key LIKE 'backups.database.%'"
                      " OR key IN ('backups.compression_algorithm', 'core.timezone') ORDER BY key"},
+        {"backup_targets",
+         "SELECT json_object('name', value) FROM (SELECT value FROM instances_config WHERE key = 'backups.target'"
+         " UNION SELECT value FROM profiles_config WHERE key = 'backups.target'"
+         " UNION SELECT value FROM storage_volumes_config WHERE key = 'backups.target') used"
+         " WHERE EXISTS (SELECT 1 FROM config c WHERE c.key IN ('backups.target.' || used.value || '.url',"
+         " 'backups.target.' || used.value || '.directory')) ORDER BY value"},
         {"pools", "SELECT json_object('name', name, 'driver', driver) FROM storage_pools ORDER BY name"},
         {"network_member_config",
          "SELECT json_object('project', p.name, 'network', w.name, 'member', n.name, 'key', c.key, 'value', c.value)"

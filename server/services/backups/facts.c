@@ -1,9 +1,11 @@
 /* See facts.h. */
 #include "facts.h"
 
+#include "inventory.h"
 #include "listing.h"
 #include "rehearse.h"
 #include "retention.h"
+#include "server/model/consistency.h"
 #include "server/services/volumes/volumes.h"
 
 struct rehearsed {
@@ -127,6 +129,8 @@ int facts_store(struct op *op, const struct bucket *bucket, struct backup_part *
     if (note_contents(part, err) != STATUS_OK) {
         return (int)err->code;
     }
+    inventory_note_facts(&(struct stored_object){bucket->name, part->name.kind, part->name.id},
+                         str_eq(part->facts.consistency, CONSISTENCY_NONE));
     /* An interrupted run may have found other facts. */
     if (op_taken_up(op) && marks_delete_unused(bucket, &part->name, arena, err) != STATUS_OK) {
         return (int)err->code;

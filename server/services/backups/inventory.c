@@ -27,6 +27,9 @@ struct entry {
     int64_t stored_at_ms; /* monotonic: when an operation reported that backup; 0 if a catalog did */
     bool is_listed;       /* the last catalog had the object */
     char *failure, *last_contents;
+    struct backup_flaw flaw; /* its `sound` points to `last_sound` */
+    char *last_sound;
+    bool stores_inconsistent; /* the backup that is being stored */
     UT_hash_handle hh;
 };
 
@@ -60,6 +63,7 @@ static void entry_destroy(struct entry *entry)
 {
     free(entry->failure);
     free(entry->last_contents);
+    free(entry->last_sound);
     free(entry);
 }
 
@@ -146,6 +150,21 @@ static int64_t usable_time_ms(const struct entry *entry)
 
 /* ---- what the operations report ---- */
 
+void inventory_note_facts(const struct stored_object *object, bool is_inconsistent)
+{
+    const uint64_t term = daemon_term(the_daemon);
+    pthread_mutex_lock(&known.lock);
+    entry_get(target_get(object->target, term), object->kind, object->id)->stores_inconsistent = is_inconsistent;
+    pthread_mutex_unlock(&known.lock);
+}
+
+/* A series of inconsistent backups needs one list, and not one for each. */
+static bool changes_flaw(const struct entry *entry)
+{
+    const bool was_inconsistent = entry->flaw.created_ms != 0 && entry->flaw.missing_volumes == 0;
+    return entry->stores_inconsistent ? !was_inconsistent : entry->flaw.created_ms != 0;
+}
+
 void inventory_note_success(const struct stored_object *object, int64_t created_ms)
 {
     const uint64_t term = daemon_term(the_daemon);
@@ -155,8 +174,13 @@ void inventory_note_success(const struct stored_object *object, int64_t created_
     entry->stored_at_ms = time_mono_ms();
     replace_text(&entry->failure, NULL);
     const bool was_emptied = entry->last_contents != NULL; /* only the catalog knows whether it still is */
+    const bool needs_list = was_emptied || changes_flaw(entry);
+    if (entry->stores_inconsistent && !needs_list) {
+        entry->flaw.created_ms = created_ms;
+    }
+    entry->stores_inconsistent = false;
     pthread_mutex_unlock(&known.lock);
-    if (was_emptied) {
+    if (needs_list) {
         inventory_note_change();
     }
     atomic_store(&has_news, true);
@@ -211,6 +235,11 @@ static void take_backup(struct target *target, const struct catalog_read *read, 
     if (backup->is_last_contents) {
         replace_text(&entry->last_contents, backup->key);
     }
+    if (backup->is_newest) {
+        entry->flaw = catalog_find_flaw(&read->catalog, &backup->name);
+        replace_text(&entry->last_sound, entry->flaw.sound);
+        entry->flaw.sound = entry->last_sound;
+    }
     const bool counts = backup->is_newest && backup->is_whole && !backup->is_future;
     if (counts && entry->stored_at_ms == 0 && backup->name.created_ms > entry->newest_ms) {
         entry->newest_ms = backup->name.created_ms;
@@ -225,17 +254,23 @@ static void take_catalog(struct target *target, const struct catalog_read *read)
             entry->stored_at_ms = entry->newest_ms = 0;
         }
         entry->is_listed = false;
+        entry->flaw = (struct backup_flaw){0};
         replace_text(&entry->last_contents, NULL);
     }
     target->future_count = 0;
     for (size_t i = 0; i < read->catalog.count; i++) {
         take_backup(target, read, &read->catalog.backups[i]);
     }
+    for (const struct entry *entry = target->entries; entry != NULL; entry = entry->hh.next) {
+        if (entry->stored_at_ms != 0 && entry->flaw.created_ms != 0 && entry->flaw.created_ms != entry->newest_ms) {
+            inventory_note_change(); /* a backup that the list lacks may have ended the flaw */
+        }
+    }
     struct entry *entry = target->entries;
     HASH_CLEAR(hh, target->entries);
     while (entry != NULL) {
         struct entry *next = entry->hh.next;
-        if (entry->is_listed || entry->stored_at_ms != 0 || entry->failure != NULL) {
+        if (entry->is_listed || entry->stored_at_ms != 0 || entry->failure != NULL || entry->stores_inconsistent) {
             HASH_ADD(hh, target->entries, key, sizeof entry->key, entry);
         } else {
             entry_destroy(entry);
@@ -385,6 +420,39 @@ size_t inventory_list_future(struct arena *arena, struct future_backups **out)
     }
     pthread_mutex_unlock(&known.lock);
     return count;
+}
+
+size_t inventory_list_flawed(struct arena *arena, struct flawed_object **out)
+{
+    size_t count = 0;
+    *out = NULL;
+    pthread_mutex_lock(&known.lock);
+    for (const struct target *target = known.targets; target != NULL; target = target->hh.next) {
+        for (const struct entry *entry = target->entries; entry != NULL; entry = entry->hh.next) {
+            if (entry->flaw.created_ms != 0 && !entry->flaw.is_of_set) {
+                const struct stored_object object = {arena_strdup(arena, target->name),
+                                                     (enum stored_kind)entry->key.kind, entry->key.id};
+                *out = arena_grow(arena, *out, count, sizeof **out);
+                (*out)[count] = (struct flawed_object){object, entry->flaw};
+                (*out)[count++].flaw.sound = copy_text(entry->flaw.sound, arena);
+            }
+        }
+    }
+    pthread_mutex_unlock(&known.lock);
+    return count;
+}
+
+bool inventory_has_later_sound(const struct stored_object *object, int64_t created_ms)
+{
+    bool found = false;
+    pthread_mutex_lock(&known.lock);
+    for (const struct target *target = known.targets; target != NULL && !found; target = target->hh.next) {
+        const struct entry *entry = entry_find(target, object->kind, object->id);
+        found = entry != NULL && !str_eq(target->name, object->target) && entry->flaw.created_ms == 0 &&
+                usable_time_ms(entry) > created_ms;
+    }
+    pthread_mutex_unlock(&known.lock);
+    return found;
 }
 
 size_t inventory_list_emptied(struct arena *arena, struct emptied_object **out)

@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_BACKUPS_INVENTORY_H
 #define COVEY_SERVER_BACKUPS_INVENTORY_H
 
-#include "server/model/bucket_rules.h"
+#include "server/model/backup_catalog.h"
 
 struct stored_object {
     const char *target;
@@ -42,6 +42,17 @@ struct emptied_object {
 };
 size_t inventory_list_emptied(struct arena *arena, struct emptied_object **out);
 
+struct flawed_object {
+    struct stored_object object;
+    struct backup_flaw flaw;
+};
+/* Lists the objects whose last backup in a target has a flaw, except the volumes whose instance has it too. */
+size_t inventory_list_flawed(struct arena *arena, struct flawed_object **out);
+/* Whether another target has a later backup of the object, and that has no flaw. */
+bool inventory_has_later_sound(const struct stored_object *object, int64_t created_ms);
+
+/* Call this before a backup is stored. Its success outdates the catalogs if it begins or ends a flaw. */
+void inventory_note_facts(const struct stored_object *object, bool is_inconsistent);
 void inventory_note_success(const struct stored_object *object, int64_t created_ms);
 void inventory_note_failure(const struct stored_object *object, const char *text);
 void inventory_note_change(void); /* all catalogs are outdated */

@@ -2,6 +2,7 @@
 #include "listing.h"
 
 #include "former.h"
+#include "inventory.h"
 #include "verdicts.h"
 #include <string.h>
 
@@ -14,6 +15,7 @@ static const char *read_verdicts(const struct bucket *bucket, struct stored *bac
     const struct verdict *verdicts = verdicts_read(bucket, backups, count, arena, &obstacle);
     for (size_t i = 0; i < count; i++) {
         backups[i].verdict = verdicts[i];
+        backups[i].target = bucket->name;
     }
     return obstacle;
 }
@@ -34,6 +36,43 @@ int listing_read_below(const struct bucket *bucket, const char *prefix, struct a
 int listing_read_all(const struct bucket *bucket, struct arena *arena, struct backup_catalog *out, struct error *err)
 {
     return listing_read_below(bucket, "", arena, out, err);
+}
+
+static void read_other(struct other_target *target, bool is_brief, struct arena *arena)
+{
+    struct error err = ERROR_INIT;
+    if (bucket_of_target(target->name, arena, &target->bucket, &err) != STATUS_OK) {
+        target->problem = arena_strdup(arena, err.text);
+        return;
+    }
+    if (is_brief && *target->bucket.url != '\0') {
+        target->problem = inventory_state_of(&(struct stored_object){.target = target->name}, arena).unlisted;
+    }
+    if (target->problem == NULL && listing_read_all(&target->bucket, arena, &target->catalog, &err) != STATUS_OK) {
+        target->problem = arena_strdup(arena, err.text);
+    }
+}
+
+size_t listing_read_others(const char *name, bool is_brief, struct arena *arena, struct other_target **out)
+{
+    const char **names = NULL;
+    const size_t name_count = bucket_target_names(arena, &names);
+    size_t count = 0;
+    *out = arena_alloc(arena, (name_count + 1) * sizeof **out);
+    for (size_t i = 0; i < name_count; i++) {
+        if (!str_eq(names[i], name)) {
+            (*out)[count].name = names[i];
+            read_other(&(*out)[count++], is_brief, arena);
+        }
+    }
+    return count;
+}
+
+const char *listing_explain_problem(const struct other_target *target, struct arena *arena)
+{
+    return arena_printf(arena,
+                        "It is not known whether the target %s has newer backups, because it cannot be read (%s)",
+                        target->name, target->problem);
 }
 
 int listing_read_own(const struct bucket *bucket, struct arena *arena, struct backup_catalog *out, struct error *err)

@@ -14,6 +14,18 @@ int listing_read_below(const struct bucket *bucket, const char *prefix, struct a
 /* The backups of this cluster. Those under its former ID have the present one in `name`. */
 int listing_read_own(const struct bucket *bucket, struct arena *arena, struct backup_catalog *out, struct error *err);
 
+struct other_target {
+    const char *name;
+    struct bucket bucket;
+    struct backup_catalog catalog; /* from listing_read_all() */
+    const char *problem;           /* why the catalog is unknown, or NULL */
+};
+/* Reads all targets except the named one. With `is_brief`, it does not wait for a bucket that the leader has just
+ * failed to reach. */
+size_t listing_read_others(const char *name, bool is_brief, struct arena *arena, struct other_target **out);
+/* A sentence for a restore that cannot see this target. */
+const char *listing_explain_problem(const struct other_target *target, struct arena *arena);
+
 /* A catalog in the making, for those who need only some directories. */
 struct listing {
     const struct bucket *bucket;

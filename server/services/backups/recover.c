@@ -48,6 +48,23 @@ static int answer_dry_run(const struct recovery *recovery, Covey__V1__Operation 
     return (*response)->metadata != NULL ? STATUS_OK : (int)err->code;
 }
 
+/* The operation plans again, but does not read the other targets. */
+static void note_other_targets(struct recovery *recovery, Covey__V1__RecoveryPlan *carried)
+{
+    struct target_note *found = NULL;
+    const size_t count = recovery__compare_targets(recovery, &found);
+    Covey__V1__RecoveryNote **notes = arena_alloc(recovery->arena, (carried->n_notes + count + 1) * sizeof(void *));
+    for (size_t i = 0; i < carried->n_notes; i++) {
+        notes[i] = carried->notes[i];
+    }
+    carried->notes = notes;
+    for (size_t i = 0; i < count; i++) {
+        Covey__V1__RecoveryNote *note = recovery__note(recovery, "%s", found[i].text);
+        note->other_target = (char *)found[i].target;
+        notes[carried->n_notes++] = note;
+    }
+}
+
 static int recover_backup(struct rpc_call *call, const Covey__V1__RecoverBackupRequest *request,
                           Covey__V1__Operation **response, struct error *err, void *ud)
 {
@@ -59,8 +76,10 @@ static int recover_backup(struct rpc_call *call, const Covey__V1__RecoverBackupR
         return (int)err->code;
     }
     int checks = recovery__choose(&recovery, err);
+    checks = checks == STATUS_OK ? recovery__plan_request(call, &recovery, &created, err)
+                                 : recovery__hint_targets(&recovery, err);
     if (checks == STATUS_OK) {
-        checks = recovery__plan_request(call, &recovery, &created, err);
+        note_other_targets(&recovery, &created);
     }
     if (request->dry_run) {
         return checks == STATUS_OK ? answer_dry_run(&recovery, response, err) : checks;

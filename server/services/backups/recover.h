@@ -2,6 +2,7 @@
  *
  *   recover_find.c      asks the catalog for the requested backup, and refuses damaged ones
  *   recover_choose.c    reads its index, and chooses the backups of its volumes
+ *   recover_elsewhere.c looks for later backups in the other targets
  *   recover_missing.c   creates a missing project, networks and ACLs again, before the operation
  *   recover_plan.c      decides the member, and what happens to each object
  *   recover_settings.c  adapts the instance's settings to the cluster as it is now
@@ -28,6 +29,7 @@ enum recovery_action {
 
 struct recovery_volume {
     const char *former_pool, *former_name; /* as in the backup */
+    struct stored_name wanted;             /* what the catalog was asked for; `name` is NULL if it was not */
     const struct stored *backup;           /* NULL if there is none */
     int64_t data_bytes;                    /* 0 if unknown */
     bool of_set;                           /* it was backed up together with the instance */
@@ -78,8 +80,10 @@ struct recovery {
     struct backup_catalog catalog; /* the caller may set it, with `has_all` */
     bool has_all;                  /* the catalog has every backup that can matter */
     int64_t before_ms;
-    struct stored_name wanted; /* the cluster and the epoch are this cluster's; `id` is 0 if no object has the name */
-    bool rehearses;            /* a rehearsal has asked for the last backup */
+    struct stored_name wanted;  /* the cluster and the epoch are this cluster's; `id` is 0 if no object has the name */
+    bool rehearses;             /* a rehearsal has asked for the last backup */
+    struct catalog_query query; /* for a request by name; otherwise wanted.name is NULL */
+    enum catalog_match match;   /* of its result */
     struct catalog_notes reservations;
     const char *project, *name;     /* of the result */
     const char *source_name;        /* of the original */
@@ -127,6 +131,15 @@ int recovery__check_damage(const struct recovery *recovery, const struct stored 
 /* Sets everything above "The plan" from `arena` and `request`. Blocks on the target. */
 int recovery__choose(struct recovery *recovery, struct error *err);
 
+/* ---- recover_elsewhere.c: these block on the other targets ---- */
+struct target_note {
+    const char *target, *text;
+};
+/* After a choice: returns a note for each target that has a better backup, or cannot be read. */
+size_t recovery__compare_targets(const struct recovery *recovery, struct target_note **out);
+/* After a choice has failed: adds hints about the targets that have a backup. Returns the error's code. */
+int recovery__hint_targets(const struct recovery *recovery, struct error *err);
+
 /* ---- recover_missing.c ---- */
 /* recovery__plan() for a new request. If the project or a network is missing, it first creates those from the backup's
  * configuration, and then chooses and plans again. A dry run does that on a copy of the database. *created has only
@@ -163,7 +176,7 @@ int recovery__other_user(struct sql *sql, const struct volume *volume, const str
                          struct arena *arena, const char **out, struct error *err);
 
 /* ---- recover_run.c ---- */
-#define RECOVERY_CREATED_KEY "created" /* in the operation's metadata: the result of recovery__plan_request() */
+#define RECOVERY_CREATED_KEY "created" /* in the operation's metadata: the notes that only the request can find */
 extern const struct op_kind recovery__kind;
 
 /* ---- recover.c ---- */

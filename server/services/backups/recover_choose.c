@@ -240,6 +240,7 @@ static int choose_volumes(struct recovery *recovery, const json_t *dependencies,
         in.name.name = volume->former_name;
         const json_t *carried = carried_volume(dependencies, volume);
         in.name.id = json_integer_value(json_object_get(carried, "id"));
+        volume->wanted = in.name;
         volume->of_set = *backup_text(carried, "key") != '\0';
         if (choose_volume_backup(&in, volume, err) != STATUS_OK) {
             return (int)err->code;

@@ -157,13 +157,16 @@ static int ask_catalog(struct recovery *recovery, bool rehearses, struct catalog
     struct catalog_query query = {
         .cluster = recovery->request->cluster, .before_ms = recovery->before_ms, .least = recovery->least_match};
     bool shares = false;
-    if ((!recovery->of_database && recovery__identify(recovery, err) != STATUS_OK) ||
-        recovery__list_all(recovery, err) != STATUS_OK) {
+    if (!recovery->of_database && recovery__identify(recovery, err) != STATUS_OK) {
         return (int)err->code;
     }
     query.wanted = recovery->wanted;
     if (rehearses) {
         query.least = query.wanted.id != 0 ? CATALOG_SAME_OBJECT : CATALOG_SAME_NAME;
+    }
+    recovery->query = query;
+    if (recovery__list_all(recovery, err) != STATUS_OK) {
+        return (int)err->code;
     }
     *choice = catalog_choose(&recovery->catalog, &query, recovery->arena);
     if (choice->backup != NULL || query.wanted.kind != STORED_VOLUME) {
@@ -174,6 +177,7 @@ static int ask_catalog(struct recovery *recovery, bool rehearses, struct catalog
     }
     if (shares) {
         query.wanted.project = default_project;
+        recovery->query = query;
         *choice = catalog_choose(&recovery->catalog, &query, recovery->arena);
     }
     return STATUS_OK;
@@ -213,6 +217,7 @@ static int find_source(struct recovery *recovery, struct error *err)
         return (int)err->code;
     }
     recovery->rehearses = rehearses;
+    recovery->match = choice.match;
     recovery->backup = recovery->takes_whole ? choice.backup : choice.last;
     explain(recovery, &choice);
     return STATUS_OK;

@@ -123,7 +123,7 @@ static int find_present(struct sql *sql, struct recovery *recovery, struct error
         error_set(err, STATUS_ALREADY_EXISTS, "Instance \"%s\" already exists", recovery->name);
         return found->phase != PHASE_CREATED ? instance_hint_leftover(sql, found->id, err)
                : recovery->is_copy           ? (int)err->code
-                                             : error_hint(err, "give the copy another name, or restore in place");
+                                   : error_hint(err, "replace it with --in-place, or give a new name for a copy");
     }
     if (!is_backup_of(root->backup, root->old.from.created_ns, found->id, found->created_ns)) {
         error_set(err, STATUS_ALREADY_EXISTS,
@@ -436,8 +436,8 @@ static int decide_volume(struct sql *sql, struct recovery *recovery, struct reco
     }
     if (part->present != NULL && !recovery->request->in_place) {
         error_set(err, STATUS_ALREADY_EXISTS, "Volume %s/%s already exists", place->pool, place->name);
-        return error_hint(err, "give the copy another name, %sor restore in place",
-                          recovery->root != NULL ? "keep the volumes, " : "");
+        return error_hint(err, "%sreplace its data by the backup with --in-place, or give a new name for a copy",
+                          recovery->root != NULL ? "attach it with its present data with --keep-volumes, " : "");
     }
     if (other != NULL) {
         part->action = RECOVERY_KEEP;

@@ -26,7 +26,7 @@ struct run {
     struct op *op;
     const Covey__V1__RecoverBackupRequest *request;
     Covey__V1__RecoveryPlan *stored;  /* NULL until the objects are */
-    Covey__V1__RecoveryPlan *created; /* NULL unless the request has recreated objects */
+    Covey__V1__RecoveryPlan *created; /* the notes of the request, or NULL */
     int64_t restarts;
     struct recovery recovery; /* of the current attempt */
 };

@@ -4,6 +4,7 @@
 #include "bucket.h"
 #include "covey/v1/backup_recovery.pb-c.h"
 #include "server/cluster/members.h"
+#include "server/core/operations/warn.h"
 #include "server/services/volumes/volumes.h"
 #include <string.h>
 
@@ -178,6 +179,15 @@ static void list_volume_keys(struct rehearsal_run *run, const Plan *plan, const 
     }
 }
 
+static void warn_of_other_targets(const struct rehearsal_run *run, const Plan *plan)
+{
+    for (size_t i = 0; plan != NULL && i < plan->n_notes; i++) {
+        if (!str_empty(plan->notes[i]->other_target)) {
+            op_warn(run->op, "%s.", plan->notes[i]->text);
+        }
+    }
+}
+
 int rehearse__restore(struct rehearsal_run *run, struct error *err)
 {
     Recovery request = COVEY__V1__RECOVER_BACKUP_REQUEST__INIT;
@@ -194,6 +204,7 @@ int rehearse__restore(struct rehearsal_run *run, struct error *err)
         return (int)err->code;
     }
     const Plan *plan = make_plan(run, &request, err); /* the wait may have been long */
+    warn_of_other_targets(run, plan);
     if (plan == NULL ||
         daemon_read(the_daemon, DB_LINEARIZABLE, read_completeness, &(struct completeness){run, plan}, NULL, err) !=
             STATUS_OK ||

@@ -6,9 +6,11 @@
 #include "server/core/base/local_time.h"
 #include "server/core/base/project.h"
 #include "server/core/scheduler/run_queue.h"
+#include "server/model/consistency.h"
 #include "server/model/storage_keys.h"
 #include "server/model/volume_contents.h"
 #include "stored.h"
+#include "superseded.h"
 #include <string.h>
 
 enum {
@@ -216,18 +218,45 @@ static int delete_expired(const struct pruning *in, const struct retention_task 
     return STATUS_OK;
 }
 
-static int prune(struct pruning *in, struct error *err)
+/* The catalog stays empty if nothing can expire. */
+static int read_own_catalog(struct pruning *in, struct backup_catalog *catalog, struct error *err)
 {
     bool may_delete = false;
-    if (daemon_read(the_daemon, DB_LOCAL, read_running, in, NULL, err) != STATUS_OK ||
-        list_for_tasks(in, &may_delete, err) != STATUS_OK) {
+    if (list_for_tasks(in, &may_delete, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!may_delete) {
-        return STATUS_OK;
+    if (may_delete) {
+        *catalog = listing_finish(&in->listing);
     }
-    const struct backup_catalog catalog = listing_finish(&in->listing);
+    return STATUS_OK;
+}
+
+/* Superseded backups can be anywhere in the target. */
+static int read_adopted_catalog(struct pruning *in, struct backup_catalog *catalog, struct error *err)
+{
+    struct stored_name *heirs = arena_alloc(in->listing.arena, in->count * sizeof *heirs);
+    struct superseded_survey survey;
     for (size_t i = 0; i < in->count; i++) {
+        heirs[i] = *in->tasks[i].fresh;
+    }
+    if (superseded_survey(in->listing.bucket, heirs, in->count, in->listing.arena, &survey, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->lists_users = true;
+    in->listing.obstacle = survey.obstacle;
+    *catalog = survey.adopted;
+    return STATUS_OK;
+}
+
+static int prune(struct pruning *in, struct error *err)
+{
+    struct backup_catalog catalog = {0};
+    if (daemon_read(the_daemon, DB_LOCAL, read_running, in, NULL, err) != STATUS_OK ||
+        (in->listing.bucket->expires_superseded ? read_adopted_catalog : read_own_catalog)(in, &catalog, err) !=
+            STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < in->count && catalog.count > 0; i++) {
         expire(in, &in->tasks[i], &catalog);
         if (delete_expired(in, &in->tasks[i], &catalog, err) != STATUS_OK) {
             return (int)err->code;
@@ -278,7 +307,9 @@ static struct backup_catalog build_of_rows(const struct backup *rows, size_t cou
                                               .name = name,
                                               .created_ms = row->created_ns / NS_PER_MS,
                                               .scheduled = row->scheduled},
+                                     .has_expiry = row->expires_ns > 0,
                                      .facts = {.order = row->id,
+                                               .consistency = row->consistency,
                                                .empty = empty,
                                                .emptied = empty && had_contents,
                                                .is_spool = !keeps_contents,
@@ -321,26 +352,31 @@ int retention_apply_to_rows(struct sql *sql, const struct backup_owner *owner, c
     return STATUS_OK;
 }
 
-static int add_emptied(struct sql *sql, const struct backup_filter *filter, struct arena *arena,
-                       struct emptied_row **out, size_t *count, struct error *err)
+static int find_in_rows(struct sql *sql, const struct backup_filter *filter, struct arena *arena,
+                        struct row_finding *out, struct error *err)
 {
     struct backup *rows = NULL;
-    size_t row_count = 0;
-    if (backups_load(sql, filter, arena, &rows, &row_count, err) != STATUS_OK) {
+    size_t count = 0;
+    const char *last_contents = NULL;
+    bool has_empty = false;
+    if (backups_load(sql, filter, arena, &rows, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct backup_catalog catalog = build_of_rows(rows, row_count, "", true, arena);
-    for (size_t i = 0; i < row_count; i++) {
-        if (catalog.backups[i].is_last_contents) {
-            *out = arena_grow(arena, *out, *count, sizeof **out);
-            (*out)[(*count)++] = (struct emptied_row){
-                catalog.backups[i].name.kind, filter->volume != 0 ? filter->volume : filter->instance, rows[i].name};
-        }
+    const struct backup_catalog catalog = build_of_rows(rows, count, "", true, arena);
+    for (size_t i = 0; i < count; i++) {
+        last_contents = catalog.backups[i].is_last_contents ? rows[i].name : last_contents;
+        has_empty = has_empty || (rows[i].scheduled && rows[i].contents == CONTENTS_EMPTY);
+    }
+    *out = (struct row_finding){.kind = filter->volume != 0 ? STORED_VOLUME : STORED_INSTANCE,
+                                .id = filter->volume != 0 ? filter->volume : filter->instance,
+                                .last_contents = has_empty ? last_contents : NULL};
+    if (count > 0) {
+        out->flaw = catalog_find_flaw(&catalog, &catalog.backups[0].name);
     }
     return STATUS_OK;
 }
 
-int retention_emptied_rows(struct sql *sql, struct arena *arena, struct emptied_row **out, size_t *count,
+int retention_find_in_rows(struct sql *sql, struct arena *arena, struct row_finding **out, size_t *count,
                            struct error *err)
 {
     struct backup_filter *owners = NULL;
@@ -354,8 +390,9 @@ int retention_emptied_rows(struct sql *sql, struct arena *arena, struct emptied_
     }
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT DISTINCT coalesce(instance_id, 0), coalesce(storage_volume_id, 0)"
-                                   " FROM backups WHERE contents = ?1 AND scheduled = 1 AND operation = ''",
-                                   "i", (int64_t)CONTENTS_EMPTY);
+                                   " FROM backups WHERE operation = ''"
+                                   " AND ((contents = ?1 AND scheduled = 1) OR consistency = ?2)",
+                                   "is", (int64_t)CONTENTS_EMPTY, CONSISTENCY_NONE);
     while (sql_next(s)) {
         owners = arena_grow(arena, owners, owner_count, sizeof *owners);
         owners[owner_count++] =
@@ -364,8 +401,9 @@ int retention_emptied_rows(struct sql *sql, struct arena *arena, struct emptied_
     if (sql_done(s, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < owner_count; i++) {
-        if (add_emptied(sql, &owners[i], arena, out, count, err) != STATUS_OK) {
+    *out = arena_alloc(arena, (owner_count + 1) * sizeof **out);
+    for (; *count < owner_count; (*count)++) {
+        if (find_in_rows(sql, &owners[*count], arena, &(*out)[*count], err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -29,14 +29,17 @@ int retention_apply_to_rows(struct sql *sql, const struct backup_owner *owner, c
 struct backup_catalog retention_catalog_of_rows(const struct backup_owner *owner, const struct backup *rows,
                                                 size_t count, struct arena *arena);
 
-struct emptied_row {
+/* What the backups on members show about an instance or a volume. */
+struct row_finding {
     enum stored_kind kind;
-    int64_t id;         /* of the instance or volume */
-    const char *backup; /* the name of its last backup with contents */
+    int64_t id; /* of the instance or volume */
+    /* The name of the last backup with contents, if scheduled backups have been empty since; otherwise NULL. The caller
+     * checks protection.keep_last_contents. */
+    const char *last_contents;
+    struct backup_flaw flaw;
 };
-/* Inside a transaction: lists the roots and volumes with scheduled backups on members whose last backup is empty,
- * although an earlier one is not. The caller checks protection.keep_last_contents. */
-int retention_emptied_rows(struct sql *sql, struct arena *arena, struct emptied_row **out, size_t *count,
+/* Inside a transaction: lists at least the instances and volumes that have a finding. */
+int retention_find_in_rows(struct sql *sql, struct arena *arena, struct row_finding **out, size_t *count,
                            struct error *err);
 
 #endif

@@ -6,6 +6,7 @@
 #include "restic.h"
 #include "server/cluster/noun.h"
 #include "stored.h"
+#include "superseded.h"
 #include "target.h"
 
 static const struct rpc_binding bindings[] = {
@@ -32,6 +33,7 @@ static const struct rpc_binding of_targets[] = {
     RPC_METHOD(Api_BackupTargets, ImportStoredBackup, import_stored_backup),
     RPC_METHOD(Api_BackupTargets, ImportStoredBackupWithProgress, import_stored_backup_with_progress),
     RPC_METHOD(Api_BackupTargets, DeleteStoredBackup, delete_stored_backup),
+    RPC_METHOD(Api_BackupTargets, CleanStoredBackups, clean_stored_backups),
     RPC_METHOD(Api_BackupTargets, CreateDatabaseBackup, create_database_backup),
 };
 static const struct rpc_binding of_repositories[] = {
@@ -59,6 +61,7 @@ static void bind(struct daemon *daemon)
     backup_database_register();
     backup_watch_register();
     backup_targets_bind();
+    superseded_bind();
     restic_maintenance_register();
     restic_watch_register();
     rpc_bind("covey.v1.BackupRepositories", of_repositories, sizeof of_repositories / sizeof *of_repositories, NULL);

@@ -16,6 +16,9 @@ int64_t stored_origin_ns(const json_t *index);
 /* Converts the field `before` of a request. Without it, *before_ms is INT64_MAX. Never blocks. */
 int stored_read_before(const Google__Protobuf__Timestamp *before, int64_t *before_ms, struct error *err);
 
+/* Never blocks. */
+Covey__V1__StoredBackup *stored_show(const struct stored *one, struct arena *arena);
+
 Internal_BackupFetches_FetchBackup fetch_backup;
 Api_BackupTargets_ChooseStoredBackup choose_stored_backup;
 Api_BackupTargets_ChooseClusterBackups choose_cluster_backups;

@@ -442,7 +442,8 @@ static void run_round(void)
     conditions_replace(paused.kind, true, &paused, is_paused);
     inventory_refresh();
     arena_init(&arena);
-    if (check_schedules(is_paused, &err) != STATUS_OK || watch_check_contents(&arena, &err) != STATUS_OK) {
+    if (check_schedules(is_paused, &err) != STATUS_OK || watch_check_contents(&arena, &err) != STATUS_OK ||
+        watch_check_flaws(&arena, &err) != STATUS_OK) {
         log_info("backups.watch", "error=\"%s\"", err.text); /* the next round tries again */
         scheduler_fail(&err);
     }

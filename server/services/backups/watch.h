@@ -2,8 +2,10 @@
 #ifndef COVEY_SERVER_BACKUPS_WATCH_H
 #define COVEY_SERVER_BACKUPS_WATCH_H
 
+#include "backups.h"
 #include "inventory.h"
 #include "server/core/scheduler/failures.h"
+#include "server/model/conditions.h"
 
 /* ---- watch_results.c ---- */
 
@@ -14,5 +16,18 @@ const char *watch_failure_work(enum stored_kind kind);
 
 /* Replaces the conditions about backups that are dated in the future, and about objects that have become empty. */
 int watch_check_contents(struct arena *arena, struct error *err);
+/* Makes these the conditions of their kind. */
+void watch_publish(enum warning_kind kind, struct condition *found, size_t count);
+/* Inside a transaction: sets only `instance` or `volume`, and neither if the object is gone. */
+int watch_load_owner(struct sql *sql, const struct stored_object *object, struct arena *arena, struct backup_owner *out,
+                     struct error *err);
+/* A condition about the owner's backups in a target, without its texts. The target "" means the owner's member. */
+struct condition watch_condition_of(enum warning_kind kind, const struct backup_owner *owner, const char *target,
+                                    struct arena *arena);
+
+/* ---- watch_flaws.c: the same ---- */
+
+/* Replaces the conditions about objects whose last backup is inconsistent or incomplete. */
+int watch_check_flaws(struct arena *arena, struct error *err);
 
 #endif

@@ -5,7 +5,7 @@
 #include "server/agent/system/conditions.h"
 
 /* A target that this leader could never read gives no evidence, so no condition ends while there is one. */
-static void publish(enum warning_kind kind, struct condition *found, size_t count)
+void watch_publish(enum warning_kind kind, struct condition *found, size_t count)
 {
     if (inventory_is_complete()) {
         conditions_replace(kind, true, found, count);
@@ -32,7 +32,7 @@ static void check_future(struct arena *arena)
                                   "clock was wrong then, or is wrong now.",
                                   one->target, one->count, one->count == 1 ? "" : "s", one->key)};
     }
-    publish(WARNING_BACKUP_FUTURE, found, count);
+    watch_publish(WARNING_BACKUP_FUTURE, found, count);
 }
 
 struct emptied_check {
@@ -43,9 +43,8 @@ struct emptied_check {
     size_t count;
 };
 
-/* Sets neither field of *out if the object is gone. */
-static int load_owner(struct sql *sql, const struct stored_object *object, struct arena *arena,
-                      struct backup_owner *out, struct error *err)
+int watch_load_owner(struct sql *sql, const struct stored_object *object, struct arena *arena, struct backup_owner *out,
+                     struct error *err)
 {
     struct error why = ERROR_INIT;
     *out = (struct backup_owner){0};
@@ -62,31 +61,39 @@ static int load_owner(struct sql *sql, const struct stored_object *object, struc
     return status;
 }
 
+struct condition watch_condition_of(enum warning_kind kind, const struct backup_owner *owner, const char *target,
+                                    struct arena *arena)
+{
+    const struct volume *volume = owner->volume;
+    if (volume == NULL) {
+        return (struct condition){.kind = kind,
+                                  .object = CONDITION_INSTANCE,
+                                  .project = owner->instance->project,
+                                  .name = owner->instance->name,
+                                  .part = target};
+    }
+    return (struct condition){.kind = kind,
+                              .object = CONDITION_VOLUME,
+                              .project = volume->project,
+                              .pool = volume->pool,
+                              .name = volume->name,
+                              .part = arena_printf(arena, "%s %s", target, volume->remote ? "" : volume->member_name)};
+}
+
 /* The target is "" for a backup on the object's member. */
 static int add_emptied(struct sql *sql, struct emptied_check *check, const struct emptied_object *one,
                        struct error *err)
 {
     struct arena *arena = check->arena;
     struct backup_owner owner;
-    if (load_owner(sql, &one->object, arena, &owner, err) != STATUS_OK) {
+    if (watch_load_owner(sql, &one->object, arena, &owner, err) != STATUS_OK) {
         return (int)err->code;
     }
     if ((owner.volume == NULL && owner.instance == NULL) || !retention_keeps_contents(&owner)) {
         return STATUS_OK;
     }
     const char *target = one->object.target;
-    struct condition condition = {.kind = WARNING_BACKUP_EMPTIED, .part = target};
-    if (owner.volume != NULL) {
-        condition.object = CONDITION_VOLUME;
-        condition.project = owner.volume->project;
-        condition.pool = owner.volume->pool;
-        condition.name = owner.volume->name;
-        condition.part = arena_printf(arena, "%s %s", target, owner.volume->remote ? "" : owner.volume->member_name);
-    } else {
-        condition.object = CONDITION_INSTANCE;
-        condition.project = owner.instance->project;
-        condition.name = owner.instance->name;
-    }
+    struct condition condition = watch_condition_of(WARNING_BACKUP_EMPTIED, &owner, target, arena);
     condition.cause = arena_printf(arena, "%s has become empty. Its last backup with contents is kept %s%s: %s",
                                    owner.volume != NULL ? "The volume" : "The root disk",
                                    str_empty(target) ? "on its member" : "in ", target, one->backup);
@@ -98,14 +105,14 @@ static int add_emptied(struct sql *sql, struct emptied_check *check, const struc
 static int read_emptied(struct sql *sql, void *ud, struct error *err)
 {
     struct emptied_check *check = ud;
-    struct emptied_row *rows = NULL;
+    struct row_finding *rows = NULL;
     size_t count = 0;
-    if (retention_emptied_rows(sql, check->arena, &rows, &count, err) != STATUS_OK) {
+    if (retention_find_in_rows(sql, check->arena, &rows, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
-        const struct emptied_object one = {{"", rows[i].kind, rows[i].id}, rows[i].backup};
-        if (add_emptied(sql, check, &one, err) != STATUS_OK) {
+        const struct emptied_object one = {{"", rows[i].kind, rows[i].id}, rows[i].last_contents};
+        if (one.backup != NULL && add_emptied(sql, check, &one, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -125,7 +132,7 @@ int watch_check_contents(struct arena *arena, struct error *err)
         return (int)err->code;
     }
     if (daemon_leads(the_daemon)) {
-        publish(WARNING_BACKUP_EMPTIED, check.found, check.count);
+        watch_publish(WARNING_BACKUP_EMPTIED, check.found, check.count);
         check_future(arena);
     }
     return STATUS_OK;

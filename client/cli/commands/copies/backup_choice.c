@@ -73,6 +73,11 @@ const char *backup_project_of_volumes(struct covey_client *client, const char *p
     return own ? project : "default";
 }
 
+const char *backup_target_of(const json_t *backup, const char *requested)
+{
+    return *json_text(backup, "backup_target") != '\0' ? json_text(backup, "backup_target") : requested;
+}
+
 /* ---- the catalog of an older server ---- */
 
 struct local_catalog {
@@ -189,8 +194,9 @@ static int read_configuration(struct cli *cli, struct covey_client *client, cons
 {
     const char *key = json_text(backup, "key");
     struct buf text = {0};
-    const int status = cli_read_file(cli, client, "BackupTargets/ExportStoredBackup",
-                                     json_pack("{s:s, s:s}", "backup_target", target, "key", key), &text, err);
+    const int status = cli_read_file(
+        cli, client, "BackupTargets/ExportStoredBackup",
+        json_pack("{s:s, s:s}", "backup_target", backup_target_of(backup, target), "key", key), &text, err);
     *configuration = json_loadb(text.len > 0 ? text.data : "", text.len, 0, NULL);
     buf_free(&text);
     if (status == STATUS_OK && json_integer_value(json_object_get(*configuration, "format")) != CONFIGURATION_FORMAT) {

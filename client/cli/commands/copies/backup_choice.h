@@ -10,6 +10,9 @@ int backup_fetch_list(struct covey_client *client, const char *target, json_t **
 /* Returns the project that holds this project's volumes. One that no longer exists counts as having its own. */
 const char *backup_project_of_volumes(struct covey_client *client, const char *project);
 
+/* Returns the target that has a StoredBackup. Servers before 0.5 choose only in the requested one. */
+const char *backup_target_of(const json_t *backup, const char *requested);
+
 /* `source` is an instance or POOL/VOLUME. Returns a ChosenBackup. */
 int backup_choose(struct covey_client *client, const char *target, const char *project, const char *source,
                   json_t **chosen, struct error *err);

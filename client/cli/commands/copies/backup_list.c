@@ -208,7 +208,7 @@ static void fill_for_people(struct table *table, const json_t *backups)
         add_remark(&note, true, is_set(one, "scheduled") ? "scheduled" : "manual");
         add_remark(&note, true, verdict_of(one));
         add_remark(&note, *json_text(one, "hold") != '\0', "held");
-
+        add_remark(&note, true, json_text(one, "superseded"));
         add_remarks(&note, one);
         cli_minute_time(json_text(one, "created_at"), created);
         const char *const cells[] = {id_of(one, id),
@@ -272,6 +272,27 @@ static void print_reasons(const json_t *backups, bool for_people)
     json_decref(unchecked);
 }
 
+/* The table with keys has no column for the marks. Another cluster's backups are evident from their keys. */
+static void print_superseded(const json_t *backups, const char *target, bool for_people)
+{
+    const json_t *one = NULL;
+    size_t i = 0, count = 0;
+    json_array_foreach(backups, i, one)
+    {
+        const char *mark = json_text(one, "superseded");
+        if (*mark == '\0' || str_eq(mark, "other-cluster")) {
+            continue;
+        }
+        count++;
+        if (!for_people) {
+            print_reason(json_text(one, "key"), "Superseded", mark);
+        }
+    }
+    if (count > 0) {
+        fprintf(stderr, "Superseded (%zu): \"covey backup clean %s\" deletes such backups\n", count, target);
+    }
+}
+
 static json_t *filter_backups(struct covey_client *client, const json_t *backups, const char *project, const char *name)
 {
     const char *of_volumes = backup_project_of_volumes(client, project);
@@ -312,6 +333,7 @@ int run_backup_list(struct cli *cli, struct error *err)
     const int status = cli_print(cli, &table, backups, err);
     if (status == STATUS_OK && is_table) {
         print_reasons(backups, for_people);
+        print_superseded(backups, target, for_people);
     }
     table_free(&table);
     json_decref(backups);

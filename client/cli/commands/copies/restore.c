@@ -2,6 +2,7 @@
 #include "client/cli/commands/copies/restore.h"
 
 #include "client/cli/commands/commands.h"
+#include "client/cli/commands/copies/backup_choice.h"
 #include "client/cli/commands/copies/recover.h"
 #include "client/cli/core/command.h"
 #include "client/cli/core/questions.h"
@@ -76,12 +77,13 @@ static int recover_object(struct restore *run, const json_t *object, const char 
 {
     const json_t *backup = json_object_get(object, "backup");
     const bool is_instance = str_eq(json_text(backup, "kind"), "instance");
-    json_t *request = restore_own(run, json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:O*, s:b, s:b, s:b}", "backup_target",
-                                                 run->target, "key", json_text(backup, "key"), "to_project",
-                                                 json_text(object, "project"), "target", json_text(object, "member"),
-                                                 "pool", json_text(object, "parent"), "name", json_text(object, "name"),
-                                                 "profiles", json_object_get(object, "profiles"), "keep_volumes",
-                                                 is_instance, "allow_incomplete", true, "dry_run", run->calls != NULL));
+    json_t *request =
+        restore_own(run, json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:O*, s:b, s:b, s:b}", "backup_target",
+                                   backup_target_of(backup, run->target), "key", json_text(backup, "key"), "to_project",
+                                   json_text(object, "project"), "target", json_text(object, "member"), "pool",
+                                   json_text(object, "parent"), "name", json_text(object, "name"), "profiles",
+                                   json_object_get(object, "profiles"), "keep_volumes", is_instance, "allow_incomplete",
+                                   true, "dry_run", run->calls != NULL));
     json_t *plan = NULL;
     if (is_instance) {
         json_object_set_new(request, "renamed_volumes", restore_renamed_volumes(run, object));
@@ -297,7 +299,7 @@ static int restore(struct restore *run, bool ask, struct error *err)
                       "Make sure that the old cluster is off, and run \"covey backup confirm\".\n");
     return missing + omitted == 0 ? STATUS_OK
                                   : error_set(err, STATUS_FAILED_PRECONDITION,
-                                              "The restore is incomplete, but has used all that the target has");
+                                              "The restore is incomplete, but has used all that the targets have");
 }
 
 static int restore_cluster(struct cli *cli, bool ask, struct error *err)

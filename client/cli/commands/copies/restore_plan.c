@@ -19,9 +19,9 @@ static int choose_backups(struct restore *run, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT, "--before must be a time such as 2026-03-01T12:00:00Z");
     }
     json_t *request =
-        restore_own(run, json_pack("{s:s, s:s*, s:s*, s:s*}", "backup_target", run->target, "cluster",
-                                   cli_flag(run->cli, "backup-cluster"), "before", *before != '\0' ? before : NULL,
-                                   "configuration", run->resumed ? begun : NULL));
+        restore_own(run, json_pack("{s:s, s:b, s:s*, s:s*, s:s*}", "backup_target", run->target, "all_targets", true,
+                                   "cluster", cli_flag(run->cli, "backup-cluster"), "before",
+                                   *before != '\0' ? before : NULL, "configuration", run->resumed ? begun : NULL));
     if (request == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
     }
@@ -326,7 +326,10 @@ static size_t print_objects(struct restore *run, const char *field, const char *
             missing++;
         } else {
             cli_minute_time(json_text(backup, "created_at"), created);
-            cli_say(run->cli, "  %s: backup of %s%s%s%s\n", label, created, *member != '\0' ? ", on " : "", member,
+            const char *target = backup_target_of(backup, run->target);
+            const bool is_elsewhere = !str_eq(target, run->target);
+            cli_say(run->cli, "  %s: backup of %s%s%s%s%s%s\n", label, created, is_elsewhere ? " in " : "",
+                    is_elsewhere ? target : "", *member != '\0' ? ", on " : "", member,
                     json_is_true(json_object_get(one, "is_predecessor")) ? " (of an earlier one with this name)" : "");
         }
         restore_warn(run, label, json_object_get(one, "notes"));

@@ -7,6 +7,14 @@ import type { StoredBackup } from "../data/types";
 
 const VERDICTS: Record<string, string> = { good: "Good", damaged: "Damaged", unchecked: "Not checked" };
 
+const SUPERSEDED: Record<string, string> = {
+  renamed: "before a rename or move",
+  replaced: "of an earlier one",
+  deleted: "of a deleted one",
+  recovered: "before a recovery",
+  "other-cluster": "of another cluster",
+};
+
 export function BackupVerdict({ backup }: { backup: StoredBackup }): JSX.Element | null {
   const { verdict, verdict_reason: reason, verdict_failed: failed } = backup;
   const tone = verdict === "good" ? "good" : verdict === "damaged" ? "bad" : failed ? "warn" : "";
@@ -33,6 +41,11 @@ export function BackupNotes({ backup }: { backup: StoredBackup }): JSX.Element {
       {backup.newest && (
         <span class="tag" title="A restore by name takes this backup.">
           newest
+        </span>
+      )}{" "}
+      {backup.superseded && (
+        <span class="tag" title="The backup is superseded. By default, retention leaves it alone.">
+          {SUPERSEDED[backup.superseded] ?? backup.superseded}
         </span>
       )}{" "}
       {backup.rehearsal === "passed" && <span class="tag">rehearsed</span>} <CopyTags copy={backup} />

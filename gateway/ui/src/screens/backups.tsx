@@ -10,6 +10,7 @@ import { apiUrl, change, segments } from "../data/api";
 import { formatBytes, formatSize, formatTime, plural } from "../data/format";
 import { type Resource, useResource } from "../data/resource";
 import type { BackupRepository, BackupTarget, CreateDatabaseBackupRequest, StoredBackup } from "../data/types";
+import { CleanupButton } from "./backup_cleanup";
 import { FilesButton, VerifyButton } from "./backup_contents";
 import { BackupNotes, BackupVerdict } from "./backup_notes";
 import { BackupSchedules } from "./backup_schedules";
@@ -119,6 +120,7 @@ function Target({ target }: { target: BackupTarget }): JSX.Element {
           <Search label={`Search ${name}`} value={filter} onChange={setFilter} />
           <Action run={() => backUpDatabase(name)}>Back up the database</Action>
           {Boolean(stored.value?.length) && <VerifyButton name={name} />}
+          <CleanupButton target={name} backups={stored.value ?? []} />
           <TargetButtons target={target} />
         </>
       }

@@ -56,11 +56,11 @@ function RecoverDialog({ target, backup }: { target: string; backup: Backup }): 
   const [mode, setMode] = useState("copy");
   const [copy, setCopy] = useState(`${backup.name}-copy`);
   const [place, setPlace] = useState({ target: "", pool: "" });
-  const inPlace = mode === "original";
+  const inPlace = mode === "original" || mode === "root";
   const name = inPlace ? backup.name : copy;
   const url = apiUrl(segments`/backup-targets/${target}/recover`, { project, target: inPlace ? "" : place.target });
   const source: Input<RecoverBackupRequest> = key ? { key } : { source: backup.name };
-  const result: typeof source = inPlace ? { in_place: true } : { name, pool: place.pool, disk: mode === "disk" };
+  const result: typeof source = inPlace ? { in_place: true, keep_volumes: mode === "root" } : { name, pool: place.pool, disk: mode === "disk" };
   const request = { ...source, ...result };
   const preview = usePreview<{ plan: Plan }, RecoverBackupRequest>(url, request);
   const plan = { value: preview.value?.plan, error: preview.error };
@@ -79,6 +79,7 @@ function RecoverDialog({ target, backup }: { target: string; backup: Backup }): 
   const modes: [string, string][] = [
     ["copy", "A copy beside the original"],
     ["original", "The original, in place"],
+    ["root", "The original, with the present data of its volumes"],
     ["disk", "A block volume with a virtual machine's root disk"],
   ];
   return (
@@ -96,7 +97,7 @@ function RecoverDialog({ target, backup }: { target: string; backup: Backup }): 
       />
       {inPlace ? (
         <p>
-          All changes since the backup are lost, except snapshots. The present data stays until the backup has arrived.
+          All changes {mode === "root" && "to the instance "}since the backup are lost, except snapshots. The present data stays until the backup has arrived.
         </p>
       ) : (
         <>

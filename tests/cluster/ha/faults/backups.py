@@ -2,7 +2,7 @@
 import pathlib
 
 from faults import Finding, fault, run_fix
-from restic_targets import back_up, configure, query, repository
+from restic_targets import TARGET, back_up, configure, query, repository
 
 
 @fault("backup", "restore-unconfirmed")
@@ -40,13 +40,32 @@ def repository_is_damaged_or_missing(cluster):
     member.rest.delete(query("backups", key))
     run_fix(member, problem, ends="backup-damage")
     yield
+    key = back_up(member, "/1.0/storage-pools/default/volumes/custom/v")
     away = top.rename(top.with_name("away"))
     configure(member, prune_schedule="0 * * * *")
     cluster.clock.next_hour()
-    problem = yield Finding("backup-maintenance", "pruning", "has failed")
+    problem, _ = yield Finding("backup-maintenance", "pruning", "has failed"), Finding("backup-damage", key)
     away.rename(top)
     run_fix(member, problem, ends="backup-maintenance")
     member.covey("storage", "volume", "delete", "default", "v")
+
+
+@fault("backup-flawed", lab="restic")
+def set_has_lost_a_volume(cluster):
+    """tests/cluster/recovery/flawed_backups.py has the inconsistent backups."""
+    member = cluster[1]
+    member.covey("init", "--empty", "partial")
+    member.covey("storage", "volume", "create", "default", "part")
+    member.covey("storage", "volume", "attach", "default", "part", "partial", "/data")
+    key = back_up(member, "/1.0/instances/partial")
+    volume, = (one["key"] for one in member.rest.get(f"{TARGET}/backups") if one["name"] == "part")
+    member.rest.delete(query("backups", volume))
+    problem = yield Finding("backup-flawed", "has lost 1 of its volumes", url="/1.0/instances/partial")
+    run_fix(member, problem, ends="backup-flawed")
+    yield
+    member.rest.delete(query("backups", key))
+    member.covey("delete", "partial")
+    member.covey("storage", "volume", "delete", "default", "part")
 
 
 @fault("backup-clock", lab="restic")

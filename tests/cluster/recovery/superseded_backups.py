@@ -1,0 +1,99 @@
+"""Backups from before a rename, a move or a restore stay and are marked. A cleanup or a key deletes them."""
+from harness import Cluster, Member, main, needs_covey, refused, test
+from restic_targets import TARGET, back_up, configure, directory_config
+
+
+def create_servers(count: int) -> list[Member]:
+    """The first one has the instance `web` with the volume `data`."""
+    needs_covey("LXD has no backup targets")
+    members = list(Cluster(count, formed=False))
+    for member in members:
+        member.bootstrap(directory_config(format="archive"))
+    members[0].covey("init", "--empty", "web", "-c", "backups.target=off", "-c", "backups.schedule=0 0 29 2 *",
+                     "-c", "backups.keep=2")
+    run(members[0], "storage volume create default data", "storage volume attach default data web /data")
+    return members
+
+
+def run(member: Member, *commands: str) -> None:
+    for command in commands:
+        member.covey(*command.split())
+
+
+def nightly(member: Member, name: str, count: int = 1) -> None:
+    for _ in range(count):
+        back_up(member, f"/1.0/instances/{name}", scheduled=True)
+
+
+def marks(member: Member, kind: str = "instance") -> list[str]:
+    """NAME:MARK of each backup, from the first to the last."""
+    backups = sorted(member.rest.get(f"{TARGET}/backups"), key=lambda one: one["order"])
+    assert not any(one["missing_volumes"] for one in backups), backups
+    return [f"{one['name']}:{one.get('superseded', '')}" for one in backups if one["kind"] == kind]
+
+
+@test(180)
+def a_cleanup_deletes_superseded_backups() -> None:
+    member, = create_servers(1)
+    nightly(member, "web", 2)
+    run(member, "init --empty gone", "backup create off gone", "backup create off gone", "delete gone",
+        "rename web shop")
+    assert marks(member) == ["web:renamed"] * 2 + ["gone:deleted"] * 2
+    assert "Superseded (4)" in member.covey("backup", "list", "off").stderr
+
+    result = member.covey("backup", "clean", "off", stdin="no\n", check=False)
+    assert result.returncode == 1 and "last sound backup of instance shop" in result.stdout, result
+    assert len(marks(member)) == 4
+    plan = member.rest.post(f"{TARGET}/clean", {"dry_run": True})
+    nightly(member, "shop", 2)
+    refused(412, "have changed", member.rest.post, f"{TARGET}/clean", {"plan_id": plan["plan_id"]})
+    assert marks(member) == ["web:renamed"] * 2 + ["gone:deleted"] * 2 + ["shop:"] * 2
+
+    member.covey("storage", "volume", "detach", "default", "data", "shop")
+    member.covey("storage", "volume", "rename", "default", "data", "orders")
+    member.covey("backup", "clean", "off", stdin="yes\n")
+    assert marks(member) == ["gone:deleted", "shop:", "shop:"]
+    assert marks(member, "volume") == ["data:renamed"] * 2, "a volume stays with the backup of its instance"
+    result = member.covey("backup", "clean", "off", "gone", "--include-last", "--yes", "--quiet")
+    assert "last sound backup of instance gone" in result.stderr and marks(member) == ["shop:"] * 2, result
+
+
+@test(180)
+def a_key_lets_superseded_backups_expire() -> None:
+    member, = create_servers(1)
+    nightly(member, "web", 2)
+    run(member, "backup create off web", "rename web shop")
+    configure(member, expire_superseded="true")
+    nightly(member, "shop")
+    assert marks(member) == ["web:renamed", "web:renamed", "shop:"], "one scheduled and the manual backup stay"
+
+    member.covey("delete", "shop")
+    error = member.covey("backup", "restore", "off", "shop", check=False).stderr
+    assert "--keep-volumes" in error and "--in-place" in error, error
+    member.covey("backup", "restore", "off", "shop", "--in-place")
+    assert marks(member) == ["web:deleted", "web:deleted", "shop:replaced"]
+    nightly(member, "shop", 2)
+    assert marks(member) == ["web:deleted", "shop:", "shop:"] and len(marks(member, "volume")) == 3
+
+    run(member, "delete shop", "init --empty shop -c backups.keep=1")
+    nightly(member, "shop", 2)
+    assert marks(member)[1:] == ["shop:replaced", "shop:replaced", "shop:"], "a namesake has displaced the backups"
+
+
+@test(180)
+def the_backups_of_a_lost_cluster_can_be_removed() -> None:
+    old, new = create_servers(2)
+    nightly(old, "web", 2)
+    cluster = old.rest.get(f"{TARGET}/backups")[0]["cluster"]
+    old.stop()
+    run(new, "backup restore-cluster off", "backup confirm")
+    assert f"--cluster {cluster}" in new.covey("backup", "clean", "off", "--yes").stderr
+    assert marks(new) == ["web:other-cluster"] * 2
+    configure(new, expire_superseded="true")
+    nightly(new, "web")
+    assert marks(new) == ["web:other-cluster", "web:"]
+    new.covey("backup", "clean", "off", "--cluster", cluster[:8], "--yes")
+    assert cluster not in {one["cluster"] for one in new.rest.get(f"{TARGET}/backups")}
+
+
+main()
