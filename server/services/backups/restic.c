@@ -3,6 +3,7 @@
 
 #include "proto/core/speedup.h"
 #include "proto/core/url.h"
+#include "repository.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/background_task.h"
 #include "server/model/server_keys.h"
@@ -117,7 +118,8 @@ static int create_repository(struct op *op, const struct bucket *bucket, const j
         .repository = repository, .command = "restic-init", .watch = watch_creation, .ud = op};
     bool exists = false;
     if (find_config(bucket, path, op_arena(op), &exists, err) != STATUS_OK ||
-        (!exists && remove_unused_keys(bucket, path, op_arena(op), err) != STATUS_OK)) {
+        (!exists && (remove_unused_keys(bucket, path, op_arena(op), err) != STATUS_OK ||
+                     repository_record_loss(op, bucket, path, err) != STATUS_OK))) {
         return (int)err->code;
     }
     return exists ? STATUS_OK : restic_run(the_daemon->host, &job, NULL, err);
