@@ -8,6 +8,7 @@
 #include "server/services/instances/policy/protection_keys.h"
 #include "server/services/instances/snapshots/snapshot_restore.h"
 #include "server/services/volumes/admission.h"
+#include "server/services/volumes/content_change.h"
 #include "server/services/volumes/handlers.h"
 #include "server/services/volumes/replica_rows.h"
 
@@ -254,6 +255,7 @@ static int replace_instance(struct sql *sql, struct recovery *recovery, struct e
     const char *kept = NULL;
     if (instance_restore_settings(sql, now, &was, recovery->arena, &kept, err) != STATUS_OK ||
         replicas_mark(sql, &(struct replica_filter){.instance = now->id}, REPLICA_OUTDATED, err) != STATUS_OK ||
+        content_change_mark_instance(sql, now->id, err) != STATUS_OK ||
         copy_add(sql, instance_owner(now), VOLUME_ROOT, now->member, former->volume, "", err) != STATUS_OK) {
         return (int)err->code;
     }
