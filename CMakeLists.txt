@@ -10,6 +10,7 @@ set(CMAKE_EXPORT_COMPILE_COMMANDS ON) # tests/lint reads it
 option(COVEY_SERVER "Build the daemon, the gateway and the command line, too" ${PROJECT_IS_TOP_LEVEL})
 option(COVEY_CLI "With COVEY_SERVER=OFF: build the command line nevertheless" OFF)
 option(COVEY_WERROR "Treat warnings as errors, as tests/run does: other compilers than its own find others" OFF)
+option(COVEY_QUICK "Compile as fast as possible, for a demo: precompiled headers, little optimization, no debug symbols" OFF)
 option(COVEY_FUZZ "Build the fuzz targets (clang)" OFF)
 option(COVEY_COVERAGE "Count the lines and branches that run, for tests/coverage" OFF)
 set(COVEY_SANITIZE "" CACHE STRING "Sanitizers for -fsanitize=, e.g. address,undefined or thread")
@@ -80,6 +81,9 @@ string(TOLOWER "${CMAKE_BUILD_TYPE}" build_type)
 string(REGEX MATCH "^(relwithdebinfo|release|minsizerel)$" optimized "${build_type}")
 if(optimized)
   include(deploy/optimized.cmake)
+  if(COVEY_QUICK)
+    add_compile_options(-Og -g0)
+  endif()
 endif()
 
 # Flags of our own code; generated code has its own, milder ones.
@@ -159,3 +163,15 @@ endif()
 foreach(folder ${folders})
   add_subdirectory(${folder})
 endforeach()
+
+# Nearly every file of these libraries includes the same large headers. Other builds go without precompiled headers,
+# so that they notice a missing #include.
+function(covey_precompile target header)
+  if(COVEY_QUICK AND TARGET ${target})
+    target_precompile_headers(${target} PRIVATE "\"${header}\"" <errno.h> <stdio.h> <stdlib.h> <string.h>)
+  endif()
+endfunction()
+covey_precompile(covey_server server/core/base/daemon.h)
+covey_precompile(covey_host server/agent/system/specs.h)
+covey_precompile(covey_cli client/cli/core/cli.h)
+covey_precompile(covey_gateway gateway/gateway.h)

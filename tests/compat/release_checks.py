@@ -23,6 +23,7 @@ exit "$(cat "build/exit-$1")"
 PREPARE = """warning_options=(-DCOVEY_WERROR=ON)
 install_packages() { deploy/deps "$1"; }
 build_stage() { echo "build $1" "${warning_options[@]}" >>build/ran; }
+use_options_of_quickstart() { warning_options=(); }
 build_targets() { build_stage "$1"; }
 build_on_debian13() { build_stage debian13; }
 for name in configure install_ui_tools need_root quiet use_ccache; do eval "$name() { :; }"; done

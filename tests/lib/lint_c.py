@@ -12,6 +12,7 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
 
@@ -36,6 +37,7 @@ LINTERS = {
 }
 # clang-tidy 14 overlooks va_start() in every file after the first. Starting clang-query costs as much as one file.
 FILES_PER_PROCESS = {"tidy": 1, "errors": 16}
+PRECOMPILED = re.compile(r" -include \S+/cmake_pch\.h")  # clang cannot read GCC's precompiled headers
 FINDING = re.compile(r"(error|note): |^Error", re.MULTILINE)
 
 
@@ -71,8 +73,12 @@ def main():
     version = subprocess.run([command[0], "--version"], capture_output=True, text=True, check=True).stdout
     linter = version + digest(__file__) + digest(ROOT / ".clang-tidy") + sys.argv[1]
     commands = {}
-    for entry in json.loads(Path(build, "compile_commands.json").read_text()):
+    entries = json.loads(Path(build, "compile_commands.json").read_text())
+    for entry in entries:
+        entry["command"] = PRECOMPILED.sub("", entry["command"])
         commands.setdefault(entry["file"], []).append(entry["command"])
+    database = tempfile.TemporaryDirectory()
+    Path(database.name, "compile_commands.json").write_text(json.dumps(entries))
     inputs = dependencies(build)
     CACHE.mkdir(parents=True, exist_ok=True)
     for record in CACHE.iterdir():
@@ -90,8 +96,8 @@ def main():
             (CACHE / keys[path]).touch()
 
     def check(batch):
-        result = subprocess.run([*command, "-p", build, *batch], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                                text=True, check=False)
+        result = subprocess.run([*command, "-p", database.name, *batch], stdout=subprocess.PIPE,
+                                stderr=subprocess.STDOUT, text=True, check=False)
         if result.returncode or FINDING.search(result.stdout):
             print(result.stdout, flush=True)
             return False

@@ -45,11 +45,17 @@ install_ui_tools() {
 use_ccache() {
   if command -v ccache >/dev/null; then
     export CMAKE_C_COMPILER_LAUNCHER=ccache CCACHE_BASEDIR=$PWD CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
+    export CCACHE_SLOPPINESS=pch_defines,time_macros # for precompiled headers; no file uses the time of its build
   fi
 }
 
-# Switching this on compiles everything again. A caller that must reuse the quickstart's build empties it.
 warning_options=(-DCOVEY_WERROR=ON)
+
+# Other options would compile everything again. A tree that has been built with them keeps them.
+use_options_of_quickstart() {
+  warning_options=(-DCOVEY_QUICK=ON)
+  ! grep -qs '^COVEY_QUICK:BOOL=OFF' "build/$1/CMakeCache.txt" || warning_options=()
+}
 
 # configure PRESET DIRECTORY
 configure() {
