@@ -266,7 +266,7 @@ static bool open_call(struct request *r, struct upload *u, enum opening how)
         u->way = WAY_OPEN;
         u->passage = passage_open(&metadata, on_told, u);
     }
-    if (how != OPEN_SINGLE_MESSAGE && u->first != NULL)
+    if (how == OPEN_STREAM && u->first != NULL)
         input_end_promise(u->first);
     u->call = rpc_open(gateway_channel(), method->service, method->name, how == OPEN_SINGLE_MESSAGE ? u->first : NULL, &options, &err);
     if (u->call == NULL) {
@@ -365,9 +365,12 @@ static bool flush(struct upload *u, bool all)
     return true;
 }
 
-/* False: the stream is full. After any other failure, the call is over or has had its single message. */
+/* False: the stream is full. After any other failure, the call is over. A file that may go through a pipe has no final message, because a
+ * forwarding daemon reads the pipe beside the call, and ends its own stream only after both. */
 static bool send_end(struct upload *u)
 {
+    if (may_have_pipe(rpc_call_method(u->call)))
+        return true;
     ProtobufCMessage *last = input_end_message_new(rpc_call_method(u->call)->input);
     covey_assert(last != NULL);
     const int status = rpc_try_send(u->call, last, ERROR_IGNORED);
