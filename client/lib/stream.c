@@ -142,7 +142,9 @@ static int send_frame(struct covey_stream *stream, Covey__V1__StreamFrame *frame
     return client_stream_send_message(stream, &frame->base, err);
 }
 
-int client_attach(struct covey_client *client, const char *operation, const char *secret, struct covey_stream **stream, struct error *err)
+/* Without `promises`, the first data makes the promise of a final frame. */
+static int attach(struct covey_client *client, const char *operation, const char *secret, bool promises, struct covey_stream **stream,
+                  struct error *err)
 {
     int status = client_stream_open(client, "Operations/Connect", NULL, -1, stream, err);
     if (status)
@@ -150,7 +152,7 @@ int client_attach(struct covey_client *client, const char *operation, const char
     Covey__V1__StreamFrame frame = COVEY__V1__STREAM_FRAME__INIT;
     frame.id = (char *)operation;
     frame.secret = (char *)secret;
-    status = send_frame(*stream, &frame, err);
+    status = promises ? send_frame(*stream, &frame, err) : rpc_send((*stream)->call, &frame.base, err);
     ProtobufCMessage *hello;
     if (!status)
         status = client_stream_receive(*stream, &hello, err);
@@ -164,6 +166,11 @@ int client_attach(struct covey_client *client, const char *operation, const char
         *stream = NULL;
     }
     return status;
+}
+
+int client_attach(struct covey_client *client, const char *operation, const char *secret, struct covey_stream **stream, struct error *err)
+{
+    return attach(client, operation, secret, true, stream, err);
 }
 
 int client_attach_write(struct covey_stream *stream, const void *data, size_t len, struct error *err)
@@ -220,7 +227,8 @@ int client_attach_read(struct covey_stream *stream, const uint8_t **data, size_t
 int covey_attach(struct covey_client *client, const char *operation, const char *secret, struct covey_stream **stream, struct covey_error *err)
 {
     struct error e = ERROR_INIT;
-    return covey__result(client_attach(client, operation, secret, stream, &e), &e, err);
+    /* A program may free the stream at once, to give its command no input. */
+    return covey__result(attach(client, operation, secret, false, stream, &e), &e, err);
 }
 
 int covey_attach_write(struct covey_stream *stream, const void *data, size_t len, struct covey_error *err)

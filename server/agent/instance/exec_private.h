@@ -23,7 +23,7 @@ struct exec_link {
     int stream;                           /* valid once session is set */
     struct exec_session *_Atomic session; /* set once, at the first frame; holds a reference */
     int64_t since_ms;
-    bool explicit_end;                    /* of the first frame */
+    bool explicit_end;                    /* a frame has promised a final one */
     struct migration_stream *_Atomic carried; /* set once instead of `session`: it is of a migration (migrate.c) */
     char *operation, *secret; /* of a first frame that came before its session; host->execs->lock while the link is on the list */
 };

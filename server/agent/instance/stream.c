@@ -253,6 +253,7 @@ static bool take_frame(struct exec_link *link, const Covey__V1__StreamFrame *fra
     if (!session->finished && link->stream == EXEC_STDIN && !session->in_end) {
         buf_add(&session->in, frame->data.data ? (const void *)frame->data.data : "", frame->data.len);
         session->in_end = frame->end;
+        link->explicit_end = link->explicit_end || frame->explicit_end;
         more = session->in.len < EXEC_STDIN_QUEUE_MAX;
         session->in_paused = !more;
     } else if (!session->finished && link->stream == EXEC_CONTROL && !str_empty(frame->control)) {

@@ -122,6 +122,8 @@ def command_sees_no_end_of_an_input_that_broke_off() -> None:
     assert not outcome(member)
     exec_with_input(member, api, {"explicit_end": True}, {"end": True})
     assert outcome(member)
+    exec_with_input(member, api, {}, {"explicit_end": True, "data": b"MORE"})  # as libcovey does
+    assert not outcome(member)
     exec_with_input(member, api, {})
     assert outcome(member)
 
