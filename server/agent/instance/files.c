@@ -331,10 +331,10 @@ static int end_without_header(struct host_file *file, struct error *err)
     return error_set(err, STATUS_INTERNAL, "The file helper exited without a response");
 }
 
-int host_file_read(struct host *host, struct host_files files, const char *path, struct host_file **out,
-                   struct host_file_info *info, int *fd, struct error *err)
+int host_file_read(struct host *host, struct host_files files, const char *path, bool attributes_only,
+                   struct host_file **out, struct host_file_info *info, int *fd, struct error *err)
 {
-    json_t *request = json_pack("{s:s, s:s}", "command", "read", "path", path);
+    json_t *request = json_pack("{s:s, s:s, s:b}", "command", "read", "path", path, "attributes_only", attributes_only);
     *out = begin_command(host, files, request, (struct file_pipes){STREAM_FROM_HELPER, ASIDE_NONE}, err);
     if (*out == NULL) {
         return (int)err->code;

@@ -27,9 +27,9 @@ struct host_file_change {
 /* A transfer in progress. End it with host_file_end(). */
 struct host_file;
 
-/* On success, exactly info->size bytes can be read from *fd. */
-int host_file_read(struct host *host, struct host_files files, const char *path, struct host_file **out,
-                   struct host_file_info *info, int *fd, struct error *err);
+/* On success, exactly info->size bytes can be read from *fd. With `attributes_only`, the caller reads none. */
+int host_file_read(struct host *host, struct host_files files, const char *path, bool attributes_only,
+                   struct host_file **out, struct host_file_info *info, int *fd, struct error *err);
 /* On success, pass the content to host_file_put(). A stopped container is busy meanwhile. */
 int host_file_write(struct host *host, struct host_files files, const struct host_file_change *change,
                     struct host_file **out, struct error *err);

@@ -68,7 +68,7 @@ int file_call_read(const struct file_call *in, const char *path, bool attributes
     struct host_file_info info = {0};
     int fd = -1;
     if (check_path(path, err) != STATUS_OK ||
-        host_file_read(the_daemon->host, in->files, path, &file, &info, &fd, err) != STATUS_OK) {
+        host_file_read(the_daemon->host, in->files, path, attributes_only, &file, &info, &fd, err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = send_head(call, path, &info, err);

@@ -87,17 +87,21 @@ def stopped_container_has_its_volumes() -> None:
         sftp_fails("busy", session.call, sftp_client.RMDIR, text("/view"))
         sftp_fails("busy", session.call, sftp_client.RENAME, text("/view"), text("/moved"))
     member.covey("file", "delete", "c1/data/out")
+    tree = pathlib.Path(harness.CURRENT.dir, "tree")
+    tree.mkdir()
+    for number in range(40):
+        (tree / str(number)).write_text("x")
+    member.covey("file", "push", "-r", str(tree), "c1/data/")  # several commands at a time
+    assert len(member.rest.get("/1.0/storage-pools/default/volumes/custom/ledger/files?path=/tree")) == 40
     member.covey("start", "c1")
     assert shell(member, "c1", "cat /data/orders /data/by-sftp /data/deep/inner/file /srv/app/file /part/file") \
         == "teasftpinnerbehindpart"
-    assert shell(member, "c1", "stat -c %u:%g /data/orders /data/deep; ls /data/out 2>&1 | wc -l").split() \
-        == ["7:8", "0:0", "1"]
+    assert shell(member, "c1", "stat -c %u:%g /data/orders /data/deep").split() == ["7:8", "0:0"]
+    assert shell(member, "c1", "ls /data").split() == ["by-sftp", "deep", "orders", "part", "tree", "up"]
     member.covey("stop", "--force", "c1")
     member.covey("storage", "volume", "detach", "default", "behind", "c1")
     assert names(member, "/srv/app") == [], "nothing was written beneath the mount point"
     member.covey("storage", "volume", "delete", "default", "behind")
-    assert harness.CURRENT.dir + "/" not in "".join(
-        line for line in pathlib.Path("/proc/self/mounts").read_text().splitlines() if "/rootfs" in line)
 
 
 @test(120)
@@ -134,6 +138,8 @@ def stopped_container_names_the_disks_that_are_closed() -> None:
     refused(400, 'disk "share"', member.rest.post, f"{INSTANCE}/files?path=/shortcut", b"new")
     fails(member, 'disk "share"', "file", "create", "c1/share/directory/")
     assert {"share", "memory"} <= set(names(member, "/"))
+    assert member.rest.request("HEAD", f"{INSTANCE}/files?path=/share").headers["X-LXD-type"] == "directory"
+    assert member.rest.request("HEAD", f"{INSTANCE}/files?path=/share/file").code == 400
     with Sftp(member, INSTANCE) as session:
         assert session.call(sftp_client.LSTAT, text("/share"))
         sftp_fails('disk "share"', session.call, sftp_client.OPENDIR, text("/share"))

@@ -306,6 +306,13 @@ static int read_item(struct file_work *work, struct error *err)
 {
     struct stat st;
     int item = file__find(work->path, O_NOFOLLOW);
+    if (item < 0 && errno == CLOSED_DISK_ERRNO && json_is_true(json_object_get(work->in, "attributes_only"))) {
+        /* A file browser shows the mount point as a directory, and gets the refusal when the user enters it. */
+        item = file__find_attributes(work->path, O_NOFOLLOW | O_DIRECTORY);
+        if (item >= 0 && fstat(item, &st) == 0) {
+            return send_header(work, "directory", &st, 0, err);
+        }
+    }
     if (item < 0 || fstat(item, &st) < 0) {
         return error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
     }
