@@ -1,9 +1,8 @@
 /* Database reads and writes for all higher layers. A join cannot replace the database while one of them runs. */
 #include "rehearsal.h"
+#include "request_key.h"
 #include "review.h"
 #include "state.h"
-
-#include <stdio.h>
 
 int state_with_db(struct daemon *daemon, int (*fn)(struct db *db, void *ud, struct error *err), void *ud,
                   struct error *err)
@@ -75,18 +74,14 @@ int daemon_read(struct daemon *daemon, enum db_consistency consistency, db_read_
     return status;
 }
 
-void request_key(const struct rpc_call *call, const char *step, char out[REQUEST_KEY_BYTES])
-{
-    snprintf(out, REQUEST_KEY_BYTES, "%s/%s", rpc_request_id(call), step);
-}
-
 int daemon_write_call(struct rpc_call *call, const char *step, db_write_fn fn, void *ud, struct buf *result,
                       bool *replayed, struct error *err)
 {
-    char key[REQUEST_KEY_BYTES];
+    struct request_write write;
     struct review *review = NULL;
-    request_key(call, step, key);
-    const int status = write_reviewed(key, &(struct reviewed_write){&review, fn, ud}, result, replayed, NULL, err);
+    request_write_init(&write, call, step, fn, ud);
+    const int status = write_reviewed(write.key, &(struct reviewed_write){&review, request_write_run, &write}, result,
+                                      replayed, NULL, err);
     if (status != STATUS_OK) {
         review_discard(&review);
         return status;

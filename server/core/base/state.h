@@ -28,8 +28,6 @@ void state_set_identity(struct daemon *daemon, uint64_t id, bool clustered, cons
 /* The database, which is not exchanged until state_leave_db(); NULL with an error when there is none. */
 struct db *state_enter_db(struct error *err);
 void state_leave_db(void);
-enum { REQUEST_KEY_BYTES = 100 };
-void request_key(const struct rpc_call *call, const char *step, char out[REQUEST_KEY_BYTES]); /* of a call's write */
 /* Runs fn with the Raft node while the database cannot be exchanged; UNAVAILABLE when there is none. */
 int state_with_raft(struct daemon *daemon, int (*fn)(struct raft_node *raft, void *ud, struct error *err), void *ud, struct error *err);
 int state_with_db(struct daemon *daemon, int (*fn)(struct db *db, void *ud, struct error *err), void *ud, struct error *err);

@@ -1,12 +1,13 @@
 /* Birth and death of operations: the row with its reservations in one transaction, taking over as a new leader, forgetting after the keep time.
  *
- * A request creates at most one operation: the insert has the key "<request id>/op" and gives the uuid as its result, also when it is repeated at
+ * A request creates at most one operation: the insert has the request's key (request_key.h) and gives the uuid as its result, also when it is repeated at
  * another leader. The timer thread starts delayed runs, ends waiters whose time is over and forgets finished operations. */
 #include "operations_private.h"
 #include "server/core/base/change.h"
 #include "server/core/base/project.h"
 
 #include "server/core/base/rehearsal.h"
+#include "server/core/base/request_key.h"
 #include "server/core/events/events.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -18,8 +19,8 @@ struct create {
     const struct op_spec *spec;
     struct op *op;
     char *requestor;
-    const char *request_key; /* may be NULL */
-    bool has_keys;           /* the table has a column for it */
+    struct op_request_keys keys;
+    bool has_keys; /* the table has a column for them */
     bool inserted; /* by a transaction that need not have been committed */
 };
 
@@ -34,15 +35,6 @@ static void tell_created(const struct create *in)
     arena_clear(&arena);
 }
 
-/* Tokens have none, because their answer is a secret and they live for long. */
-static const char *request_key_of(struct rpc_call *call, const struct op_spec *spec)
-{
-    if (spec->kind->class == OP_TOKEN || str_empty(rpc_request_id(call))) {
-        return NULL;
-    }
-    return arena_printf(rpc_arena(call), "%s/%.16s", rpc_request_id(call), rpc_caller(call)->username);
-}
-
 #define INSERT_OPERATION(column, value) \
     "INSERT INTO operations (uuid, node_id, project_id, type, class, status, created_at, updated_at, resources, metadata, may_cancel, requestor, request" column ")" \
     " VALUES (?1, ?2, (SELECT id FROM projects WHERE name = ?3), ?4, ?5, ?6, ?7, ?7, ?8, ?9, ?10, ?11, ?12" value ")"
@@ -55,7 +47,7 @@ static int insert_values(struct sql *sql, const struct create *in, const char *p
     return sql_exec(sql, err, in->has_keys ? INSERT_OPERATION(", request_key", ", ?13") : INSERT_OPERATION("", ""), in->has_keys ? "sisiiiissisbs" : "sisiiiissisb",
         op->uuid, (int64_t)op->member, project, (int64_t)op->kind->type, (int64_t)op->kind->class, (int64_t)OP_RUNNING, op->created_ns,
         spec->resources_json != NULL ? spec->resources_json : "", spec->metadata_json != NULL ? spec->metadata_json : "", (int64_t)op->kind->may_cancel, in->requestor,
-        op->request != NULL ? op->request : (const uint8_t *)"", op->request_len, in->request_key);
+        op->request != NULL ? op->request : (const uint8_t *)"", op->request_len, in->keys.stored);
 }
 
 static int insert_prepared(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -89,7 +81,7 @@ static int insert_prepared(struct sql *sql, void *ud, struct buf *result, struct
 static int insert_row(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct create *in = ud;
-    const int status = op__find_by_request(sql, in->request_key, result, &in->has_keys, err);
+    const int status = op__find_by_request(sql, &in->keys, result, &in->has_keys, err);
     if (status != STATUS_OK || result->len > 0) {
         return status;
     }
@@ -172,8 +164,7 @@ static int replay(struct rpc_call *call, const char *uuid, Covey__V1__Operation 
         op__wait_locked(&ops.changed, until, &timeout);
     }
     if (op != NULL) {
-        *out = op__render_locked(op, rpc_arena(call));
-        op__render_result(*out, rpc_arena(call));
+        status = op__replay_locked(op, call, out, err);
     } else if (status == STATUS_OK) {
         status = op__not_found(err);
     }
@@ -276,9 +267,9 @@ int op_create(struct rpc_call *call, const struct op_spec *spec, Covey__V1__Oper
         return err->code;
     }
     struct op *op = make(call, spec);
-    struct create create = {.spec = spec, .op = op, .requestor = op__requestor_text(op), .request_key = request_key_of(call, spec)};
+    struct create create = {.spec = spec, .op = op, .requestor = op__requestor_text(op), .keys = op__request_keys(call, spec->kind)};
     struct buf uuid = {0};
-    int status = daemon_write_call(call, "op", insert_row, &create, &uuid, NULL, err);
+    int status = daemon_write_call(call, OPERATION_STEP, insert_row, &create, &uuid, NULL, err);
     free(create.requestor);
     if (status == STATUS_OK) {
         status = begin(call, spec, op, uuid.data != NULL ? uuid.data : "", out, err);
@@ -311,7 +302,7 @@ static int started(struct rpc_call *call, void *work, const struct db_written *w
 
 int op_start(struct rpc_call *call, const struct op_spec *spec, op_answer_fn answer, struct error *err)
 {
-    static const struct change_kind creation = {.step = "op", .write = insert_row, .then = started, .then_blocks = true, .refused = not_started};
+    static const struct change_kind creation = {.step = OPERATION_STEP, .write = insert_row, .then = started, .then_blocks = true, .refused = not_started};
     struct arena *arena = rpc_arena(call);
     if (check_room(call, spec, err) != STATUS_OK) {
         return err->code;
@@ -319,13 +310,13 @@ int op_start(struct rpc_call *call, const struct op_spec *spec, op_answer_fn ans
     struct op *op = make(call, spec);
     char *requestor = op__requestor_text(op);
     const struct start in = {
-        .create = {.spec = arena_memdup(arena, spec, sizeof *spec), .op = op, .requestor = arena_strdup(arena, requestor), .request_key = request_key_of(call, spec)},
+        .create = {.spec = arena_memdup(arena, spec, sizeof *spec), .op = op, .requestor = arena_strdup(arena, requestor), .keys = op__request_keys(call, spec->kind)},
         .op = op, .answer = answer};
     free(requestor);
     return change_start(call, &creation, &in, sizeof in, err);
 }
 
-/* Runs only when the database does not remember the request, whose key is `ud`. */
+/* Runs only when the database does not remember the request, whose keys are `ud`. */
 static int not_seen(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     bool has_keys = false;
@@ -337,7 +328,8 @@ int op_create_checked(struct rpc_call *call, const struct op_spec *spec, int che
 {
     if (checks != STATUS_OK) {
         struct error lookup = ERROR_INIT;
-        const int status = daemon_write_call(call, "op", not_seen, (void *)(uintptr_t)request_key_of(call, spec), NULL, NULL, &lookup);
+        struct op_request_keys keys = op__request_keys(call, spec->kind);
+        const int status = daemon_write_call(call, OPERATION_STEP, not_seen, &keys, NULL, NULL, &lookup);
         if (status == STATUS_NOT_FOUND || (status != STATUS_OK && err->not_leader)) {
             return checks;
         }
@@ -354,21 +346,22 @@ int op_create_local(struct rpc_call *call, const struct op_spec *spec, Covey__V1
     *out = NULL;
     struct op *op = make(call, spec), *first = NULL;
     op->local = true;
-    snprintf(op->request_id, sizeof op->request_id, "%s", rpc_request_id(call));
+    request_scoped_id(call, op->request_id);
+    int status = STATUS_OK;
     pthread_mutex_lock(&ops.lock);
     for (struct op *other = ops.table; other != NULL && first == NULL; other = other->hh.next) {
         first = other->local && strcmp(other->request_id, op->request_id) == 0 ? other : NULL;
     }
     bool full = first == NULL && HASH_COUNT(ops.table) >= OPERATION_LIVE_MAX;
     if (first != NULL) {
-        *out = op__render_locked(first, rpc_arena(call));
+        status = op__replay_locked(first, call, out, err);
     } else if (!full) {
         op__list_locked(op);
     }
     pthread_mutex_unlock(&ops.lock);
     if (first != NULL || full) {
         op__unref(op);
-        return full ? error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED, "more than %d operations", OPERATION_LIVE_MAX) : STATUS_OK;
+        return full ? error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED, "more than %d operations", OPERATION_LIVE_MAX) : status;
     }
     if (spec->prepare != NULL) {
         log_warn("operation.local", "operation=%s error=\"a local operation has no transaction\"", op->uuid);

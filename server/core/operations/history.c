@@ -160,16 +160,18 @@ void op__history_load_error(struct sql *sql, struct op *op)
     }
 }
 
-int op__find_by_request(struct sql *sql, const char *request_key, struct buf *uuid, bool *has_keys, struct error *err)
+int op__history_find_request(struct sql *sql, const struct op_request_keys *keys, struct buf *uuid, bool *has_keys,
+                             struct error *err)
 {
     const int status = db_schema_has(sql, SCHEMA_STEP, has_keys, err);
-    if (status != STATUS_OK || !*has_keys || request_key == NULL) {
+    if (status != STATUS_OK || !*has_keys || keys->stored == NULL) {
         return status;
     }
-    struct sql_stmt *row = sql_query(sql,
-                                     "SELECT uuid FROM operations WHERE request_key = ?1 UNION ALL"
-                                     " SELECT uuid FROM operations_history WHERE request_key = ?1 AND ended_at >= ?2",
-                                     "si", request_key, time_unix_ns() - (int64_t)DB_REQUEST_KEEP_S * 1000000000);
+    struct sql_stmt *row =
+        sql_query(sql,
+                  "SELECT uuid FROM operations WHERE request_key IN (?1, ?2) UNION ALL"
+                  " SELECT uuid FROM operations_history WHERE request_key IN (?1, ?2) AND ended_at >= ?3",
+                  "ssi", keys->scoped, keys->earlier, time_unix_ns() - (int64_t)DB_REQUEST_KEEP_S * 1000000000);
     if (sql_next(row)) {
         buf_puts(uuid, sql_text(row, 0));
     }

@@ -49,7 +49,7 @@ struct op {
     char *project;
     uint64_t member;
     bool local;
-    char request_id[64]; /* of local operations */
+    char request_id[64]; /* of local operations; see request_scoped_id() */
     struct caller requestor; /* with the credential of a client, but without class and projects */
     uint8_t *request;
     size_t request_len;
@@ -188,12 +188,27 @@ int op__history_add(struct sql *sql, const Covey__V1__Operation *operation, bool
 int op__history_find(struct rpc_call *call, const char *uuid, Covey__V1__Operation **out, struct error *err);
 /* Within a transaction: restores `error` of a failed operation that was loaded from its row. */
 void op__history_load_error(struct sql *sql, struct op *op);
+/* The part of op__find_by_request() that searches the column `request_key`. */
+struct op_request_keys;
+int op__history_find_request(struct sql *sql, const struct op_request_keys *keys, struct buf *uuid, bool *has_keys, struct error *err);
+int op__not_found(struct error *err);
+bool op__project_visible(const struct caller *caller, const char *project); /* "" is the project of none */
+
+/* retries.c */
+struct op_request_keys { /* the texts live as long as the call */
+    const char *request_id, *username;
+    const char *scoped, *earlier; /* the column `request_key`, as this version and as 0.4 writes it */
+    /* The one of them that every possible leader looks for. NULL for tokens, because their answer is a secret and they
+     * live for long. */
+    const char *stored;
+};
+struct op_request_keys op__request_keys(struct rpc_call *call, const struct op_kind *kind);
 /* Within a write: appends the uuid of the operation that this request has created, if it runs or has ended recently. The
  * database's own memory of request IDs counts from the request, and so expires during a long operation. *has_keys
  * stays false while a member lacks the column `request_key`. */
-int op__find_by_request(struct sql *sql, const char *request_key, struct buf *uuid, bool *has_keys, struct error *err);
-int op__not_found(struct error *err);
-bool op__project_visible(const struct caller *caller, const char *project); /* "" is the project of none */
+int op__find_by_request(struct sql *sql, const struct op_request_keys *keys, struct buf *uuid, bool *has_keys, struct error *err);
+/* The response to a retry, with the access check and the redaction of a read. */
+int op__replay_locked(const struct op *op, struct rpc_call *call, Covey__V1__Operation **out, struct error *err);
 
 /* outcome.c */
 #define OP_END_STEP "end" /* of op_write(): records the end */

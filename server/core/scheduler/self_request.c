@@ -29,10 +29,11 @@ static int wait_for_operation(struct rpc_channel *self, const Covey__V1__Operati
 
 int self_request_send(const struct self_request *request, struct arena *arena, struct error *err)
 {
-    static const char *const scheduler[] = {"covey-caller-protocol", "unix", "covey-caller-address", SCHEDULER_ADDRESS,
-                                            NULL};
+    static const char *const scheduler[] = {
+        OWN_REQUEST_KEY, "1", "covey-caller-protocol", "unix", "covey-caller-address", SCHEDULER_ADDRESS, NULL};
+    static const char *const own[] = {OWN_REQUEST_KEY, "1", NULL};
     const struct rpc_options options = {.request_id = request->key != NULL ? request_id(request->key, arena) : NULL,
-                                        .metadata = request->scheduled ? scheduler : NULL};
+                                        .metadata = request->scheduled ? scheduler : own};
     ProtobufCMessage *answer = NULL;
     struct rpc_channel *self =
         member_channel(the_daemon, request->via != 0 ? request->via : daemon_id(the_daemon), err);

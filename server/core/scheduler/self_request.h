@@ -3,14 +3,14 @@
 #define COVEY_SERVER_SCHEDULER_SELF_REQUEST_H
 
 #include "proto/rpc/rpc.h"
-
-#define SCHEDULER_ADDRESS "@scheduler" /* the requestor's address in scheduled operations */
+#include "server/core/base/request_key.h"
 
 struct self_request {
     const char *service, *method;
     const ProtobufCMessage *request;
     /* The request ID is derived from this text, such as "backup ID MINUTE". Requests with the same key take effect
-     * once, even if different leaders send them. NULL: a new request ID. */
+     * once, even if different leaders send them. A client that sends the same ID has no effect on them.
+     * NULL: a new request ID. */
     const char *key;
     bool scheduled;  /* the failure of its operation is a condition; see results.h */
     int64_t wait_ms; /* for the end of the operation that the method returns; 0: do not wait */

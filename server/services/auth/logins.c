@@ -293,9 +293,10 @@ static int redeem_login(struct rpc_call *call, const Covey__V1__RedeemLoginReque
     if (!is_handover && !login_secret_digest(request->secret, in.link_digest)) {
         return refuse_link(err);
     }
-    /* A retry after a leader change has the same request ID, and so derives the same cookie. */
+    /* A retry after a leader change has the same request ID and caller, and so derives the same cookie. */
     char cookie[2 * LOGIN_SECRET_BYTES + 1];
-    const char *seed = arena_printf(rpc_arena(call), "%s:%s", request->secret, rpc_request_id(call));
+    const char *seed =
+        arena_printf(rpc_arena(call), "%s:%s%s", request->secret, rpc_request_id(call), in.caller->username);
     sha256_hex(seed, strlen(seed), cookie);
     covey_assert(login_secret_digest(cookie, in.digest));
     const int status =
