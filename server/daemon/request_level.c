@@ -1,6 +1,7 @@
 /* See request_level.h. */
 #include "request_level.h"
 
+#include "covey/v1/network_acl.pb-c.h"
 #include "proto/rpc/call_request.h"
 #include "server/core/base/daemon.h"
 #include "server/model/mask_paths.h"
@@ -76,6 +77,19 @@ static const ProtobufCFieldDescriptor *find_newer_field(const ProtobufCMessage *
     return NULL;
 }
 
+/* Before 0.5, a mask of whole fields did not limit the update of an ACL, so the rules outside the mask were lost. */
+static bool limits_acl_by_fields(const ProtobufCMessage *request)
+{
+    if (request->descriptor != &covey__v1__update_network_acl_request__descriptor) {
+        return false;
+    }
+    const Covey__V1__UpdateNetworkAclRequest *update = (const Covey__V1__UpdateNetworkAclRequest *)request;
+    const Google__Protobuf__FieldMask *mask = update->update_mask;
+    const bool names_all = mask_has(mask, "description") && mask_has(mask, "ingress") && mask_has(mask, "egress") &&
+                           (update->n_config == 0 || mask_has(mask, "config"));
+    return !names_all && !mask_has_keys(mask);
+}
+
 /* Earlier versions take a gRPC client's mask that names a key of a map for the whole map, or for nothing. */
 static const char *find_unsupported(const struct rpc_call *call, const ProtobufCMessage *request, int64_t level)
 {
@@ -83,6 +97,9 @@ static const char *find_unsupported(const struct rpc_call *call, const ProtobufC
         protobuf_c_message_descriptor_get_field_by_name(request->descriptor, "update_mask");
     if (mask != NULL && level < COVEY_API_0_4 && rpc_call_is_grpc(call) && is_set(request, mask) &&
         mask_has_keys(*(const Google__Protobuf__FieldMask *const *)((const char *)request + mask->offset))) {
+        return mask->name;
+    }
+    if (mask != NULL && level < COVEY_API_0_5 && rpc_call_is_grpc(call) && limits_acl_by_fields(request)) {
         return mask->name;
     }
     const ProtobufCFieldDescriptor *field = find_newer_field(request, level);

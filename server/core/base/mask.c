@@ -4,7 +4,6 @@
 #include "covey/v1/certificate.pb-c.h"
 #include "covey/v1/image.pb-c.h"
 #include "covey/v1/instance.pb-c.h"
-#include "covey/v1/network_acl.pb-c.h"
 #include "google/protobuf/struct.pb-c.h"
 #include "proto/core/hint.h"
 #include "proto/rpc/registry.h"
@@ -293,10 +292,6 @@ int mask_apply(ProtobufCMessage *request, struct arena *arena, struct error *err
         }
     }
     const bool has_keys = mask_has_keys(mask);
-    /* Releases documented that a mask of whole fields does not limit the update of an ACL. */
-    if (!has_keys && request->descriptor == &covey__v1__update_network_acl_request__descriptor) {
-        return STATUS_OK;
-    }
     for (unsigned i = 0; i < subject->descriptor->n_fields; i++) {
         const struct field_info *info = &message->fields[i];
         if (has_keys && apply_keys(mask, subject, info, arena, err) != STATUS_OK) {

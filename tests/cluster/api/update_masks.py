@@ -57,7 +57,7 @@ def check_object(api, noun, identity, field):
     update(keys, [f"{field}.`{key}`" for key in keys])
     values = update({"user.a": "new", "user.d": "stale", "user.e": "stale"}, [field + ".user.a", field + ".user.b.c"])
     assert user_keys(values) == {"user.a": "new", "user.d": "3"} and others <= set(values.keys()), (noun, values)
-    if noun not in ("Server", "NetworkAcl"):
+    if noun != "Server":
         other, value = ("public", True) if noun == "Image" else ("description", "text")
         values = update({"user.a": "stale"}, [other], **{other: value})
         assert values["user.a"] == "new" and getattr(api.call(f"Get{noun}", identity), other) == value, (noun, values)
@@ -129,6 +129,36 @@ def check_concurrent_writers(api, noun, identity):
     assert dict(api.call(f"Get{noun}", identity).config) == before | dict.fromkeys(keys, "mine"), noun
 
 
+def check_acl(api, rest):
+    """A mask limits the update, but REST's PATCH replaces the description and all rules, as in LXD."""
+    def acl():
+        found = api.call("GetNetworkAcl", {"name": "rules"})
+        return found.description, len(found.ingress), len(found.egress), found.config.get("user.z")
+
+    rule = {"action": "drop", "state": "enabled"}
+    everything = {"name": "rules", "description": "new", "egress": [rule], "config": {"user.z": "1"}}
+    for mask, expected in ((["egress"], ("text", 1, 1, None)), (["description"], ("new", 1, 1, None)),
+                           ([], ("new", 1, 1, "1")), (["ingress"], ("new", 0, 1, "1"))):
+        api.call("UpdateNetworkAcl", everything, mask)
+        assert acl() == expected, (mask, acl())
+    rest.patch("/1.0/network-acls/rules", {"ingress": [rule]})
+    assert acl() == ("", 1, 0, "1")
+
+
+def check_lists(api):
+    """The other objects with lists of rules."""
+    for noun, identity, field, item in (
+            ("NetworkForward", {"network": "br0", "listen_address": "192.0.2.1"}, "ports",
+             {"protocol": "tcp", "listen_port": "80", "target_address": "10.66.0.9"}),
+            ("NetworkZoneRecord", {"zone": "example.net", "name": "www"}, "entries",
+             {"type": "A", "value": "192.0.2.9"})):
+        api.call(f"Update{noun}", identity | {field: [item]}, [field])
+        assert api.call(f"Get{noun}", identity).description == "text", noun
+        for mask in (["description"], ["config"]):
+            api.call(f"Update{noun}", identity, mask)
+            assert len(getattr(api.call(f"Get{noun}", identity), field)) == 1, (noun, mask)
+
+
 def check_released_rules(api, rest):
     def profile():
         found = rest.get("/1.0/profiles/web")
@@ -140,10 +170,6 @@ def check_released_rules(api, rest):
     assert profile() == ("rest", "merged", {"a", "c"})
     api.call("UpdateProfile", {"name": "web"})
     assert profile() == ("", None, set())
-    assert len(api.call("GetNetworkAcl", {"name": "rules"}).ingress) == 1
-    api.call("UpdateNetworkAcl", {"name": "rules", "config": {"user.z": "1"}}, ["description"])
-    acl = api.call("GetNetworkAcl", {"name": "rules"})
-    assert not acl.ingress and (acl.config["user.z"], acl.config["user.a"]) == ("1", "last"), acl
     refused(412, "ETag doesn't match", rest.patch, "/1.0/storage-pools/default", {}, headers={"If-Match": "stale"})
 
 
@@ -165,6 +191,8 @@ def update_masks():
     for noun, identity, _ in OBJECTS:
         if noun in ("Instance", "Profile", "Network", "StorageVolume"):
             check_concurrent_writers(api, noun, identity)
+    check_acl(api, follower.rest)
+    check_lists(api)
     check_released_rules(api, follower.rest)
     check_restores(api, follower.rest)
 

@@ -68,7 +68,7 @@ static void every_request(void **state)
             const char *all = "{\"a.b\":\"1\",\"c\":\"2\"}";
             assert_config(method->input, "", all);
             assert_config(method->input, "config", all);
-            assert_config(method->input, "if_match", str_eq(method->name, "UpdateNetworkAcl") ? all : "{}");
+            assert_config(method->input, "if_match", "{}");
             assert_config(method->input, "config.a.b", "{\"a.b\":\"1\"}");
             assert_config(method->input, "config.`a.b` config.d config.d", "{\"a.b\":\"1\",\"d\":\"\"}");
             assert_config(method->input, "config.d config", "{\"a.b\":\"1\",\"c\":\"2\",\"d\":\"\"}");

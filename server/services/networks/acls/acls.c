@@ -3,6 +3,7 @@
 #include "covey/v1/network_acl.rpc.h"
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
+#include "proto/rpc/call_request.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/list_window.h"
@@ -22,7 +23,7 @@ struct acl_work {
     struct arena *arena;
     const struct caller *caller;
     const char *project, *name, *new_name, *if_match;
-    const Google__Protobuf__FieldMask *mask; /* NULL unless it limits the update, which only a mask with keys does */
+    const Google__Protobuf__FieldMask *mask; /* NULL for REST, whose PATCH replaces the description and all rules */
     bool patch, all_projects;
     Acl *acl;                   /* the content to write */
     struct list_window *window; /* of a list; may be NULL */
@@ -330,7 +331,7 @@ static int update_acl(struct rpc_call *call, const Covey__V1__UpdateNetworkAclRe
                             .project = project_or_default(request->project),
                             .name = request->name,
                             .if_match = request->if_match,
-                            .mask = mask_has_keys(request->update_mask) ? request->update_mask : NULL,
+                            .mask = rpc_call_is_grpc(call) ? request->update_mask : NULL,
                             .patch = request->update_mask != NULL};
     work.acl = arena_alloc(work.arena, sizeof *work.acl);
     covey__v1__network_acl__init(work.acl);
