@@ -5,6 +5,7 @@
 #include "covey/v1/cluster_group.rpc.h"
 #include "group_config.h"
 #include "proto/core/url.h"
+#include "proto/rpc/roles.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
@@ -25,6 +26,7 @@ static int need_cluster(struct error *err)
 struct read {
     struct arena *arena;
     const char *only; /* NULL = all */
+    bool hides_user_keys; /* they are the administrators' notes */
     Covey__V1__ClusterGroup **groups;
     size_t count;
 };
@@ -44,11 +46,17 @@ static int read_group_members(struct sql *sql, struct arena *arena, int64_t id, 
     return sql_done(s, err);
 }
 
-static int read_group_config(struct sql *sql, struct arena *arena, Covey__V1__ClusterGroup *group, struct error *err)
+static int read_group_config(struct sql *sql, const struct read *read, Covey__V1__ClusterGroup *group, struct error *err)
 {
     struct settings config;
-    int status = group_config_load(sql, group->name, &config, arena, err);
-    group->config = settings_to_map(&config, &covey__v1__cluster_group__config_entry__descriptor, &group->n_config, arena);
+    struct settings shown = {0};
+    int status = group_config_load(sql, group->name, &config, read->arena, err);
+    for (size_t i = 0; status == STATUS_OK && i < config.count; i++) {
+        if (!read->hides_user_keys || !str_prefix(config.items[i].key, "user.")) {
+            settings_set(&shown, config.items[i].key, config.items[i].value, read->arena);
+        }
+    }
+    group->config = settings_to_map(&shown, &covey__v1__cluster_group__config_entry__descriptor, &group->n_config, read->arena);
     return status;
 }
 
@@ -66,7 +74,7 @@ static int read_groups(struct sql *sql, void *ud, struct error *err)
         group->description = arena_strdup(read->arena, sql_text(s, 2));
         status = read_group_members(sql, read->arena, sql_int(s, 0), group, err);
         if (status == STATUS_OK) {
-            status = read_group_config(sql, read->arena, group, err);
+            status = read_group_config(sql, read, group, err);
         }
         /* Without a configuration, the ETag is the one that a leader of an earlier version computes. */
         group->etag = etag_make(read->arena, &group->base, group->n_config > 0 ? "description,members,config" : "description,members");
@@ -79,7 +87,7 @@ static int read_groups(struct sql *sql, void *ud, struct error *err)
 static int list_groups(struct rpc_call *call, const Covey__V1__ListClusterGroupsRequest *request,
                        Covey__V1__ListClusterGroupsResponse **response, struct error *err, void *ud)
 {
-    struct read read = {.arena = rpc_arena(call)};
+    struct read read = {.arena = rpc_arena(call), .hides_user_keys = !rpc_views_server(rpc_caller(call))};
     int status = need_cluster(err);
     status = status == STATUS_OK ? daemon_read(the_daemon, DB_LINEARIZABLE, read_groups, &read, NULL, err) : status;
     if (status != STATUS_OK) {
@@ -107,7 +115,7 @@ static int not_found(struct error *err)
 static int get_group(struct rpc_call *call, const Covey__V1__GetClusterGroupRequest *request,
                      Covey__V1__ClusterGroup **response, struct error *err, void *ud)
 {
-    struct read read = {.arena = rpc_arena(call), .only = request->name};
+    struct read read = {.arena = rpc_arena(call), .only = request->name, .hides_user_keys = !rpc_views_server(rpc_caller(call))};
     int status = need_cluster(err);
     status = status == STATUS_OK ? daemon_read(the_daemon, DB_LINEARIZABLE, read_groups, &read, NULL, err) : status;
     if (status == STATUS_OK && read.count == 0) {

@@ -1,8 +1,10 @@
 /* covey.v1.Overview: combines what the members know about themselves with what the leader knows, if there is one. */
 #include "overview.h"
 
+#include "covey/v1/storage.pb-c.h"
 #include "proto/rpc/roles.h"
 #include "server/cluster/noun.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/core/base/keys.h"
 #include "server/ha/health/problems.h"
 #include "server/ha/incidents/scene.h"
@@ -216,6 +218,42 @@ static void restrict_status(Covey__V1__ClusterStatus *status, const struct calle
     }
 }
 
+static bool lists_pool(const Covey__V1__ListStoragePoolsResponse *list, const char *name)
+{
+    for (size_t i = 0; i < list->n_pools; i++) {
+        if (str_eq(list->pools[i]->name, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Keeps the pools that the caller's list of pools has. */
+static int restrict_pools(struct rpc_call *call, Covey__V1__ClusterStatus *status, struct error *err)
+{
+    Covey__V1__ListStoragePoolsRequest request = COVEY__V1__LIST_STORAGE_POOLS_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    request.recursion = 1;
+    if (ask_cluster(call, "covey.v1.StoragePools", "ListStoragePools", &request.base, &answer, rpc_arena(call), err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    const Covey__V1__ListStoragePoolsResponse *list = (const Covey__V1__ListStoragePoolsResponse *)answer;
+    const size_t checked = status->n_pools, unchecked = status->n_unchecked_pools;
+    status->n_pools = status->n_unchecked_pools = 0;
+    for (size_t i = 0; i < checked; i++) {
+        if (lists_pool(list, status->pools[i]->name)) {
+            status->pools[status->n_pools++] = status->pools[i];
+        }
+    }
+    for (size_t i = 0; i < unchecked; i++) {
+        if (lists_pool(list, status->unchecked_pools[i]->name)) {
+            status->unchecked_pools[status->n_unchecked_pools++] = status->unchecked_pools[i];
+        }
+    }
+    return STATUS_OK;
+}
+
 /* The members that have not answered, although they count as online. */
 static struct name_list list_late(const struct glances *glances)
 {
@@ -288,6 +326,9 @@ static int get_cluster_status(struct rpc_call *call, const Covey__V1__GetCluster
         status->leader = status->clustered ? (char *)glances.leader->name : status->answered_by;
     }
     complete_members(status, &glances, survey != NULL);
+    if (survey != NULL && restricted && restrict_pools(call, status, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (survey != NULL) {
         count_instances(status, survey, caller, arena);
         status->incomplete = (char *)describe_gaps(status, &glances);

@@ -1,4 +1,5 @@
 /* covey.v1.StoragePools: reading, changing keys, usage of the disk; create.c makes and removes. All handlers run on the leader, on worker threads. */
+#include "hidden.h"
 #include "newer_keys.h"
 #include "pools.h"
 
@@ -21,6 +22,7 @@ struct lookup {
     struct arena *arena;
     struct list_window *window; /* of a list; may be NULL */
     const struct caller *caller;
+    const char *project; /* see pool_is_hidden() */
     const char *name; /* NULL = all */
     uint64_t target;  /* 0 = the cluster's view of it */
     bool full;
@@ -92,7 +94,15 @@ static int read_pools(struct sql *sql, void *ud, struct error *err)
     in->count = 0;
     struct sql_stmt *s = sql_query(sql, "SELECT id, name, driver, description, state FROM storage_pools WHERE (?1 IS NULL OR name = ?1) AND name >= ?2 ORDER BY name",
                                    "ss", in->name, list_window_from(in->window, LIST_START));
-    while (status == STATUS_OK && sql_next(s) && list_window_take(in->window, LIST_KEY(sql_text(s, 1)))) {
+    while (status == STATUS_OK && sql_next(s)) {
+        bool hidden = false;
+        status = pool_is_hidden(sql, in->caller, in->project, sql_text(s, 1), &hidden, err);
+        if (status != STATUS_OK || hidden) {
+            continue;
+        }
+        if (!list_window_take(in->window, LIST_KEY(sql_text(s, 1)))) {
+            break;
+        }
         Covey__V1__StoragePool *pool = arena_alloc(in->arena, sizeof *pool);
         covey__v1__storage_pool__init(pool);
         pool->name = arena_strdup(in->arena, sql_text(s, 1));
@@ -109,7 +119,7 @@ static int read_pools(struct sql *sql, void *ud, struct error *err)
 
 static int list_pools(struct rpc_call *call, const Covey__V1__ListStoragePoolsRequest *request, Covey__V1__ListStoragePoolsResponse **response, struct error *err, void *ud)
 {
-    struct lookup in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .full = request->recursion != 0, .window = list_window_of(call)};
+    struct lookup in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .project = request->project, .full = request->recursion != 0, .window = list_window_of(call)};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_pools, &in, NULL, err);
     if (status != STATUS_OK) {
         return status;
@@ -130,7 +140,7 @@ static int list_pools(struct rpc_call *call, const Covey__V1__ListStoragePoolsRe
 
 static int get_pool(struct rpc_call *call, const Covey__V1__GetStoragePoolRequest *request, Covey__V1__StoragePool **response, struct error *err, void *ud)
 {
-    struct lookup in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .name = request->name, .full = true};
+    struct lookup in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .project = request->project, .name = request->name, .full = true};
     if (target_resolve(the_daemon, request->target, &in.target, err) != STATUS_OK) {
         return err->code;
     }
@@ -401,6 +411,8 @@ int pool_update(struct rpc_call *call, const Covey__V1__UpdateStoragePoolRequest
 
 struct usage {
     struct arena *arena;
+    const struct caller *caller;
+    const char *project;
     const char *name;
     uint64_t member;
     struct phased_row row;
@@ -411,6 +423,13 @@ static int read_usage(struct sql *sql, void *ud, struct error *err)
 {
     struct usage *in = ud;
     int64_t state = PHASED_PENDING;
+    bool hidden = false;
+    if (pool_is_hidden(sql, in->caller, in->project, in->name, &hidden, err) != STATUS_OK) {
+        return err->code;
+    }
+    if (hidden) {
+        return error_because(err, CAUSE_NO_POOL, STATUS_NOT_FOUND, "Storage pool not found");
+    }
     int status = phased_load(sql, &pool_kind, in->name, &in->row, in->arena, err);
     if (status == STATUS_OK) {
         status = sql_get_int(sql, &state, err, "SELECT state FROM storage_pools_nodes WHERE storage_pool_id = ?1 AND node_id = ?2", "ii", in->row.id, in->member);
@@ -423,7 +442,7 @@ static int read_usage(struct sql *sql, void *ud, struct error *err)
 
 static int get_resources(struct rpc_call *call, const Covey__V1__GetStoragePoolResourcesRequest *request, Covey__V1__StoragePoolResources **response, struct error *err, void *ud)
 {
-    struct usage in = {.arena = rpc_arena(call), .name = request->name};
+    struct usage in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .project = request->project, .name = request->name};
     if (target_resolve(the_daemon, request->target, &in.member, err) != STATUS_OK) {
         return err->code;
     }
