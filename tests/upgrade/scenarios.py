@@ -8,21 +8,26 @@ import shutil
 import signal
 import socket
 import subprocess
+import uuid
 from unittest import mock
 
 import machines
 from applied import MIB, Applied, in_effect, wait_until_applied
 from browser import run_script
+from clock import Clock
 from crashes import allow_crashes, crash_during
 from frozen_guests import freeze_problems, take_snapshot
+from grants import holder
 from harness import Cluster, Member, Skip, execute, main, refused, test, wait_until
 from moving import create_pool
 from restic_program import use_restic
 from restic_targets import back_up, directory_config
+from typed_api import Api, fails
 
 EARLIER, CURRENT = os.environ["COVEY_EARLIER_PREFIX"], os.environ["COVEY_PREFIX"]
 BEFORE_0_2 = not os.path.exists(f"{EARLIER}/libexec/covey/covey-machine")
 BEFORE_0_3 = BEFORE_0_2 or subprocess.check_output([f"{EARLIER}/bin/covey", "--version"]).startswith(b"0.2.")
+BEFORE_0_5 = BEFORE_0_3 or subprocess.check_output([f"{EARLIER}/bin/covey", "--version"]).startswith((b"0.3.", b"0.4."))
 LEASES = {"cluster.offline_threshold": "10", "cluster.healing_threshold": "10"}
 SECONDS = 60
 
@@ -578,6 +583,98 @@ def web_ui_with_an_earlier_leader():
     cluster[2].upgrade()
     launch(cluster[1], "web")
     run_script(cluster, "earlier_leader.js")
+
+
+def hand_over_to(cluster, member):
+    """In a cluster of two, a leader that stops hands over to the other member."""
+    cluster.wait_online(SECONDS)
+    if cluster.leader() is not member:
+        cluster.leader().restart()
+        cluster.wait_online(SECONDS)
+    assert cluster.leader() is member
+
+
+def leaders_of_an_upgrade(cluster):
+    """Yields each leader: the earlier version, this one, the earlier one again, and this one after the upgrade."""
+    first, second = cluster
+    yield first
+    second.upgrade()
+    for leader in (second, first):
+        hand_over_to(cluster, leader)
+        yield leader
+    first.upgrade()
+    cluster.wait_online(SECONDS)
+    yield cluster.leader()
+
+
+@test(400)
+def upgrade_runs_no_schedule_twice():
+    """Each new leader checks the last ten minutes again, which leaders of the other version have covered."""
+    clock = Clock()
+    os.environ["COVEY_TEST_CLOCK_OFFSET_S"] = f"@{clock.path}"
+    cluster, names = Hosts(2), []
+    for number, leader in enumerate(leaders_of_an_upgrade(cluster)):
+        minute = 22 + 2 * number
+        clock.set(minute - 1)
+        schedule = {"snapshots.schedule": f"{minute} * * * *", "snapshots.schedule.stopped": "true"}
+        for member in cluster:
+            names.append(f"{member.name}-{minute}")
+            leader.rest.post(f"/1.0/instances?target={member.name}",
+                             {"name": names[-1], "source": {"type": "none"}, "config": schedule})
+        clock.set(minute)
+
+        def counts(rest=leader.rest):
+            return {name: len(rest.get(f"/1.0/instances/{name}/snapshots")) for name in names}
+        wait_until(lambda: all(counts().values()) and not leader.rest.get("/1.0/operations").get("running"),
+                   2 * SECONDS, "the scheduled snapshots")
+        assert set(counts().values()) == {1}, counts()
+
+
+@test(400)
+def retries_across_an_upgrade_happen_once():
+    """A write under each leader is repeated under all later ones. Only this version tells the callers apart."""
+    cluster, sent = Hosts(2), []
+    cluster[1].rest.post("/1.0/projects", {"name": "lab", "config": {"features.profiles": "false"}})
+    owner, other = (holder(cluster[1], name, None, (project,)).base
+                    for name, project in (("owner", "default"), ("other", "lab")))
+
+    def write(api, name, ids):
+        api.call("Profiles/CreateProfile", ids[0], name=name)
+        operation = api.call("Instances/CreateInstance", ids[1], name=name, source={"type": "none"})
+        assert api.wait(operation).status == "Success"
+        return operation.id
+
+    for number, leader in enumerate(leaders_of_an_upgrade(cluster)):
+        name, ids = f"n{number}", [str(uuid.uuid4()) for _ in range(2)]
+        sent.append((name, ids, write(Api(leader, owner), name, ids)))
+        for member in cluster:
+            for name, ids, operation in sent:
+                assert write(Api(member, owner), name, ids) == operation, (number, member.name, name)
+        if number == 1:
+            api = Api(leader, other)
+            for name, ids, operation in sent:
+                own = api.call("Instances/CreateInstance", ids[1], name=name, project="lab", source={"type": "none"})
+                assert own.id != operation and api.wait(own).status == "Success", own
+            fails("ALREADY_EXISTS", "", Api(leader).call, "Profiles/CreateProfile", ids[0], name=name)
+
+
+@test(120)
+def acl_mask_beside_an_earlier_leader():
+    """The earlier leader would delete the rules outside the mask, so an upgraded member refuses the request."""
+    if not BEFORE_0_5:
+        raise Skip("the earlier version applies the mask")
+    leader, upgraded = cluster = Hosts(2)
+    upgraded.upgrade()
+    hand_over_to(cluster, leader)
+    rule, api = {"action": "drop", "state": "enabled"}, Api(upgraded)
+    upgraded.rest.post("/1.0/network-acls", {"name": "web", "egress": [rule]})
+    update = {"name": "web", "ingress": [rule]}
+    fails("FAILED_PRECONDITION", "update_mask", api.call, "NetworkAcls/UpdateNetworkAcl", **update,
+          update_mask={"paths": ["ingress"]})
+    assert len(upgraded.rest.get("/1.0/network-acls/web")["egress"]) == 1
+    api.call("NetworkAcls/UpdateNetworkAcl", **update, update_mask={"paths": ["description", "ingress", "egress"]})
+    upgraded.rest.patch("/1.0/network-acls/web", {"description": "patched"})
+    assert upgraded.rest.get("/1.0/storage-pools?project=default") == ["/1.0/storage-pools/default"]
 
 
 main()
