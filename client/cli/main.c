@@ -45,7 +45,7 @@ static void print_warnings(void)
 {
     struct warning_texts warnings = client_warnings_take();
     for (size_t i = 0; i < warnings.count; i++)
-        fprintf(stderr, "Warning: %s\n", warnings.items[i]);
+        line_fprintf(stderr, "Warning: %s\n", warnings.items[i]);
     warning_texts_clear(&warnings);
 }
 

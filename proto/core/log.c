@@ -1,5 +1,6 @@
 /* Logging: one line, one write(2), so that lines of several threads and processes never mix. Thread: any, after log_init. */
 #include "log.h"
+#include "log_fields.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdatomic.h>
@@ -8,8 +9,6 @@
 #include <string.h>
 #include <strings.h>
 #include <unistd.h>
-
-enum { LOG_LINE_MAX = 4096 }; /* bytes; longer lines are cut and end in "…" */
 
 static const char *const level_names[] = {"DEBUG", "INFO", "WARN", "ERROR"};
 static char program_name[32] = "covey";
@@ -58,16 +57,9 @@ static void log_line(enum log_level level, const char *event, const char *fmt, v
     char line[LOG_LINE_MAX], when[40];
     time_rfc3339(time_unix_ns() / 1000 * 1000, when, sizeof(when));
     int head = snprintf(line, sizeof(line), "%s %s %s ", when, level_names[level], event);
-    size_t at = head > 0 && (size_t)head < sizeof(line) - 8 ? (size_t)head : 0;
-    int n = vsnprintf(line + at, sizeof(line) - at, fmt, args);
-    size_t len = at + (n > 0 ? (size_t)n : 0);
-    if (len > sizeof(line) - 2) {
-        len = sizeof(line) - 2;
-        memcpy(line + len - 3, "\xe2\x80\xa6", 3);
-    }
-    for (size_t i = 0; i < len; i++) /* texts from elsewhere must not forge lines */
-        if ((unsigned char)line[i] < 0x20 || line[i] == 0x7f)
-            line[i] = ' ';
+    size_t at = head > 0 && (size_t)head < sizeof(line) - 9 ? (size_t)head : 0;
+    errno = saved_errno;
+    size_t len = at + log_format_fields(line + at, sizeof(line) - at - 1, fmt, args);
     line[len++] = '\n';
     ssize_t ignored = write(atomic_load(&log_fd), line, len); /* there is nowhere to report it to */
     (void)ignored;

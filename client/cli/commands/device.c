@@ -148,7 +148,7 @@ static int print_names(struct cli *cli, const json_t *record, struct error *err)
 {
     const char *name;
     json_t *device;
-    json_object_foreach(json_object_get(record, "devices"), name, device) printf("%s\n", name);
+    json_object_foreach(json_object_get(record, "devices"), name, device) line_printf("%s\n", name);
     return STATUS_OK;
 }
 

@@ -11,6 +11,7 @@
 #include "client/cli/core/filter.h"
 #include "noun.h"
 #include "covey/v1/image.pb-c.h"
+#include "client/cli/core/terminal.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -77,16 +78,16 @@ int run_image_info(struct cli *cli, struct error *err)
     char at[4][CLI_SHORT_TIME_SIZE];
     for (size_t i = 0; i < 4; i++)
         cli_minute_time(json_text(image, times[i]), at[i]);
-    printf("Fingerprint: %s\nSize: %.2fMB\nArchitecture: %s\nType: %s\nPublic: %s\nTimestamps:\n", json_text(image, "fingerprint"),
-           json_number_value(json_object_get(image, "size")) / IMAGE_MB, json_text(image, "architecture"), json_text(image, "type"),
-           json_is_true(json_object_get(image, "public")) ? "yes" : "no");
+    line_printf("Fingerprint: %s\nSize: %.2fMB\nArchitecture: %s\nType: %s\nPublic: %s\nTimestamps:\n", json_text(image, "fingerprint"),
+                json_number_value(json_object_get(image, "size")) / IMAGE_MB, json_text(image, "architecture"), json_text(image, "type"),
+                json_is_true(json_object_get(image, "public")) ? "yes" : "no");
     printf("    Created: %s\n    Uploaded: %s\n    Expires: %s\n    Last used: %s\nProperties:\n", at[0], at[1], *at[2] ? at[2] : "never", *at[3] ? at[3] : "never");
-    json_object_foreach(json_object_get(image, "properties"), key, value) printf("    %s: %s\n", key, json_string_value(value));
+    json_object_foreach(json_object_get(image, "properties"), key, value) line_printf("    %s: %s\n", key, json_string_value(value));
     printf("Aliases:\n");
-    json_array_foreach(json_object_get(image, "aliases"), index, value) printf("    - %s\n", json_text(value, "name"));
+    json_array_foreach(json_object_get(image, "aliases"), index, value) line_printf("    - %s\n", json_text(value, "name"));
     printf("Cached: %s\nAuto update: %s\nProfiles:\n", json_is_true(json_object_get(image, "cached")) ? "yes" : "no",
            json_is_true(json_object_get(image, "auto_update")) ? "enabled" : "disabled");
-    json_array_foreach(json_object_get(image, "profiles"), index, value) printf("    - %s\n", json_string_value(value));
+    json_array_foreach(json_object_get(image, "profiles"), index, value) line_printf("    - %s\n", json_string_value(value));
     json_decref(image);
     return STATUS_OK;
 }

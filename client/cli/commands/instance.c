@@ -10,6 +10,7 @@
 #include "client/cli/core/remote.h"
 #include "proto/core/hint.h"
 #include "server/model/spelling.h"
+#include "client/cli/core/terminal.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -273,7 +274,7 @@ static void print_bytes(const char *label, const json_t *value)
     if (json_number_value(value) <= 0)
         return;
     char *text = cli_bytes(json_number_value(value));
-    printf("    %s: %s\n", label, text);
+    line_printf("    %s: %s\n", label, text);
     free(text);
 }
 
@@ -287,19 +288,19 @@ static void print_network(const json_t *network)
     {
         const json_t *counters = json_object_get(nic, "counters");
         char *state = text_upper(json_text(nic, "state")), received[CLI_DECIMAL_SIZE], sent[CLI_DECIMAL_SIZE];
-        printf("    %s:\n      Type: %s\n      State: %s\n", name, json_text(nic, "type"), state);
+        line_printf("    %s:\n      Type: %s\n      State: %s\n", name, json_text(nic, "type"), state);
         free(state);
         if (*json_text(nic, "host_name"))
-            printf("      Host interface: %s\n", json_text(nic, "host_name"));
-        printf("      MAC address: %s\n      MTU: %lld\n", json_text(nic, "hwaddr"), (long long)json_integer_value(json_object_get(nic, "mtu")));
+            line_printf("      Host interface: %s\n", json_text(nic, "host_name"));
+        line_printf("      MAC address: %s\n      MTU: %lld\n", json_text(nic, "hwaddr"), (long long)json_integer_value(json_object_get(nic, "mtu")));
         printf("      Bytes received: %s\n      Bytes sent: %s\n", cli_decimal_size(json_integer_value(json_object_get(counters, "bytes_received")), received),
                cli_decimal_size(json_integer_value(json_object_get(counters, "bytes_sent")), sent));
         printf("      Packets received: %lld\n      Packets sent: %lld\n", (long long)json_integer_value(json_object_get(counters, "packets_received")),
                (long long)json_integer_value(json_object_get(counters, "packets_sent")));
         printf("      IP addresses:\n");
         json_array_foreach(json_object_get(nic, "addresses"), index, address)
-            printf("        %s:%s %s/%s (%s)\n", json_text(address, "family"), strcmp(json_text(address, "family"), "inet") == 0 ? " " : "", json_text(address, "address"),
-                   json_text(address, "netmask"), json_text(address, "scope"));
+            line_printf("        %s:%s %s/%s (%s)\n", json_text(address, "family"), strcmp(json_text(address, "family"), "inet") == 0 ? " " : "", json_text(address, "address"),
+                        json_text(address, "netmask"), json_text(address, "scope"));
     }
 }
 
@@ -308,29 +309,29 @@ static void print_instance(const json_t *instance, const json_t *state)
     char *status = xstrdup(json_text(instance, "status"));
     for (char *c = status; *c; c++)
         *c = (char)(*c >= 'a' && *c <= 'z' ? *c - 32 : *c);
-    printf("Name: %s\nStatus: %s\nType: %s%s%s\nArchitecture: %s\n", json_text(instance, "name"), status, json_text(instance, "type"),
-           str_eq(json_text(json_object_get(instance, "config"), "volatile.container.oci"), "true") ? " (application)" : "",
-           json_is_true(json_object_get(instance, "ephemeral")) ? " (ephemeral)" : "", json_text(instance, "architecture"));
+    line_printf("Name: %s\nStatus: %s\nType: %s%s%s\nArchitecture: %s\n", json_text(instance, "name"), status, json_text(instance, "type"),
+                str_eq(json_text(json_object_get(instance, "config"), "volatile.container.oci"), "true") ? " (application)" : "",
+                json_is_true(json_object_get(instance, "ephemeral")) ? " (ephemeral)" : "", json_text(instance, "architecture"));
     free(status);
     const json_t *pending = json_object_get(instance, "pending_changes");
     for (size_t i = 0; i < json_array_size(pending); i++)
-        printf("%s%s%s", i == 0 ? "Not in effect yet: " : ", ", json_string_value(json_array_get(pending, i)),
-               i + 1 == json_array_size(pending) ? "\n" : "");
+        line_printf(i + 1 == json_array_size(pending) ? "%s%s\n" : "%s%s", i == 0 ? "Not in effect yet: " : ", ",
+                    json_string_value(json_array_get(pending, i)));
     if (*json_text(instance, "pending_error"))
-        printf("Last attempt: %s\n", json_text(instance, "pending_error"));
+        line_printf("Last attempt: %s\n", json_text(instance, "pending_error"));
     if (*json_text(state, "health"))
-        printf("Health: %s\n", json_text(state, "health"));
+        line_printf("Health: %s\n", json_text(state, "health"));
     if (*json_text(state, "health_detail"))
-        printf("Last check: %s\n", json_text(state, "health_detail"));
+        line_printf("Last check: %s\n", json_text(state, "health_detail"));
     if (json_is_integer(json_object_get(state, "exit_status")))
         printf("Exit status: %lld\n", (long long)json_integer_value(json_object_get(state, "exit_status")));
     if (*json_text(state, "live_migration_obstacle"))
-        printf("Live migration: not possible, because %s\n", json_text(state, "live_migration_obstacle"));
+        line_printf("Live migration: not possible, because %s\n", json_text(state, "live_migration_obstacle"));
     const char *cpu_limits = json_text(json_object_get(instance, "config"), "volatile.vm.cpu_limits");
     if (*cpu_limits && json_integer_value(json_object_get(state, "pid")) > 0)
         printf("CPU model: limited at the last boot by %s\n", cpu_limits);
     if (*json_text(instance, "location") && strcmp(json_text(instance, "location"), "none") != 0)
-        printf("Location: %s\n", json_text(instance, "location"));
+        line_printf("Location: %s\n", json_text(instance, "location"));
     if (json_integer_value(json_object_get(state, "pid")) > 0)
         printf("PID: %lld\n", (long long)json_integer_value(json_object_get(state, "pid")));
     char at[CLI_SHORT_TIME_SIZE];

@@ -3,6 +3,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -71,14 +72,14 @@ static void print_state(const char *name, const json_t *state)
 {
     const json_t *counters = json_object_get(state, "counters"), *bridge = json_object_get(state, "bridge"), *address;
     size_t index;
-    printf("Name: %s\nMAC address: %s\nMTU: %lld\nState: %s\nType: %s\n", name, json_text(state, "hwaddr"), number(state, "mtu"), json_text(state, "state"),
-           json_text(state, "type"));
+    line_printf("Name: %s\nMAC address: %s\nMTU: %lld\nState: %s\nType: %s\n", name, json_text(state, "hwaddr"), number(state, "mtu"), json_text(state, "state"),
+                json_text(state, "type"));
     if (json_array_size(json_object_get(state, "addresses")))
         printf("\nIP addresses:\n");
     json_array_foreach(json_object_get(state, "addresses"), index, address)
-        printf("  %s\t%s/%s (%s)\n", json_text(address, "family"), json_text(address, "address"), json_text(address, "netmask"), json_text(address, "scope"));
+        line_printf("  %s\t%s/%s (%s)\n", json_text(address, "family"), json_text(address, "address"), json_text(address, "netmask"), json_text(address, "scope"));
     if (json_is_object(json_object_get(state, "ovn"))) { /* OVN keeps no counters for a network */
-        printf("\nOVN:\n  Chassis: %s\n", json_text(json_object_get(state, "ovn"), "chassis"));
+        line_printf("\nOVN:\n  Chassis: %s\n", json_text(json_object_get(state, "ovn"), "chassis"));
         return;
     }
     char received[CLI_DECIMAL_SIZE], sent[CLI_DECIMAL_SIZE];
@@ -87,12 +88,12 @@ static void print_state(const char *name, const json_t *state)
            number(counters, "packets_sent"));
     if (!json_is_object(bridge))
         return;
-    printf("\nBridge:\n  ID: %s\n  STP: %s\n  Forward delay: %lld\n  Default VLAN ID: %lld\n  VLAN filtering: %s\n  Upper devices: ", json_text(bridge, "id"),
-           json_is_true(json_object_get(bridge, "stp")) ? "true" : "false", number(bridge, "forward_delay"), number(bridge, "vlan_default"),
-           json_is_true(json_object_get(bridge, "vlan_filtering")) ? "true" : "false");
+    line_printf("\nBridge:\n  ID: %s\n  STP: %s\n  Forward delay: %lld\n  Default VLAN ID: %lld\n  VLAN filtering: %s\n  Upper devices: ", json_text(bridge, "id"),
+                json_is_true(json_object_get(bridge, "stp")) ? "true" : "false", number(bridge, "forward_delay"), number(bridge, "vlan_default"),
+                json_is_true(json_object_get(bridge, "vlan_filtering")) ? "true" : "false");
     const json_t *port;
     json_array_foreach(json_object_get(bridge, "upper_devices"), index, port)
-        printf("%s%s", index ? ", " : "", json_string_value(port));
+        line_printf("%s%s", index ? ", " : "", json_string_value(port));
     printf("\n");
 }
 

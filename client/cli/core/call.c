@@ -114,6 +114,8 @@ int cli_call_etag(struct cli *cli, struct covey_client *client, const char *meth
     int status = client_call_etag(client, method, json_incref(request), response, etag, err);
     if (status == STATUS_NOT_FOUND)
         name_missing(cli, method, request, err);
+    if (status)
+        terminal_quote_error(err);
     json_decref(request);
     return status;
 }
@@ -242,6 +244,8 @@ int cli_wait(struct cli *cli, struct covey_client *client, const json_t *operati
 {
     json_t *ended = NULL;
     const int status = await_operation(cli, client, operation, &ended, err);
+    if (status != STATUS_OK)
+        terminal_quote_error(err);
     if (status == STATUS_OK && !cli->quiet && str_eq(json_text(json_object_get(ended, "metadata"), "consistency"), "crash"))
         fputs("Note: The guest had not frozen its file systems, so this copy is only crash-consistent.\n", stderr);
     if (final != NULL && ended != NULL)
@@ -274,7 +278,7 @@ void cli_say(const struct cli *cli, const char *fmt, ...)
         return;
     va_list args;
     va_start(args, fmt);
-    vprintf(fmt, args);
+    line_vfprintf(stdout, fmt, args);
     va_end(args);
     fflush(stdout);
 }

@@ -1,6 +1,9 @@
 /* See terminal.h. Each stream's stdio lock protects its filter. */
 #include "client/cli/core/terminal.h"
 
+#include "proto/core/cleanup.h"
+#include "proto/core/text_line.h"
+
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -130,6 +133,72 @@ void terminal_protect(void)
 {
     stdout = filter_open(&output_filter, isatty(STDOUT_FILENO) ? _IOLBF : _IOFBF);
     stderr = filter_open(&error_filter, _IONBF);
+}
+
+static bool is_line_separator(const char *text)
+{
+    return str_prefix(text, "\xe2\x80\xa8") || str_prefix(text, "\xe2\x80\xa9");
+}
+
+int line_vfprintf(FILE *stream, const char *fmt, va_list args)
+{
+    AUTO(free_memory) char *text = NULL;
+    AUTO(buf_free) struct buf out = {0};
+    const int saved_errno = errno; /* for %m */
+    va_list again;
+    va_copy(again, args);
+    const int length = vasprintf(&text, fmt, args);
+    if (length < 0) {
+        core_oom();
+    }
+    AUTO(free_memory) char *shadow = xcalloc((size_t)length + 1, 1);
+    errno = saved_errno;
+    text_format_shadow(shadow, (size_t)length + 1, "\n", fmt, again);
+    va_end(again);
+    for (size_t at = 0; at < (size_t)length; at++) {
+        if (text[at] == '\n' && shadow[at] == '\n') {
+            buf_puts(&out, "\\n");
+        } else if (is_line_separator(text + at)) {
+            const size_t bytes = announced_length((uint8_t)text[at]);
+            buf_printf(&out, "\\u%04x", code_point((const uint8_t *)text + at, bytes));
+            at += bytes - 1;
+        } else {
+            buf_add(&out, text + at, 1);
+        }
+    }
+    return out.len > 0 ? (int)fwrite(out.data, 1, out.len, stream) : 0;
+}
+
+int line_fprintf(FILE *stream, const char *fmt, ...)
+{
+    va_list args;
+    va_start(args, fmt);
+    const int length = line_vfprintf(stream, fmt, args);
+    va_end(args);
+    return length;
+}
+
+int line_printf(const char *fmt, ...)
+{
+    va_list args;
+    va_start(args, fmt);
+    const int length = line_vfprintf(stdout, fmt, args);
+    va_end(args);
+    return length;
+}
+
+void terminal_quote_error(struct error *err)
+{
+    AUTO(buf_free) struct buf quoted = {0};
+    for (const char *at = err->text; *at != '\0'; at++) {
+        if (*at == '\n' || is_line_separator(at)) {
+            buf_puts(&quoted, "\n  | ");
+            at += announced_length((uint8_t)*at) - 1;
+        } else {
+            buf_add(&quoted, at, 1);
+        }
+    }
+    snprintf(err->text, sizeof err->text, "%s", quoted.len > 0 ? quoted.data : "");
 }
 
 void terminal_write_raw(FILE *stream, const void *data, size_t len)

@@ -8,6 +8,7 @@
 
 #include "proto/core/core.h"
 
+#include <stdarg.h>
 #include <stdio.h>
 
 /* Appends the text. Control characters other than newline and tab, and characters that override the writing direction,
@@ -19,6 +20,15 @@ char *terminal_escaped(const char *text);
 /* Replaces stdout and stderr, whether or not they are terminals, because a pipe often ends in one. Call it once, before
  * any output. The new streams have no descriptor: use STDOUT_FILENO and STDERR_FILENO. */
 void terminal_protect(void);
+
+/* Like printf(), but only the format can end a line. A line break in an argument is printed as \n or \u2028, so a text
+ * from the server stays one value. Return the number of bytes, before other characters are escaped. */
+int line_printf(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+int line_fprintf(FILE *stream, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+int line_vfprintf(FILE *stream, const char *fmt, va_list args) __attribute__((format(printf, 2, 0)));
+/* Marks each further line of an error from the server as quoted. Such an error can be a list or a traceback, but it can
+ * also repeat another user's text. */
+void terminal_quote_error(struct error *err);
 
 /* Writes unchanged bytes to stdout or stderr, after all earlier output. A failure shows in terminal_flush(). */
 void terminal_write_raw(FILE *stream, const void *data, size_t len);

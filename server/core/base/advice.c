@@ -2,8 +2,25 @@
 #include "advice.h"
 
 #include "daemon.h"
+#include "proto/core/cleanup.h"
+#include "server/model/conditions.h"
+#include "server/model/oci_rules.h"
 
 enum { NAME_BYTES_MAX = 256 };
+
+const char *advice_word(const char *name, struct arena *arena)
+{
+    json_t *words = json_pack("[s]", name);
+    AUTO(free_memory) char *quoted = command_join(words, 0);
+    AUTO(buf_free) struct buf word = {0};
+    json_decref(words);
+    for (const char *at = quoted; at != NULL && *at != '\0'; at++) {
+        buf_add(&word, at, 1);
+        /* The name must not begin a step of the advice. Two quotes within quotes leave the word unchanged. */
+        buf_puts(&word, str_prefix(at, CONDITION_LAST_RESORT) ? "''" : "");
+    }
+    return arena_strdup(arena, word.len > 0 ? word.data : "''");
+}
 
 const char *advice_own_target(struct arena *arena)
 {

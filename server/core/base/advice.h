@@ -4,6 +4,8 @@
 
 #include "proto/core/core.h"
 
+/* A name that a user has chosen, as one word of a shell. */
+const char *advice_word(const char *name, struct arena *arena);
 /* " --target NAME" for this member, or "" on a server that is not clustered. */
 const char *advice_own_target(struct arena *arena);
 /* The fix for a listen address that is unavailable. `key` is the member's key that has the address. */

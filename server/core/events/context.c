@@ -1,19 +1,33 @@
 /* Parses the key=value pairs of a log line into a JSON object. Pure. */
 #include "events_private.h"
 
+#include "proto/core/cleanup.h"
+
 #include <string.h>
 
-/* Returns the end of a quoted value. The value may contain quotes; the closing one is followed by another pair or by
- * the end of the line. */
+/* Returns the end of a quoted value. The value may contain quotes without a backslash (proto/core/log_fields.h); the
+ * closing one is followed by another pair or by the end of the line. */
 static const char *quoted_end(const char *value)
 {
-    for (const char *at = value; (at = strstr(at, "\" ")) != NULL; at++) {
-        if (at[2 + strcspn(at + 2, "= \"")] == '=') {
-            return at;
+    const char *at = value;
+    for (; *at != '\0'; at++) {
+        if (*at == '\\' && at[1] != '\0') {
+            at++;
+        } else if (*at == '"' && (at[1] == '\0' || (at[1] == ' ' && at[2 + strcspn(at + 2, "= \"")] == '='))) {
+            break;
         }
     }
-    const size_t length = strlen(value);
-    return value + length - (length > 0 && value[length - 1] == '"');
+    return at;
+}
+
+static json_t *unescape(const char *value, const char *end)
+{
+    AUTO(buf_free) struct buf text = {0};
+    for (const char *at = value; at < end; at++) {
+        at += *at == '\\' && at + 1 < end && (at[1] == '\\' || at[1] == '"');
+        buf_add(&text, at, 1);
+    }
+    return json_stringn(text.len > 0 ? text.data : "", text.len);
 }
 
 json_t *event_log_context(const char *text)
@@ -28,7 +42,8 @@ json_t *event_log_context(const char *text)
         const bool quoted = at[key + 1] == '"';
         const char *value = at + key + 1 + quoted, *end = quoted ? quoted_end(value) : strchrnul(value, ' ');
         if (utf8_valid(at, key) && utf8_valid(value, (size_t)(end - value))) {
-            json_object_setn_new(context, at, key, json_stringn(value, (size_t)(end - value)));
+            json_object_setn_new(context, at, key,
+                                 quoted ? unescape(value, end) : json_stringn(value, (size_t)(end - value)));
         }
         at = end + (quoted && *end == '"');
     }

@@ -1,11 +1,12 @@
 /* See list.h. */
 #include "list.h"
 
+#include "proto/core/text_line.h"
+#include "server/core/base/advice.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/timestamp.h"
-#include "server/model/oci_rules.h"
 #include "server/model/project_name.h"
 #include "server/model/sql_values.h"
 
@@ -95,17 +96,6 @@ static void describe_offline_member(struct sql_stmt *row, Covey__V1__Warning *ou
     }
 }
 
-/* The names of pools and volumes may have spaces and quotes. */
-static const char *shell_word(const char *text, struct arena *arena)
-{
-    json_t *words = json_pack("[s]", text);
-    char *joined = command_join(words, 0);
-    const char *word = arena_strdup(arena, joined);
-    free(joined);
-    json_decref(words);
-    return word;
-}
-
 enum { VOLUMES_ADVISED_MAX = 4 }; /* keeps the advice readable; the warning's message names all */
 
 /* Continuations of the sentences that advise the commands for the instance. */
@@ -139,8 +129,8 @@ static int read_left_volumes(struct sql *sql, struct left_volumes *out, struct a
     while (sql_next(row)) {
         out->items = arena_grow(arena, out->items, out->count, sizeof *out->items);
         out->items[out->count++] = (struct left_volume){.warning = arena_strdup(arena, sql_text(row, 0)),
-                                                        .pool = shell_word(sql_text(row, 1), arena),
-                                                        .name = shell_word(sql_text(row, 2), arena),
+                                                        .pool = advice_word(sql_text(row, 1), arena),
+                                                        .name = advice_word(sql_text(row, 2), arena),
                                                         .project_option = project_option(sql_text(row, 3), arena),
                                                         .has_files = sql_int(row, 4) != 0};
     }
@@ -241,14 +231,15 @@ static Covey__V1__Warning *read_warning(struct sql_stmt *row, bool details, stru
     out->count = sql_int(row, COUNT);
     out->first_seen_at = timestamp_make(sql_int(row, FIRST_SEEN), arena);
     out->last_seen_at = timestamp_make(sql_int(row, LAST_SEEN), arena);
-    out->last_message = arena_strdup(arena, sql_text(row, MESSAGE));
+    out->last_message = text_one_line(sql_text(row, MESSAGE), arena);
     out->location = arena_strdup(arena, sql_text(row, LOCATION));
     out->project = arena_strdup(arena, sql_text(row, PROJECT));
     out->entity_url = arena_strdup(arena, sql_text(row, URL));
-    out->description = (char *)condition_describe(number, out->entity_url, out->last_message, arena);
-    out->fix = str_empty(sql_text(row, FIX))
-                   ? (char *)condition_default_fix(number, out->entity_url, out->location, out->uuid, arena)
-                   : arena_strdup(arena, sql_text(row, FIX));
+    out->description = text_one_line(condition_describe(number, out->entity_url, out->last_message, arena), arena);
+    out->fix = text_one_line(str_empty(sql_text(row, FIX))
+                                 ? condition_default_fix(number, out->entity_url, out->location, out->uuid, arena)
+                                 : sql_text(row, FIX),
+                             arena);
     if (number == WARNING_OFFLINE_MEMBER && sql_int(row, STATUS) != WARNING_RESOLVED) {
         describe_offline_member(row, out, arena);
     }

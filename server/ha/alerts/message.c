@@ -1,6 +1,7 @@
 /* See message.h. */
 #include "message.h"
 
+#include "proto/core/text_line.h"
 #include "proto/core/time_text.h"
 #include "proto/rpc/codec.h"
 #include "server/core/base/timestamp.h"
@@ -42,20 +43,12 @@ static size_t character_length(const char *text)
     return 0;
 }
 
-/* Includes Unicode's line separators, and the characters that reverse the direction of the following text. */
-static bool is_control(const char *character)
-{
-    const unsigned char *c = (const unsigned char *)character;
-    return c[0] < ' ' || c[0] == 0x7f || (c[0] == 0xc2 && c[1] < 0xa0) ||
-           (c[0] == 0xe2 && c[1] == 0x80 && c[2] >= 0xa8 && c[2] <= 0xae);
-}
-
 static char *shorten_line(const char *text, size_t bytes_max, struct arena *arena)
 {
     struct buf line = {0};
     while (*text != '\0' && line.len < bytes_max) {
         const size_t length = character_length(text);
-        if (length == 0 || is_control(text)) {
+        if (length == 0 || text_control_length(text) > 0) {
             buf_puts(&line, length == 0 ? "?" : " ");
         } else {
             buf_add(&line, text, length);

@@ -1,6 +1,7 @@
 /* The list of current conditions, as the doctor and the metrics show it. */
 #include "health.h"
 
+#include "proto/core/text_line.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/warnings/list.h"
 
@@ -26,9 +27,10 @@ Covey__V1__Problem *problems_add(struct problems *problems, const struct conditi
     problem->escalation = condition->escalation;
     problem->location = arena_strdup(arena, location);
     problem->entity_url = (char *)url;
-    problem->description = (char *)condition_describe(condition->kind, url, condition->cause, arena);
-    problem->fix = (char *)(str_empty(condition->fix) ? condition_default_fix(condition->kind, url, location, "", arena)
-                                                      : condition->fix);
+    problem->description = text_one_line(condition_describe(condition->kind, url, condition->cause, arena), arena);
+    problem->fix = text_one_line(
+        str_empty(condition->fix) ? condition_default_fix(condition->kind, url, location, "", arena) : condition->fix,
+        arena);
     return problem;
 }
 

@@ -1,6 +1,7 @@
 /* Writes the texts of one incident from its conditions. absence.c adds what concerns an absent member. */
 #include "story.h"
 
+#include "proto/core/text_line.h"
 #include "server/core/base/timestamp.h"
 
 #include <string.h>
@@ -74,7 +75,7 @@ static void add_fact(struct story *story, struct facts facts, const struct part 
     covey__v1__incident_fact__init(fact);
     fact->check = part->condition->problem->check;
     fact->entity_url = (char *)url;
-    fact->text = (char *)text;
+    fact->text = text_one_line(text, story->arena);
     *facts.list = arena_grow(story->arena, *facts.list, *facts.count, sizeof(void *));
     (*facts.list)[(*facts.count)++] = fact;
 }
@@ -172,7 +173,7 @@ void story__add_next(struct story *story, const char *text)
 {
     Covey__V1__Incident *incident = story->incident;
     incident->next = arena_grow(story->arena, incident->next, incident->n_next, sizeof(void *));
-    incident->next[incident->n_next++] = (char *)text;
+    incident->next[incident->n_next++] = text_one_line(text, story->arena);
 }
 
 static void add_one_step(struct story *story, const Covey__V1__Problem *problem, const char *text, bool destructive)
@@ -202,6 +203,7 @@ static void add_one_step(struct story *story, const Covey__V1__Problem *problem,
 
 void story__add_step(struct story *story, const struct part *part, const char *text)
 {
+    text = text_one_line(text, story->arena);
     const char *last_resort = strstr(text, CONDITION_LAST_RESORT);
     size_t length = last_resort != NULL ? (size_t)(last_resort - text) : strlen(text);
     while (length > 0 && text[length - 1] == ' ') {

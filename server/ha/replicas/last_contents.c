@@ -5,7 +5,9 @@
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/advice.h"
 #include "server/model/key_table.h"
+#include "server/model/project_name.h"
 #include "server/model/volume_contents.h"
 #include "server/services/volumes/replica_exact.h"
 #include "server/services/volumes/snapshots.h"
@@ -349,11 +351,11 @@ static int find_kept(struct sql *sql, const struct replica *newest, const struct
 static struct condition describe(const struct instance *instance, const struct volume *volume, const struct part *part,
                                  const char *snapshot, struct arena *arena)
 {
-    const char *project =
-        str_eq(instance->project, default_project) ? "" : arena_printf(arena, " --project %s", instance->project);
+    const char *project = project_option(instance->project, arena);
     const char *restore = volume == NULL
                               ? arena_printf(arena, "covey snapshot restore %s", instance->name)
-                              : arena_printf(arena, "covey storage volume restore %s %s", volume->pool, volume->name);
+                              : arena_printf(arena, "covey storage volume restore %s %s",
+                                             advice_word(volume->pool, arena), advice_word(volume->name, arena));
     return (struct condition){
         .kind = WARNING_REPLICA_EMPTIED,
         .object = CONDITION_INSTANCE,
@@ -365,7 +367,7 @@ static struct condition describe(const struct instance *instance, const struct v
         .fix = arena_printf(arena,
                             "Stop the instance, and run \"%s %s%s\". If the data is not needed, delete that snapshot; "
                             "for a spool, also set " KEEP_LAST_CONTENTS_KEY "=false.",
-                            restore, snapshot, project)};
+                            restore, advice_word(snapshot, arena), project)};
 }
 
 int last_contents_conditions(struct sql *sql, const struct instance *instance, const struct replica *newest,

@@ -4,6 +4,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 
+#include "client/cli/core/terminal.h"
 #include "server/model/spelling.h"
 #include <stdlib.h>
 #include <unistd.h>
@@ -48,7 +49,7 @@ static int look(struct cli *cli, struct cluster_wait *wait, struct error *err)
         status == STATUS_OK ? describe_obstacles(wait, json_object_get(answer, "obstacles")) : xstrdup(why.text);
     const json_t *warnings = json_object_get(answer, "warnings");
     for (size_t i = 0; reason == NULL && i < json_array_size(warnings); i++) {
-        fprintf(stderr, "Warning: %s\n", json_string_value(json_array_get(warnings, i)));
+        line_fprintf(stderr, "Warning: %s\n", json_string_value(json_array_get(warnings, i)));
     }
     json_decref(answer);
     if (reason != NULL && !str_eq(reason, wait->reason)) {

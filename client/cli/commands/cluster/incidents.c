@@ -5,6 +5,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -32,9 +33,9 @@ void incident_print_heading(const json_t *incident, bool planned)
     const char *label = planned ? "planned" : json_text(incident, "severity");
     char since[CLI_SHORT_TIME_SIZE];
     cli_minute_time(json_text(incident, "began_at"), since);
-    printf("%c%s: %s (%s%s%s%s)\n", toupper((unsigned char)*label), *label != '\0' ? label + 1 : "",
-           json_text(incident, "title"), *since != '\0' ? "since " : "", since, *since != '\0' ? "; " : "",
-           describe_need(incident));
+    line_printf("%c%s: %s (%s%s%s%s)\n", toupper((unsigned char)*label), *label != '\0' ? label + 1 : "",
+                json_text(incident, "title"), *since != '\0' ? "since " : "", since, *since != '\0' ? "; " : "",
+                describe_need(incident));
 }
 
 static void print_facts(const json_t *incident, const char *key, const char *label)
@@ -43,7 +44,7 @@ static void print_facts(const json_t *incident, const char *key, const char *lab
     size_t index = 0;
     json_array_foreach(json_object_get(incident, key), index, fact)
     {
-        printf("  %s: %s\n", label, json_text(fact, "text"));
+        line_printf("  %s: %s\n", label, json_text(fact, "text"));
     }
 }
 
@@ -55,22 +56,22 @@ static void print_incident(const json_t *incident, bool planned)
     incident_print_heading(incident, planned);
     json_array_foreach(json_object_get(incident, "failed"), index, one)
     {
-        printf("[%s] %s\n", json_text(one, "check"), json_text(one, "text"));
+        line_printf("[%s] %s\n", json_text(one, "check"), json_text(one, "text"));
     }
     print_facts(incident, "lost", "Lost");
     print_facts(incident, "done", "Done");
     json_array_foreach(json_object_get(incident, "effects"), index, one)
     {
-        printf("  Effect: [%s] %s\n", json_text(one, "check"), json_text(one, "text"));
+        line_printf("  Effect: [%s] %s\n", json_text(one, "check"), json_text(one, "text"));
     }
     json_array_foreach(json_object_get(incident, "next"), index, one)
     {
-        printf("  Next: %s\n", json_string_value(one));
+        line_printf("  Next: %s\n", json_string_value(one));
     }
     json_array_foreach(json_object_get(incident, "steps"), index, one)
     {
-        printf("  %s: %s\n", json_is_true(json_object_get(one, "destructive")) ? "Last resort" : "Fix",
-               json_text(one, "text"));
+        line_printf("  %s: %s\n", json_is_true(json_object_get(one, "destructive")) ? "Last resort" : "Fix",
+                    json_text(one, "text"));
     }
 }
 
@@ -88,8 +89,8 @@ static int report_problems(struct cli *cli, struct covey_client *client, bool is
     json_array_foreach(printed, index, one)
     {
         const char *location = json_text(one, "location");
-        printf("[%s] %s%s%s\n  Fix: %s\n", json_text(one, "check"), location, *location != '\0' ? ": " : "",
-               json_text(one, "description"), json_text(one, "fix"));
+        line_printf("[%s] %s%s%s\n  Fix: %s\n", json_text(one, "check"), location, *location != '\0' ? ": " : "",
+                    json_text(one, "description"), json_text(one, "fix"));
     }
     cli->exit_code = json_array_size(problems) > 0;
     if (!is_data && cli->exit_code == 0) {
@@ -123,7 +124,7 @@ int doctor_report(struct cli *cli, struct covey_client *client, struct error *er
         cli_say(cli, "No problems found\n");
     }
     for (size_t i = 0; i < count && !is_data; i++) {
-        printf("%s", i > 0 ? "\n" : "");
+        fputs(i > 0 ? "\n" : "", stdout);
         print_incident(i < serious ? json_array_get(incidents, i) : json_array_get(planned, i - serious), i >= serious);
     }
     cli->exit_code = count > 0;

@@ -6,6 +6,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -83,7 +84,7 @@ char *outcomes_left_stopped(const json_t *outcomes)
 static void warn(const char *text, const char *details)
 {
     fflush(stdout);
-    fprintf(stderr, "Warning: %s: %s\n", text, details);
+    line_fprintf(stderr, "Warning: %s: %s\n", text, details);
 }
 
 static void warn_of_stopped(const json_t *outcomes, const char *text)

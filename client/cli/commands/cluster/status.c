@@ -2,6 +2,7 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
+#include "client/cli/core/terminal.h"
 #include "incidents.h"
 
 #include <stdlib.h>
@@ -29,7 +30,7 @@ static bool is_set(const json_t *object, const char *key)
 
 static void print_label(const char *label)
 {
-    printf("%-*s", LABEL_COLUMNS, label);
+    line_printf("%-*s", LABEL_COLUMNS, label);
 }
 
 static void print_usage(double used_bytes, double total_bytes)
@@ -54,10 +55,10 @@ static void print_verdict(const json_t *status)
         at++;
     }
     const bool is_incomplete = *json_text(status, "incomplete") != '\0';
-    printf("The %s %s.\n", is_set(status, "clustered") ? "cluster" : "server",
-           is_incomplete && str_eq(verdicts[at].health, "healthy") ? "reports no incident" : verdicts[at].text);
+    line_printf("The %s %s.\n", is_set(status, "clustered") ? "cluster" : "server",
+                is_incomplete && str_eq(verdicts[at].health, "healthy") ? "reports no incident" : verdicts[at].text);
     if (is_incomplete) {
-        printf("%s\n", json_text(status, "incomplete"));
+        line_printf("%s\n", json_text(status, "incomplete"));
     }
 }
 
@@ -68,12 +69,12 @@ static void print_incidents(const json_t *status)
     for (size_t i = 0; i < count && i < LINES_SHOWN; i++) {
         const json_t *incident = i < serious ? json_array_get(incidents, i) : json_array_get(planned, i - serious);
         const json_t *lost = json_object_get(incident, "lost");
-        printf("%s", i == 0 ? "\n" : "");
+        fputs(i == 0 ? "\n" : "", stdout);
         incident_print_heading(incident, i >= serious);
-        printf("  %s\n", json_text(json_array_get(json_object_get(incident, "failed"), 0), "text"));
+        line_printf("  %s\n", json_text(json_array_get(json_object_get(incident, "failed"), 0), "text"));
         if (json_array_size(lost) > 0) {
-            printf("  Lost: %s%s\n", json_text(json_array_get(lost, 0), "text"),
-                   json_array_size(lost) > 1 ? " (and more)" : "");
+            line_printf("  Lost: %s%s\n", json_text(json_array_get(lost, 0), "text"),
+                        json_array_size(lost) > 1 ? " (and more)" : "");
         }
     }
     if (count > LINES_SHOWN) {
@@ -91,7 +92,7 @@ static void print_member(const json_t *status, const json_t *member, int width)
     const char *name = json_text(member, "name");
     const char *role = str_eq(name, json_text(status, "leader")) ? "leader" : is_set(member, "voter") ? "voter" : "-";
     char *state = text_upper(json_text(member, "state"));
-    printf("%-*s  %-9s  %-6s  ", width, name, state, is_set(status, "clustered") ? role : "-");
+    line_printf("%-*s  %-9s  %-6s  ", width, name, state, is_set(status, "clustered") ? role : "-");
     free(state);
     if (number_of(member, "cpus") == 0) {
         printf("%7s  %4s  %5s  -\n", "-", "-", "-");
@@ -157,10 +158,10 @@ static void print_pools(const json_t *pools)
             fullest = share_used(one) > share_used(fullest) ? one : fullest;
         }
         print_label(first == 0 ? "Storage:" : "");
-        printf("%s: ", name);
+        line_printf("%s: ", name);
         print_usage(used, total);
         if (end - first > 1) {
-            printf(", at most %.0f%% (%s)", 100 * share_used(fullest), json_text(fullest, "location"));
+            line_printf(", at most %.0f%% (%s)", 100 * share_used(fullest), json_text(fullest, "location"));
         }
         printf("\n");
     }
@@ -174,8 +175,8 @@ static void print_unchecked_pools(const json_t *status)
         const json_t *one = json_array_get(pools, i);
         const char *location = is_set(status, "clustered") ? json_text(one, "location") : "";
         print_label(i == 0 ? "Not checked:" : "");
-        printf("pool %s%s%s: %s\n", json_text(one, "name"), *location != '\0' ? " on " : "", location,
-               json_text(one, "reason"));
+        line_printf("pool %s%s%s: %s\n", json_text(one, "name"), *location != '\0' ? " on " : "", location,
+                    json_text(one, "reason"));
     }
     if (count > LINES_SHOWN) {
         print_label("");
@@ -193,8 +194,8 @@ static void print_names(const json_t *list)
         const json_t *one = json_array_get(list, i);
         const char *project = json_is_string(one) ? "default" : json_text(one, "project");
         const bool is_default = str_eq(project, "default");
-        printf("%s%s%s%s", i > 0 ? ", " : "", is_default ? "" : project, is_default ? "" : "/",
-               json_is_string(one) ? json_string_value(one) : json_text(one, "name"));
+        line_printf("%s%s%s%s", i > 0 ? ", " : "", is_default ? "" : project, is_default ? "" : "/",
+                    json_is_string(one) ? json_string_value(one) : json_text(one, "name"));
     }
     if (count > NAMES_SHOWN) {
         printf(" and %zu more", count - NAMES_SHOWN);
@@ -239,7 +240,8 @@ static void print_addresses(const json_t *addresses)
     for (size_t i = 0; i < count && i < LINES_SHOWN; i++) {
         const json_t *one = json_array_get(addresses, i), *targets = json_object_get(one, "targets");
         print_label(i == 0 ? "Published:" : "");
-        printf("%s%s", json_text(one, "listen_address"), json_array_size(json_object_get(one, "ports")) > 0 ? " " : "");
+        line_printf("%s%s", json_text(one, "listen_address"),
+                    json_array_size(json_object_get(one, "ports")) > 0 ? " " : "");
         print_names(json_object_get(one, "ports"));
         printf("%s", json_array_size(targets) > 0 ? " to " : " (no target)");
         print_names(targets);
@@ -264,8 +266,8 @@ static void print_alerts(const json_t *status)
     }
     json_array_foreach(receivers, index, one)
     {
-        printf("%s%s (%s%s)", index > 0 ? ", " : "", json_text(one, "name"), json_text(one, "type"),
-               *json_text(one, "problem") != '\0' ? ", failing" : "");
+        line_printf("%s%s (%s%s)", index > 0 ? ", " : "", json_text(one, "name"), json_text(one, "type"),
+                    *json_text(one, "problem") != '\0' ? ", failing" : "");
     }
     printf("\n");
 }

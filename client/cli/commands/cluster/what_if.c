@@ -4,6 +4,7 @@
 #include "client/cli/core/columns.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 
 #include <stdlib.h>
 
@@ -69,7 +70,7 @@ static int print_forecast(struct cli *cli, const struct columns *columns, const 
                json_is_true(json_object_get(forecast, "quorum")) ? "keep" : "lose",
                json_number(forecast, "voters_left"), json_number(forecast, "voters"));
         if (*json_text(forecast, "ceph_outage") != '\0') {
-            printf("Ceph would stop serving: %s.\n", json_text(forecast, "ceph_outage"));
+            line_printf("Ceph would stop serving: %s.\n", json_text(forecast, "ceph_outage"));
         }
         if (json_array_size(instances) == 0) {
             printf("No instances would be affected.\n");

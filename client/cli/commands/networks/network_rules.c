@@ -5,6 +5,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 
+#include "client/cli/core/terminal.h"
 #include "covey/v1/network_acl.pb-c.h"
 #include "proto/core/hint.h"
 #include <stdlib.h>
@@ -307,15 +308,15 @@ static void print_backend(const char *name, const json_t *backend)
 {
     const char *address = json_text(backend, "address");
     const json_t *ports = json_object_get(backend, "ports");
-    printf("  %s (%s):%s\n", name, *address != '\0' ? address : "no address",
-           json_array_size(ports) > 0 ? "" : " no port uses it");
+    line_printf("  %s (%s):%s\n", name, *address != '\0' ? address : "no address",
+                json_array_size(ports) > 0 ? "" : " no port uses it");
     for (size_t i = 0; i < json_array_size(ports); i++) {
         const json_t *port = json_array_get(ports, i);
         const json_t *members = json_object_get(port, "unreachable_from");
-        printf("    - %s/%d: %s", json_text(port, "protocol"), (int)json_integer_value(json_object_get(port, "port")),
-               json_text(port, "status"));
+        line_printf("    - %s/%d: %s", json_text(port, "protocol"),
+                    (int)json_integer_value(json_object_get(port, "port")), json_text(port, "status"));
         for (size_t k = 0; k < json_array_size(members); k++) {
-            printf("%s%s", k == 0 ? " (unreachable from " : ", ", json_string_value(json_array_get(members, k)));
+            line_printf("%s%s", k == 0 ? " (unreachable from " : ", ", json_string_value(json_array_get(members, k)));
         }
         puts(json_array_size(members) > 0 ? ")" : "");
     }

@@ -5,6 +5,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -33,28 +34,28 @@ static void print_summary(const json_t *status)
 {
     const json_t *one = NULL;
     size_t i = 0;
-    printf("State:    %s\n", json_text(status, "state"));
-    printf("Network:  %s\n",
-           *json_text(status, "network") != '\0' ? json_text(status, "network") : "that of the cluster");
+    line_printf("State:    %s\n", json_text(status, "state"));
+    line_printf("Network:  %s\n",
+                *json_text(status, "network") != '\0' ? json_text(status, "network") : "that of the cluster");
     json_array_foreach(json_object_get(status, "monitors"), i, one)
     {
-        printf("%-10s%s (%s): %s\n", i == 0 ? "Monitors:" : "", json_text(one, "member"), json_text(one, "address"),
-               json_text(one, "state"));
+        line_printf("%-10s%s (%s): %s\n", i == 0 ? "Monitors:" : "", json_text(one, "member"),
+                    json_text(one, "address"), json_text(one, "state"));
     }
     json_array_foreach(json_object_get(status, "metadata_servers"), i, one)
     {
-        printf("%-10s%s: %s\n", i == 0 ? "CephFS:" : "", json_text(one, "member"), json_text(one, "state"));
+        line_printf("%-10s%s: %s\n", i == 0 ? "CephFS:" : "", json_text(one, "member"), json_text(one, "state"));
     }
     if (*json_text(status, "operation") != '\0') {
-        printf("Changing: operation %s\n", json_text(status, "operation"));
+        line_printf("Changing: operation %s\n", json_text(status, "operation"));
     }
     json_array_foreach(json_object_get(status, "faults"), i, one)
     {
-        printf("Fault:    %s %s\n", json_text(one, "cause"), json_text(one, "fix"));
+        line_printf("Fault:    %s %s\n", json_text(one, "cause"), json_text(one, "fix"));
     }
     json_array_foreach(json_object_get(status, "health_checks"), i, one)
     {
-        printf("%-10s%s\n", i == 0 ? "Health:" : "", json_string_value(one));
+        line_printf("%-10s%s\n", i == 0 ? "Health:" : "", json_string_value(one));
     }
 }
 
@@ -177,7 +178,7 @@ static int refuse_problems(const json_t *plan, struct error *err)
     size_t i = 0;
     json_array_foreach(problems, i, one)
     {
-        fprintf(stderr, "  %s\n", json_string_value(one));
+        line_fprintf(stderr, "  %s\n", json_string_value(one));
     }
     return json_array_size(problems) == 0
                ? STATUS_OK

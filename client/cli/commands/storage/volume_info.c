@@ -3,6 +3,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 
+#include "client/cli/core/terminal.h"
 #include "server/model/consistency.h"
 #include <stdlib.h>
 #include <string.h>
@@ -12,7 +13,7 @@ static void print_size(const char *what, const json_t *usage, const char *key, b
     int64_t bytes = json_integer_value(json_object_get(usage, key));
     if (json_is_object(usage) && (bytes > 0 || also_none)) {
         char *text = cli_bytes((double)bytes);
-        printf("%s: %s\n", what, text);
+        line_printf("%s: %s\n", what, text);
         free(text);
     }
 }
@@ -20,11 +21,11 @@ static void print_size(const char *what, const json_t *usage, const char *key, b
 static void print_volume(const json_t *volume, const json_t *usage)
 {
     const char *description = json_text(volume, "description"), *location = json_text(volume, "location");
-    printf("Name: %s\n", json_text(volume, "name"));
+    line_printf("Name: %s\n", json_text(volume, "name"));
     if (description[0] != '\0') {
-        printf("Description: %s\n", description);
+        line_printf("Description: %s\n", description);
     }
-    printf("Type: %s\nContent type: %s\n", json_text(volume, "type"), json_text(volume, "content_type"));
+    line_printf("Type: %s\nContent type: %s\n", json_text(volume, "type"), json_text(volume, "content_type"));
     if (location[0] != '\0' && strcmp(location, "none") != 0) {
         printf("Location: %s\n", location);
     }
