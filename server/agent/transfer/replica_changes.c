@@ -5,6 +5,7 @@
 #include "server/agent/storage/fingerprint.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_scan.h"
+#include "server/model/unchanged.h"
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -14,7 +15,7 @@ typedef Covey__Internal__V1__SourceState SourceState;
 struct detection {
     struct host *host;
     struct arena *arena;
-    struct timespec began;
+    int64_t began_ns;
     const char **flushed; /* directories; the instances of a pool share one commit */
     size_t flushed_count;
 };
@@ -85,7 +86,7 @@ static void examine_opened(struct detection *in, const struct opened_volume *vol
 static void examine_source(struct detection *in, const Source *source, SourceState *out)
 {
     struct fingerprint fingerprint;
-    fingerprint__begin(&fingerprint, in->began);
+    fingerprint__begin(&fingerprint, in->began_ns);
     for (size_t i = 0; i <= source->n_others && fingerprint.reliable; i++) {
         const Source *part = i == 0 ? source : source->others[i - 1];
         struct opened_volume volume;
@@ -136,7 +137,7 @@ static bool is_intact(struct host *host, const VolumeSpec *spec)
 int replica_changes__detect(struct rpc_call *call, const Covey__Internal__V1__DetectChangesRequest *request,
                             Covey__Internal__V1__DetectChangesResponse **response, struct error *err, void *ud)
 {
-    struct detection in = {.host = ud, .arena = rpc_arena(call), .began = fingerprint__now()};
+    struct detection in = {.host = ud, .arena = rpc_arena(call), .began_ns = unchanged_now_ns()};
     Covey__Internal__V1__DetectChangesResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__internal__v1__detect_changes_response__init(out);
     out->n_sources = request->n_sources;

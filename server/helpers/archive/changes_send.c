@@ -1,11 +1,8 @@
 /* `send-changes`: compares a volume with the manifest of its copy, and writes the changes and a new manifest
  * (changes.h). The volume may be in use, except in the last pass, after which the copy equals it.
  *
- * A file is skipped only if its inode, size and change time are those of the manifest. Programs can set the
- * modification time, but not the change time. Two kinds of writes do not alter it: those within the resolution of the
- * clock, and those to a mapped page that is already dirty. A pass therefore first flushes the file system, which
- * write-protects all mapped pages, and trusts only change times from well before that. Every other file is read again,
- * and only pieces with another hash are sent. Runs in a confined child. */
+ * A file is skipped only under the rule in server/model/unchanged.h. Every other file is read again, and only pieces
+ * with another hash are sent. Runs in a confined child. */
 #include "changes.h"
 
 #include "commands.h"
@@ -13,31 +10,27 @@
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/writeback.h"
 #include "server/model/machine_files.h"
+#include "server/model/unchanged.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/magic.h>
 #include <openssl/evp.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
-#include <sys/vfs.h>
-#include <time.h>
 #include <unistd.h>
 #include <uthash.h>
 
 enum {
-    SETTLE_S = 2, /* more than the coarsest change times, which have whole seconds */
     HASH_KEY_BYTES = 16,
     LEASE_WAIT_S = 60, /* the kernel breaks a lease after 45 seconds by default */
-    NS_PER_S = 1000000000,
 };
 
 /* The start of a manifest. Only a manifest that a pass has written has more than the key, and only the member that ran
  * that pass reads it. */
 struct manifest_header {
     uint8_t key[HASH_KEY_BYTES]; /* of the hashes */
-    int64_t copied_before;       /* the copy has the hidden attributes of directories with an earlier change time */
+    struct unchanged_baseline baseline;
 };
 
 /* The first name under which this pass has seen a file with several. */
@@ -57,11 +50,10 @@ struct sender {
     bool last;
     bool in_use; /* files may vanish */
     enum copy_scope scope;
-    bool without_disk;             /* a machine's disk is sent as a hole, and no further pass follows */
-    time_t settled_before;         /* 0 if change times do not reveal every write */
-    struct manifest_header header; /* of the next manifest */
-    int64_t copied_before;         /* from the old manifest; 0 if the copy is not from an earlier pass */
-    bool is_below_change;          /* the current directory, or one above it, has changed since then */
+    bool without_disk;                /* a machine's disk is sent as a hole, and no further pass follows */
+    struct manifest_header header;    /* of the next manifest */
+    struct unchanged_baseline copied; /* of the old manifest; zeroed unless the current one continues it */
+    bool is_below_change;             /* the current directory, or one above it, has changed since then */
     EVP_CIPHER_CTX *hasher;
     struct first_name *first_names;
     struct arena names;               /* for first_names */
@@ -202,14 +194,16 @@ static int send_pieces(struct sender *sender, const struct visit *visit, struct 
 static struct manifest_entry describe_file(const struct sender *sender, const struct visit *visit)
 {
     const struct stat *st = &visit->st;
+    const bool may_be_mount = visit->fd >= 0 && str_eq(sender->path, "/rootfs/" MACHINE_DISK_NAME);
+    const bool settled = unchanged_is_settled(sender->header.baseline, st->st_ctim) &&
+                         (!may_be_mount || unchanged_trusts_file(visit->fd));
     struct manifest_entry entry = {.kind = ENTRY_FILE,
                                    .device = st->st_dev,
                                    .inode = st->st_ino,
-                                   .changed_ns =
-                                       (uint64_t)st->st_ctim.tv_sec * NS_PER_S + (uint64_t)st->st_ctim.tv_nsec,
+                                   .changed_ns = (uint64_t)unchanged_time_ns(st->st_ctim),
                                    .size = (uint64_t)st->st_size,
                                    .links = st->st_nlink,
-                                   .settled = st->st_ctim.tv_sec < sender->settled_before};
+                                   .settled = settled};
     snprintf(entry.name, sizeof entry.name, "%s", visit->name);
     return entry;
 }
@@ -342,7 +336,7 @@ static void add_first_name(struct sender *sender, const struct manifest_entry *e
 static int visit_file(struct sender *sender, struct visit *visit, struct error *err)
 {
     struct manifest_entry entry = describe_file(sender, visit);
-    const bool unchanged = is_unchanged(visit->old, &entry);
+    const bool unchanged = sender->copied.taken_ns != 0 && is_unchanged(visit->old, &entry);
     int status = STATUS_OK;
     if (!unchanged && S_ISREG(visit->st.st_mode)) {
         status = open_file(sender, visit, err);
@@ -443,8 +437,8 @@ static int visit_directory(struct sender *sender, struct visit *visit, struct er
     /* The instance waits for the last pass, which therefore asks the broker only about directories that may have
      * changed since the previous pass. A rename alters no change times below the directory. */
     const bool was_below_change = sender->is_below_change;
-    sender->is_below_change = was_below_change || visit->st.st_ctim.tv_sec >= sender->copied_before;
-    const bool with_hidden = !sender->last || !exists || sender->copied_before == 0 || sender->is_below_change;
+    sender->is_below_change = was_below_change || !unchanged_is_settled(sender->copied, visit->st.st_ctim);
+    const bool with_hidden = !sender->last || !exists || sender->is_below_change;
     if (send_directory(sender, visit->fd, exists ? sender->old : NULL, is_foreign_mount(sender, visit->fd), err) !=
         STATUS_OK) {
         return (int)err->code;
@@ -534,7 +528,7 @@ static int send_confined(void *ud, struct confined_result *result, struct error 
     }
     if (sender->next != NULL) {
         changes__put_bytes(sender->next, &sender->header,
-                           sender->header.copied_before != 0 ? sizeof sender->header : HASH_KEY_BYTES);
+                           sender->header.baseline.epoch != 0 ? sizeof sender->header : HASH_KEY_BYTES);
     }
     const int status = send_directory(sender, top, sender->old, false, err);
     close(top);
@@ -564,19 +558,6 @@ static ssize_t embed_manifest(void *ud, const char *data, size_t size)
     return (ssize_t)size;
 }
 
-/* These file systems set the change time when a clean mapped page is written. ZFS and tmpfs do not. */
-static bool has_exact_change_times(int volume)
-{
-    struct statfs info;
-    const int root = openat(volume, "rootfs", O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    const bool known = root >= 0 && fstatfs(root, &info) == 0;
-    if (root >= 0) {
-        close(root);
-    }
-    return known &&
-           (info.f_type == EXT4_SUPER_MAGIC || info.f_type == XFS_SUPER_MAGIC || info.f_type == BTRFS_SUPER_MAGIC);
-}
-
 /* The manifest takes the place of the changes, which are discarded. No file counts as settled, because the manifest is
  * compared with another volume. */
 static int write_only_manifest(struct sender *sender, struct error *err)
@@ -586,27 +567,30 @@ static int write_only_manifest(struct sender *sender, struct error *err)
     return sender->out != NULL ? STATUS_OK : error_errno(err, errno, "Failed to open /dev/null");
 }
 
-/* The time is ignored if the clock has been set back since. */
-static bool read_header(struct sender *sender)
+/* A header of another size is from an earlier version, and only its key counts. */
+static bool read_header(struct sender *sender, struct unchanged_baseline now)
 {
     struct manifest_header old = {0};
     size_t size = 0;
-    if (!changes__get_bytes(sender->old, &old, sizeof old, &size) || (size != HASH_KEY_BYTES && size != sizeof old)) {
+    if (!changes__get_bytes(sender->old, &old, sizeof old, &size) || size < HASH_KEY_BYTES) {
         return false;
     }
     memcpy(sender->header.key, old.key, sizeof old.key);
-    sender->copied_before = old.copied_before <= time(NULL) - SETTLE_S ? old.copied_before : 0;
+    if (size == sizeof old && unchanged_continues(old.baseline, now)) {
+        sender->copied = old.baseline;
+    }
     return true;
 }
 
 static int open_manifests(struct sender *sender, const json_t *in, struct error *err)
 {
     const char *old = helper__text(in, "manifest");
+    const struct unchanged_baseline baseline = unchanged_baseline_of_volume(helper__text(in, "volume"));
     uint8_t *key = sender->header.key;
     if (*old != '\0' && (sender->old = fopen(old, "re")) == NULL) {
         return error_errno(err, errno, "Failed to open the manifest");
     }
-    if (sender->old != NULL ? !read_header(sender) : getrandom(key, HASH_KEY_BYTES, 0) != HASH_KEY_BYTES) {
+    if (sender->old != NULL ? !read_header(sender, baseline) : getrandom(key, HASH_KEY_BYTES, 0) != HASH_KEY_BYTES) {
         return error_set(err, STATUS_DATA_LOSS, "The manifest of the volume's copy has no key");
     }
     sender->hasher = EVP_CIPHER_CTX_new();
@@ -623,12 +607,8 @@ static int open_manifests(struct sender *sender, const json_t *in, struct error 
     if (sender->next == NULL) {
         core_oom();
     }
-    sender->header.copied_before = time(NULL) - SETTLE_S;
-    if (!has_exact_change_times(sender->in.folder)) {
-        return STATUS_OK;
-    }
-    sender->settled_before = time(NULL) - SETTLE_S;
-    return helper__sync_volume(sender->in.folder, err);
+    sender->header.baseline = baseline;
+    return baseline.taken_ns != 0 ? helper__sync_volume(sender->in.folder, err) : STATUS_OK;
 }
 
 /* "volume", "size" (of its ID map), "scope", "manifest" (a file; absent if the copy is empty), "last" (no manifest is
