@@ -281,8 +281,10 @@ static struct rsync_lane lane_of(const struct migration_session *session)
 static struct rsync_options agreed_options(const struct migration_session *session)
 {
     const struct migration_offer *offer = &session->offer;
-    return (struct rsync_options){
-        .no_xattrs = !offer->xattrs, .no_delete = offer->no_delete, .compress = offer->compress};
+    return (struct rsync_options){.no_xattrs = !offer->xattrs,
+                                  .no_delete = offer->no_delete,
+                                  .compress = offer->compress,
+                                  .checksums = offer->checksums};
 }
 
 /* LXD and Incus use none of rsync's features for the files of a machine, whatever their messages say. */
@@ -297,7 +299,9 @@ static int run_rsync(struct host *host, const struct migration_session *session,
                      struct error *err)
 {
     const struct rsync_lane lane = lane_of(session);
+    const bool ignore_times = job.options.ignore_times;
     job.options = agreed_options(session);
+    job.options.ignore_times = ignore_times;
     job.own = session->offer.links;
     return rsync__exchange(host, &job, &lane, err);
 }
@@ -403,6 +407,7 @@ static int send_all(struct migration_sender *in, const Covey__Internal__V1__Send
                                     .count = request->n_snapshots,
                                     .xattrs = true,
                                     .links = true,
+                                    .checksums = true,
                                     .index = true,
                                     .disk = in->machine, /* earlier versions expect rsync for a block volume */
                                     .extents = has_disk,
@@ -576,6 +581,12 @@ static int measure_offer(void *ud, int64_t *disk_bytes, struct error *err)
     return STATUS_OK;
 }
 
+/* Whether rsync updates the files of a former copy or of a snapshot. */
+static bool has_earlier_files(const struct migration_receiver *in)
+{
+    return !receives_machine(in) && (in->request->like != NULL || in->request->n_snapshots > 0);
+}
+
 static int receive_one(struct migration_receiver *in, const char *former, const char *snapshot, struct error *err)
 {
     if (receives_machine(in)) {
@@ -584,11 +595,14 @@ static int receive_one(struct migration_receiver *in, const char *former, const 
     const json_t *inner = json_object_get(in->inner, snapshot != NULL ? snapshot : "");
     const struct hard_links listed = {&in->hard_links, snapshot != NULL ? snapshot : ""};
     const struct hard_links *links = in->request->hard_links.len > 0 ? &listed : NULL;
+    struct rsync_options options = agreed_options(in->session);
+    /* Rebuilt files share no data, so each snapshot would take the space of a whole volume. */
+    options.ignore_times = !options.checksums && snapshot == NULL && has_earlier_files(in);
     if (in->request->volume != NULL) {
         const struct rsync_lane lane = lane_of(in->session);
         const struct custom_transfer how = {.disk = in->session->offer.disk,
                                             .extents = in->session->offer.extents,
-                                            .options = agreed_options(in->session),
+                                            .options = options,
                                             .own = in->session->offer.links,
                                             .volume = in->request->volume,
                                             .ids = in->request->ids,
@@ -600,6 +614,7 @@ static int receive_one(struct migration_receiver *in, const char *former, const 
     const struct rsync_job job = {.volume = in->folder,
                                   .receives = true,
                                   .devices = config__bool(in->request->spec, "security.privileged"),
+                                  .options = options,
                                   .former = former,
                                   .links = links};
     inner__prepare(in->host, in->request->spec->pool, in->folder, inner);
@@ -689,6 +704,7 @@ static int negotiate_and_receive(struct migration_receiver *in, struct error *er
     in->session->offer.extents = in->session->offer.extents && (block || receives_machine(in));
     in->session->offer.disk = in->session->offer.disk || receives_machine(in) ||
                               (block && (in->session->offer.extents || !in->session->offer.links));
+    in->session->offer.checksums = in->session->offer.checksums && has_earlier_files(in);
     struct migration_offer answer = {.extents = in->session->offer.extents,
                                      .compress = in->session->offer.compress,
                                      .no_delete = in->session->offer.no_delete,
@@ -697,6 +713,7 @@ static int negotiate_and_receive(struct migration_receiver *in, struct error *er
                                      .refresh = true,
                                      .xattrs = in->session->offer.xattrs,
                                      .links = in->session->offer.links,
+                                     .checksums = in->session->offer.checksums,
                                      .index = in->session->offer.index,
                                      .disk = in->session->offer.disk};
     answer.snapshots = arena_alloc(&in->session->arena, (request->n_snapshots + 1) * sizeof(void *));

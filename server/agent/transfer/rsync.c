@@ -53,6 +53,9 @@ static json_t *helper_arguments(const struct host *host, const struct rsync_job 
     if (out != NULL && has_trusted_attributes(host, job)) {
         json_object_set_new(out, "trusted", json_true());
     }
+    if (out != NULL && (job->options.checksums || job->options.ignore_times)) {
+        json_object_set_new(out, job->options.checksums ? "checksums" : "ignore_times", json_true());
+    }
     if (out != NULL && job->machine) {
         json_object_set_new(out, "machine", json_true());
     }

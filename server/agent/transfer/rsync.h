@@ -1,4 +1,5 @@
-/* Synchronizes a directory with another server through rsync, which compares sizes and modification times. */
+/* Synchronizes a directory with another server through rsync. Without one of the last two options, rsync skips files
+ * with the same size and modification time, which proves nothing (docs/design/unchanged.md). */
 #ifndef COVEY_SERVER_AGENT_TRANSFER_RSYNC_H
 #define COVEY_SERVER_AGENT_TRANSFER_RSYNC_H
 
@@ -17,6 +18,8 @@ struct rsync_lane {
 /* What was negotiated with another server. Members of one cluster leave all of them false. */
 struct rsync_options {
     bool no_xattrs, no_delete, compress;
+    bool checksums;    /* both ends compare the contents of files */
+    bool ignore_times; /* for a receiver whose peer cannot: every file is rebuilt from its differences */
 };
 
 struct rsync_job {

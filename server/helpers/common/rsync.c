@@ -42,7 +42,7 @@ struct sandbox_job {
     const char *stream; /* if set, `btrfs receive` runs instead of rsync, into this directory of the volume */
     int users;          /* the program's user namespace; -1 for the host's */
     bool receives, privileged, all, plain, custom;
-    bool compress, no_delete;
+    bool compress, no_delete, checksums, ignore_times;
     bool machine;  /* the sender merges `rootfs` into the top directory, and leaves out the disk */
     bool trusted;  /* the attributes trusted.* and security.* are transferred, which needs CAP_SYS_ADMIN */
     bool no_btrfs; /* the volume cannot hold the attributes btrfs.* */
@@ -123,7 +123,7 @@ static int drop_privileges(const struct sandbox_job *job, struct error *err)
 static const char exclude_disk[] = "--exclude=/" MACHINE_DISK_NAME;
 static const char exclude_state[] = "--exclude=/" MACHINE_STATE_NAME "*"; /* no other server uses the guest's memory */
 
-#define ARGUMENTS_MAX 33
+#define ARGUMENTS_MAX 35
 struct arguments {
     const char *list[ARGUMENTS_MAX + 1];
     size_t count;
@@ -171,6 +171,8 @@ static void build_arguments(const struct sandbox_job *job, struct arguments *out
     add_arguments(out, common);
     add_arguments(out, job->no_delete ? none : delete);
     add_arguments(out, job->compress ? compress : none);
+    add_arguments(out, job->checksums ? (const char *const[]){"--checksum", NULL} : none);
+    add_arguments(out, job->ignore_times ? (const char *const[]){"--ignore-times", NULL} : none);
     add_arguments(out, job->plain ? none : xattrs);
     add_arguments(out, job->plain || job->trusted ? none : no_trusted);
     add_arguments(out, job->no_btrfs && !job->plain ? no_btrfs : none);
@@ -259,8 +261,8 @@ int helper__receive_sandboxed(int volume, const char *folder, int pipe, bool dev
 
 /* Input: "volume"; "receives" (the volume is the target instead of the source); "from" and "to" (pipes);
  * "ids" (for a custom volume, whose files the other end sees with the inner IDs of these ranges);
- * "privileged" (keep device nodes); "trusted", "all", "plain", "compress", "no_delete" and "machine" (see
- * build_arguments). */
+ * "privileged" (keep device nodes); "trusted", "all", "plain", "compress", "no_delete", "checksums",
+ * "ignore_times" and "machine" (see build_arguments). */
 int helper__rsync(const json_t *in, json_t *out, struct error *err)
 {
     const json_t *ids = json_object_get(in, "ids");
@@ -271,6 +273,8 @@ int helper__rsync(const json_t *in, json_t *out, struct error *err)
                               .plain = json_is_true(json_object_get(in, "plain")),
                               .compress = json_is_true(json_object_get(in, "compress")),
                               .no_delete = json_is_true(json_object_get(in, "no_delete")),
+                              .checksums = json_is_true(json_object_get(in, "checksums")),
+                              .ignore_times = json_is_true(json_object_get(in, "ignore_times")),
                               .machine = json_is_true(json_object_get(in, "machine")),
                               .custom = json_is_array(ids),
                               .users = json_array_size(ids) > 0 ? helper__open_users(ids, err) : -1};

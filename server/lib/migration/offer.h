@@ -14,12 +14,13 @@ struct migration_offer {
     bool refresh;             /* in an answer: only the snapshots that it names are wanted */
     bool xattrs;              /* both ends can send extended attributes */
     bool compress, no_delete; /* rsync runs with --compress; without --delete */
-    bool fixed;   /* the sender uses the rsync options that it has offered, whatever the answer says (lxd-migrate) */
-    bool links;   /* both ends can send hard links and ACLs */
-    bool index;   /* both ends support the message of index.h */
-    bool disk;    /* the bytes of disks travel, not files */
-    bool extents; /* both ends can leave out the holes of disks */
-    int64_t size; /* of the disk; 0 for files */
+    bool fixed;     /* the sender uses the rsync options that it has offered, whatever the answer says (lxd-migrate) */
+    bool links;     /* both ends can send hard links and ACLs */
+    bool checksums; /* both ends can compare contents; in an answer, they must */
+    bool index;     /* both ends support the message of index.h */
+    bool disk;      /* the bytes of disks travel, not files */
+    bool extents;   /* both ends can leave out the holes of disks */
+    int64_t size;   /* of the disk; 0 for files */
 };
 
 int migration_offer_send(struct migration_stream *control, const struct migration_offer *offer, struct error *err);
