@@ -229,7 +229,7 @@
                 "has none yet gets a row without a member.",
  .examples = "covey replica list\n"
              "covey replica list web --format json"},
-{"replica update", "", "[<remote>:]<instance> [[<remote>:]<instance>...]", 1, -1, "",
+{"replica update", "", "[<remote>:]<instance> [[<remote>:]<instance>...]", 1, -1, "read-all",
  "Update the replicas of instances now", run_replica_update,
  .description = "Returns when the replicas have the data that the instance had when the command began. It fails if "
                 "fewer replicas than replica.members were updated.",

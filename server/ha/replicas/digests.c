@@ -18,6 +18,20 @@ int replica_digest(uint64_t member, const VolumeSpec *volume, const char **diges
     return STATUS_OK;
 }
 
+/* Only a replica with a fingerprint gets new dates without being sent. */
+int replica_digest_find(struct sql *sql, const struct replica *replica, const VolumeSpec *volume, int64_t of,
+                        const char **digest, struct arena *arena, struct error *err)
+{
+    const bool may_be_earlier = !str_empty(replica->fingerprint) && !replica_keeps_base(volume->pool->driver);
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT digest FROM instances_replicas_digests WHERE instance_id = ?1"
+                                     " AND storage_volume_id = ?2 AND (taken_date = ?3 OR (?4 AND taken_date < ?3))"
+                                     " ORDER BY taken_date DESC LIMIT 1",
+                                     "iiio", replica->instance, of, replica->taken_ns, may_be_earlier);
+    *digest = sql_next(row) ? arena_strdup(arena, sql_text(row, 0)) : NULL;
+    return sql_done(row, err);
+}
+
 struct record {
     int64_t instance, taken_ns, volume;
     const char *digest;
@@ -28,14 +42,18 @@ static int read_known(struct sql *sql, void *ud, struct error *err)
     return replica_states_known(sql, ud, err);
 }
 
+/* Keeps the earlier digests that replica_digest_find() returns for an existing replica. Without a new digest, they
+ * would pass for that of the new replica too. */
 static int write_record(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct record *in = ud;
     if (sql_exec(sql, err,
-                 "DELETE FROM instances_replicas_digests WHERE instance_id = ?1 AND CASE taken_date WHEN ?2"
-                 " THEN storage_volume_id = ?3 ELSE taken_date NOT IN"
-                 " (SELECT taken_date FROM instances_replicas WHERE instance_id = ?1 AND snapshot_id = 0) END",
-                 "iii", in->instance, in->taken_ns, in->volume) != STATUS_OK) {
+                 "DELETE FROM instances_replicas_digests WHERE instance_id = ?1 AND CASE"
+                 " WHEN storage_volume_id = ?3 AND (taken_date = ?2 OR ?4 = '') THEN 1 WHEN taken_date = ?2 THEN 0"
+                 " ELSE taken_date NOT IN (SELECT max(d.taken_date) FROM instances_replicas r"
+                 " JOIN instances_replicas_digests d ON d.instance_id = ?1 AND d.taken_date <= r.taken_date"
+                 " WHERE r.instance_id = ?1 AND r.snapshot_id = 0 GROUP BY r.id) END",
+                 "iiis", in->instance, in->taken_ns, in->volume, in->digest) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_exec(sql, err,
@@ -51,9 +69,14 @@ static void record_digest(uint64_t member, const VolumeSpec *source, struct reco
     if (replica_keeps_base(source->pool->driver)) {
         return;
     }
-    if (daemon_read(the_daemon, DB_LOCAL, read_known, &known, NULL, &err) != STATUS_OK ||
-        (known && (replica_digest(member, source, &record.digest, arena, &err) != STATUS_OK ||
-                   daemon_write(the_daemon, NULL, write_record, &record, NULL, NULL, NULL, &err) != STATUS_OK))) {
+    if (daemon_read(the_daemon, DB_LOCAL, read_known, &known, NULL, &err) == STATUS_OK && known &&
+        replica_digest(member, source, &record.digest, arena, &err) != STATUS_OK) {
+        log_warn("replicas.digest", "volume=%s error=\"%s\"", source->id, err.text);
+        err = (struct error)ERROR_INIT;
+        record.digest = "";
+    }
+    if (err.code != STATUS_OK ||
+        (known && daemon_write(the_daemon, NULL, write_record, &record, NULL, NULL, NULL, &err) != STATUS_OK)) {
         log_warn("replicas.digest", "volume=%s error=\"%s\"", source->id, err.text);
     }
 }

@@ -5,6 +5,7 @@
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
 #include "server/services/volumes/replica_exact.h"
+#include "verify.h"
 #include <string.h>
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
@@ -55,13 +56,10 @@ static int find_source(struct sql *sql, struct loading *in, Source *source, int6
 {
     struct idle_check *check = in->check;
     const int64_t taken_ns = check->replicas[0]->taken_ns;
-    int64_t digests = 0;
-    const int status = sql_get_int(sql, &digests, err,
-                                   "SELECT count(*) FROM instances_replicas_digests WHERE instance_id = ?1"
-                                   " AND taken_date = ?2 AND storage_volume_id = ?3",
-                                   "iii", check->instance->id, taken_ns, of);
+    const char *digest = NULL;
+    const int status = replica_digest_find(sql, check->replicas[0], source->volume, of, &digest, in->arena, err);
     source->snapshot = replica_source_spec(&in->assessment.parts, source->volume, of, taken_ns, in->arena);
-    check->possible = source->snapshot != NULL || digests > 0;
+    check->possible = source->snapshot != NULL || digest != NULL;
     return status;
 }
 
@@ -175,6 +173,15 @@ static void check_sources(struct idle_check *checks, size_t count, int64_t timeo
     }
 }
 
+bool idle_check_source(struct idle_check *check, int64_t timeout_ms, struct arena *arena)
+{
+    check->unchanged = false;
+    if (check->possible) {
+        check_sources(check, 1, timeout_ms, arena);
+    }
+    return check->unchanged;
+}
+
 static void check_copies_on(uint64_t member, struct idle_check *checks, size_t count, int64_t timeout_ms,
                             struct arena *arena)
 {
@@ -240,7 +247,7 @@ static int check_rows(struct sql *sql, const struct idle_check *check, struct er
     return replica_date_check(sql, instance, &check->date, err);
 }
 
-/* The date also ties a replica to its volumes, to its source and to the digests of that source. */
+/* The date also ties a replica to its volumes and to its source. Digests keep the date on which they were read. */
 static int advance_parts(struct sql *sql, const struct idle_check *check, uint64_t member, struct error *err)
 {
     return sql_exec(sql, err,
@@ -267,10 +274,5 @@ int idle_check_confirm(struct sql *sql, const struct idle_check *check, struct e
             return (int)err->code;
         }
     }
-    if (advance_parts(sql, check, check->instance->member, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return sql_exec(sql, err,
-                    "UPDATE instances_replicas_digests SET taken_date = ?3 WHERE instance_id = ?1 AND taken_date = ?2",
-                    "iii", check->instance->id, check->replicas[0]->taken_ns, date->taken_ns);
+    return advance_parts(sql, check, check->instance->member, err);
 }

@@ -32,6 +32,8 @@ int idle_check_load(struct sql *sql, const struct instance *instance, const stru
                     struct error *err);
 /* Asks the hosts about instances of one member, with one call to each host. Blocks. */
 void idle_checks_run(struct idle_check *checks, size_t count, int64_t timeout_ms, struct arena *arena);
+/* Asks only the instance's member, and returns whether the volumes appear to equal the replicas. Blocks. */
+bool idle_check_source(struct idle_check *check, int64_t timeout_ms, struct arena *arena);
 /* Inside a write, for an unchanged instance: advances the dates. ABORTED, without a change, if the instance has moved
  * or its replicas were replaced or marked as damaged meanwhile. */
 int idle_check_confirm(struct sql *sql, const struct idle_check *check, struct error *err);

@@ -64,7 +64,7 @@ struct arriving {
     struct instance there;
     const struct replica *former; /* of the root volume, or NULL */
     bool exact;                   /* the new replica will be */
-    bool repairs;                 /* the former one is not */
+    bool repairs;                 /* the former one is not, or the request distrusts it */
 };
 
 /* ---- the state ---- */
@@ -298,7 +298,8 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     const struct copy_owner owner = {instance_uuid(&to->there), spec->project, spec->name, to->there.pool_id};
     transfer_to_root(transfer, to->there.member, owner, spec, root_volume(spec, arena));
     transfer->like = to->former != NULL ? replica_volume(transfer, to->former->volume) : NULL;
-    transfer->compare = to->repairs = to->exact && (!trusted || replica_predates_evidence(to->former));
+    transfer->compare = to->repairs =
+        to->exact && (!trusted || replica_predates_evidence(to->former) || in->request->read_all);
     transfer->keep_base = replica_keeps_base(spec->pool->driver) ? in->has_parts : to->exact;
     for (size_t i = 0; i < in->snapshot_count; i++) {
         if (replica_on(in, to->there.member, in->snapshots[i].id) == NULL) {
@@ -525,7 +526,7 @@ static int send_to_targets(struct sending *in, struct error *err)
         return (int)err->code;
     }
     idle_checks_run(&in->idle, 1, TRANSFER_MS, op_arena(in->op));
-    if (in->idle.unchanged) {
+    if (in->idle.unchanged && !in->request->read_all) {
         return write_step(in, "confirmed", write_confirmed, err);
     }
     if (snapshot_source(in, err) != STATUS_OK || keep_last_contents(in, err) != STATUS_OK) {

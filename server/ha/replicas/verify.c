@@ -1,10 +1,12 @@
 /* The operation that verifies an instance's replicas. Each member reads its own volumes, and only digests travel.
  * The copy of a snapshot is compared with the snapshot. The instance has changed since its last update, so the copy of
  * its root or of a custom volume is compared with the hidden snapshot that was sent, or with that snapshot's stored
- * digest. A copy that differs is marked or dropped, and the sweep repairs it. */
+ * digest. A copy that differs is marked or dropped, and the sweep repairs it. If an update would take the instance for
+ * unchanged, its current volumes are read too (docs/design/unchanged.md). */
 #include "verify.h"
 
 #include "covey/internal/v1/replica_copies.call.h"
+#include "idle.h"
 #include "replicas.h"
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
@@ -28,11 +30,13 @@ struct comparison {
     const struct replica *replica; /* that the copy belongs to */
     const char *name;
     bool is_snapshot, is_missing;
-    bool is_replaced; /* it differs, and the sweep sends it again */
+    bool is_replaced;  /* it differs, and the sweep sends it again */
+    bool lacks_change; /* it equals what was sent, but not the instance's current data */
     VolumeSpec *copy;
-    VolumeSpec *source;   /* NULL if it was not kept */
-    const char *expected; /* the source's digest, once it is known */
-    const char *found;    /* the same for the copy */
+    const VolumeSpec *live; /* the instance's own root or volume; NULL for a snapshot */
+    VolumeSpec *source;     /* NULL if it was not kept */
+    const char *expected;   /* the source's digest, once it is known */
+    const char *found;      /* the same for the copy */
     enum outcome outcome;
     const char *reason; /* for any outcome but EQUAL */
 };
@@ -47,6 +51,9 @@ struct verification {
     struct replica_assessment assessment;
     struct comparison *items, *current;
     size_t count;
+    struct idle_check idle;
+    bool needs_update;  /* the replicas lack a write that updates would not notice */
+    bool doubts_source; /* an update would replace good replicas */
 };
 
 /* ---- what to compare ---- */
@@ -79,17 +86,13 @@ static int plan_volume(struct sql *sql, struct verification *in, struct comparis
         " ORDER BY s.id";
     const struct replica *replica = one.replica;
     one.source = replica_source_spec(&in->assessment.parts, live, of, replica->taken_ns, in->arena);
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT digest FROM instances_replicas_digests WHERE instance_id = ?1"
-                                   " AND taken_date = ?2 AND storage_volume_id = ?3",
-                                   "iii", replica->instance, replica->taken_ns, of);
-    one.expected = sql_next(s) ? arena_strdup(in->arena, sql_text(s, 0)) : NULL;
-    add_comparison(in, one);
-    if (sql_done(s, err) != STATUS_OK) {
+    one.live = live;
+    if (replica_digest_find(sql, replica, live, of, &one.expected, in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    s = sql_query(sql, of == 0 ? of_root : of_volume, "iii", replica->instance, (int64_t)replica->member,
-                  of == 0 ? replica->pool_id : of);
+    add_comparison(in, one);
+    struct sql_stmt *s = sql_query(sql, of == 0 ? of_root : of_volume, "iii", replica->instance,
+                                   (int64_t)replica->member, of == 0 ? replica->pool_id : of);
     while (sql_next(s)) {
         add_comparison(
             in, (struct comparison){.replica = replica,
@@ -224,7 +227,7 @@ static bool outvotes_source(struct verification *in, const struct comparison *on
 {
     size_t agreeing = 0;
     for (struct comparison *other = in->items; other < in->items + in->count; other++) {
-        if (other->is_snapshot && str_eq(other->source->id, one->source->id) &&
+        if (other->source != NULL && str_eq(other->source->id, one->source->id) &&
             read_copy(in, other, ERROR_IGNORED) == STATUS_OK) {
             if (str_eq(other->found, one->expected)) {
                 return false;
@@ -244,10 +247,15 @@ static int compare(struct verification *in, struct comparison *one, struct error
         one->outcome = OUTCOME_EQUAL;
         return STATUS_OK;
     }
-    if (one->is_snapshot && !str_empty(one->found) && outvotes_source(in, one)) {
+    if (one->source != NULL && !str_empty(one->found) && outvotes_source(in, one)) {
         one->outcome = OUTCOME_DIFFERENT;
         one->reason = arena_printf(in->arena, "it equals another copy and is kept; the snapshot on %s may be damaged",
                                    in->instance->member_name);
+        return STATUS_OK;
+    }
+    if (in->doubts_source) {
+        one->outcome = OUTCOME_DIFFERENT;
+        one->reason = "it differs from its source, and is not sent again while the instance's data may be damaged";
         return STATUS_OK;
     }
     in->current = one;
@@ -274,6 +282,84 @@ static int compare_all(struct verification *in, bool snapshots, struct error *er
         }
     }
     return STATUS_OK;
+}
+
+/* ---- the instance's current volumes ---- */
+
+/* Considers the replicas that the last update has written or confirmed. */
+static int read_idle_check(struct sql *sql, void *ud, struct error *err)
+{
+    struct verification *in = ud;
+    struct replica_targets holders = {0};
+    for (size_t i = 0; i < in->assessment.count && holders.count < REPLICAS_MAX; i++) {
+        const struct replica_status *status = &in->assessment.items[i];
+        if (!status->faulty && status->replica->taken_ns == in->assessment.items[0].replica->taken_ns) {
+            holders.members[holders.count++] = status->replica->member;
+        }
+    }
+    return idle_check_load(sql, in->instance, &in->online, &holders, in->arena, &in->idle, err);
+}
+
+static bool is_current_copy(const struct verification *in, const struct comparison *one, const VolumeSpec *live)
+{
+    return one->live != NULL && one->reason == NULL && str_eq(one->live->id, live->id) &&
+           one->replica->taken_ns == in->idle.replicas[0]->taken_ns;
+}
+
+/* A pool that keeps the snapshot has checksums, so its readable data is sound, and updates have missed a write. In
+ * other pools, bytes that change without their times point to the disk. */
+static void report_silent_change(struct verification *in, struct comparison *one, const struct error *failure)
+{
+    const char *member = in->instance->member_name;
+    if (failure->code != STATUS_OK) {
+        one->reason = arena_printf(in->arena, "it is kept, because the instance's own data on %s cannot be read: %s",
+                                   member, failure->text);
+        in->doubts_source = true;
+        return;
+    }
+    one->outcome = OUTCOME_DIFFERENT;
+    if (replica_keeps_base(one->live->pool->driver)) {
+        one->reason = "it lacks a change that no update has noticed, and will be sent again";
+        one->is_replaced = one->lacks_change = in->needs_update = true;
+        return;
+    }
+    one->reason = arena_printf(in->arena,
+                               "it has the data that was sent and is kept; the data on %s has changed without a "
+                               "recorded write, and may be damaged",
+                               member);
+    in->doubts_source = true;
+}
+
+/* Only a copy that still has the data that was sent says anything about the volume. */
+static void compare_current(struct verification *in, const VolumeSpec *live)
+{
+    struct error failure = ERROR_INIT;
+    const char *digest = "";
+    replica_digest(in->instance->member, live, &digest, in->arena, &failure);
+    for (struct comparison *one = in->items; one < in->items + in->count; one++) {
+        if (is_current_copy(in, one, live) &&
+            (one->expected != NULL || read_source(in, one, ERROR_IGNORED) == STATUS_OK) &&
+            !str_eq(digest, one->expected) && read_copy(in, one, ERROR_IGNORED) == STATUS_OK &&
+            str_eq(one->found, one->expected) &&
+            idle_check_source(&in->idle, TRANSFER_MS, in->arena)) { /* the instance may have written meanwhile */
+            report_silent_change(in, one, &failure);
+        }
+    }
+}
+
+static int compare_all_current(struct verification *in, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_idle_check, in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!member_online(the_daemon, in->instance->member) || !idle_check_source(&in->idle, TRANSFER_MS, in->arena)) {
+        return STATUS_OK;
+    }
+    compare_current(in, in->idle.source->volume);
+    for (size_t i = 0; i < in->idle.source->n_others; i++) {
+        compare_current(in, in->idle.source->others[i]->volume);
+    }
+    return leads_still(err);
 }
 
 /* ---- the check without contents ---- */
@@ -368,19 +454,59 @@ void replicas_probe_all(void)
 
 /* ---- the operation ---- */
 
+static int update_replicas(const struct verification *in, bool read_all, struct error *err)
+{
+    Request request = *in->request;
+    request.read_all = read_all;
+    const struct self_request update = {.service = "covey.v1.Replicas",
+                                        .method = "UpdateInstanceReplicas",
+                                        .request = &request.base,
+                                        .wait_ms = TRANSFER_MS};
+    return self_request_send(&update, in->arena, err);
+}
+
 /* A replica that a move or an earlier version has left has no known source. An update gives it one. */
 static void update_if_unknown(struct verification *in)
 {
-    const struct self_request update = {.service = "covey.v1.Replicas",
-                                        .method = "UpdateInstanceReplicas",
-                                        .request = &in->request->base,
-                                        .wait_ms = TRANSFER_MS};
     for (const struct comparison *one = in->items; one < in->items + in->count; one++) {
         if (one->source == NULL && one->expected == NULL && member_online(the_daemon, one->replica->member)) {
-            self_request_send(&update, in->arena, ERROR_IGNORED); /* the comparisons show what is still unknown */
+            update_replicas(in, false, ERROR_IGNORED); /* the comparisons show what is still unknown */
             return;
         }
     }
+}
+
+/* No sweep repeats this update, so the warning must stay if the update does not happen. */
+static void send_missed_change(struct verification *in)
+{
+    bool keeps_copies = in->doubts_source;
+    for (const struct comparison *one = in->items; one < in->items + in->count; one++) {
+        keeps_copies = keeps_copies || (one->outcome == OUTCOME_DIFFERENT && !one->is_replaced);
+    }
+    if (!in->needs_update || (!keeps_copies && update_replicas(in, true, ERROR_IGNORED) == STATUS_OK)) {
+        return;
+    }
+    for (struct comparison *one = in->items; one < in->items + in->count; one++) {
+        if (one->lacks_change) {
+            one->is_replaced = false;
+            one->reason = "it lacks a change that no update has noticed, and was not sent again";
+        }
+    }
+}
+
+static const char *describe_source_fix(const struct verification *in)
+{
+    const struct instance *instance = in->instance;
+    const char *object = str_eq(instance->project, default_project)
+                             ? instance->name
+                             : arena_printf(in->arena, "%s --project %s", instance->name, instance->project);
+    return arena_printf(
+        in->arena,
+        "Check the instance's files and the disks of its member before the instance writes again, "
+        "because the next update then replaces the replicas. If the files are damaged, promote a "
+        "replica or restore a backup. If they are right, run \"covey replica update --read-all %s\" and "
+        "\"covey replica verify %s\".",
+        object, object);
 }
 
 /* Whatever no repair will settle remains a warning until a verification succeeds. */
@@ -392,6 +518,7 @@ static void update_warning(const struct verification *in)
                               .entity_url = instance_url(in->arena, "instances", instance->project, instance->name)};
     for (const struct comparison *one = in->items; one < in->items + in->count; one++) {
         if (one->outcome != OUTCOME_EQUAL && !one->is_replaced) {
+            warning.fix = in->doubts_source || in->needs_update ? describe_source_fix(in) : "";
             warning.message =
                 arena_printf(in->arena, "Instance \"%s\" failed the verification of its replicas: %s on %s: %s",
                              instance->name, one->name, one->replica->location, one->reason);
@@ -438,11 +565,13 @@ static int verify_run(struct op *op, struct error *err)
     if (replicas_lock(uuid, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool compared = plan(&in, err) == STATUS_OK && compare_all(&in, false, err) == STATUS_OK;
+    const bool compared = plan(&in, err) == STATUS_OK && compare_all_current(&in, err) == STATUS_OK &&
+                          compare_all(&in, false, err) == STATUS_OK;
     name_unlock(REPLICAS_LOCK, uuid);
     if (!compared || compare_all(&in, true, err) != STATUS_OK) {
         return (int)err->code;
     }
+    send_missed_change(&in);
     update_warning(&in);
     return report(&in, err);
 }

@@ -5,6 +5,7 @@
 #include "covey/v1/replica.rpc.h"
 #include "server/services/transfer/copies.h"
 
+struct replica;
 struct sent_volumes;
 
 /* ---- verify.c ---- */
@@ -15,7 +16,12 @@ void verify_register(void);
 void replicas_probe(const char *project, const char *name);
 void replicas_probe_all(void);
 
-/* ---- digests.c; these block ---- */
+/* ---- digests.c ---- */
+/* Inside a transaction: the digest of the custom volume `of`, or (0) of the root, when it was last read for this
+ * replica. That may be earlier than the replica's date. *digest lives in `arena`, and is NULL if there is none. */
+int replica_digest_find(struct sql *sql, const struct replica *replica, const Covey__Internal__V1__VolumeSpec *volume,
+                        int64_t of, const char **digest, struct arena *arena, struct error *err);
+/* The rest blocks. */
 /* Has the member read the volume. *digest lives in `arena`, and is "" if the member has no such volume. */
 int replica_digest(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, const char **digest,
                    struct arena *arena, struct error *err);

@@ -7,8 +7,10 @@
 
 #include <endian.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <openssl/evp.h>
 #include <string.h>
+#include <sys/mount.h>
 #include <unistd.h>
 
 enum { HASH_BYTES = 32, BLOCK_BYTES = 64 << 10 };
@@ -129,6 +131,23 @@ static int digest_tree(void *ud, json_t *out, struct error *err)
     return digest->failed ? error_set(err, STATUS_INTERNAL, "Failed to compute a hash") : STATUS_OK;
 }
 
+/* On btrfs, a new access time is a change, which the next update of the replicas would send. Returns a mount that must
+ * stay open while the volume is read, or -1. A host that is a container may refuse the change. */
+static int keep_access_times(struct confined *volume)
+{
+    struct mount_attr no_times = {.attr_set = MOUNT_ATTR_NOATIME, .attr_clr = MOUNT_ATTR__ATIME};
+    const int tree = open_tree(volume->folder, "", AT_EMPTY_PATH | AT_RECURSIVE | OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
+    const int folder =
+        tree >= 0 && mount_setattr(tree, "", AT_EMPTY_PATH | AT_RECURSIVE, &no_times, sizeof no_times) == 0
+            ? openat(tree, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+            : -1;
+    if (folder >= 0) {
+        close(volume->folder);
+        volume->folder = folder;
+    }
+    return tree;
+}
+
 /* Input: "volume", "size" (of its UID/GID map) and "disk". Output: "digest". */
 int helper__digest(const json_t *in, json_t *out, struct error *err)
 {
@@ -136,6 +155,7 @@ int helper__digest(const json_t *in, json_t *out, struct error *err)
     if (helper__open_volume(helper__text(in, "volume"), helper__number(in, "size", 0), &volume, err) != STATUS_OK) {
         return (int)err->code;
     }
+    const int tree = keep_access_times(&volume);
     /* OpenSSL must read its configuration before the volume becomes the root directory. */
     struct digest digest = {.method = EVP_MD_fetch(NULL, "SHA256", NULL),
                             .context = EVP_MD_CTX_new(),
@@ -147,5 +167,8 @@ int helper__digest(const json_t *in, json_t *out, struct error *err)
     EVP_MD_CTX_free(digest.context);
     EVP_MD_free(digest.method);
     helper__close_volume(&volume);
+    if (tree >= 0) {
+        close(tree);
+    }
     return status;
 }

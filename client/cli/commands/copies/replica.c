@@ -259,7 +259,8 @@ static int update_instance(struct cli *cli, struct covey_client *client, const c
     const bool done =
         cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &instance, err) == STATUS_OK &&
         add_replicas(client, instance, before, err) == STATUS_OK &&
-        cli_call_wait(cli, client, "Replicas/UpdateInstanceReplicas", json_pack("{s:s}", "instance", name), NULL,
+        cli_call_wait(cli, client, "Replicas/UpdateInstanceReplicas",
+                      json_pack("{s:s, s:b}", "instance", name, "read_all", cli_switch(cli, "read-all")), NULL,
                       err) == STATUS_OK &&
         add_replicas(client, instance, after, err) == STATUS_OK &&
         check_updated(instance, before, after, err) == STATUS_OK;
