@@ -20,6 +20,7 @@ from restic_targets import TARGET, directory_config
 POOL = "bench"
 SECONDS = 1800
 RATIO_MAX = 1.1
+SECOND_RATIO_MAX = 1.25  # it also reads a share of the unchanged files
 STEPS = {"archive": ("backup", "restore"), "restic": ("backup", "second backup", "restore")}
 
 Rows = dict[str, tuple[float, str, bool]]
@@ -99,7 +100,7 @@ def part_backups_beside(kind: str, options: argparse.Namespace) -> Rows:
         for target_format in STEPS:
             for step, ratio in compare(image, target_format, options).items():
                 rows[f"{target_format}: {step}"] = (ratio, "times as long", False)
-                if ratio > RATIO_MAX:
+                if ratio > (SECOND_RATIO_MAX if step == "second backup" else RATIO_MAX):
                     loads.FAILURES.append(f"backups-beside: {target_format}: {step}: {ratio:.2f} times as long")
     return rows
 

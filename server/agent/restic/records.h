@@ -10,8 +10,13 @@
 
 #include "runs.h"
 #include "server/model/id_ranges.h"
+#include "server/model/unchanged.h"
 
 /* ---- saving.c ---- */
+
+enum { RESTIC_SILENT_CHANGES_SIZE = 1024 };
+/* The form in which a backup reads its last volume. */
+enum restic_view { RESTIC_VIEW_IN_PLACE, RESTIC_VIEW_SNAPSHOT, RESTIC_VIEW_COPY };
 
 struct restic_saving {
     const char *job;   /* MakeBackupRequest.restic: JSON with "repository", "key", "subject" and "host" */
@@ -19,6 +24,12 @@ struct restic_saving {
     const char *config;
     const json_t *volumes; /* as `covey-archive backup` takes them */
     const char *file;      /* exists, and receives the record; removing it cancels the backup */
+    bool read_all;
+    enum restic_view view;
+    struct unchanged_baseline baseline; /* of the last volume, from before its snapshot or copy */
+    bool in_use;                        /* a running instance could write to that volume */
+    /* Receives a text about the files that differ although they appear to be unchanged, or "". */
+    char (*silent_changes)[RESTIC_SILENT_CHANGES_SIZE];
     void (*report)(void *ud, const struct restic_progress *progress);
     void *ud;
 };

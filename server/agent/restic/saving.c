@@ -3,11 +3,15 @@
 
 #include "server/agent/storage/disk.h"
 #include "server/agent/system/host_context.h"
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+
+enum { MANIFEST_AGE_S_MAX = 100 * 24 * 3600 }; /* longer than a quarterly schedule pauses */
 
 static int watch_saving(void *ud, const struct restic_progress *progress, struct error *err)
 {
@@ -60,17 +64,60 @@ static int write_record(const struct restic_saving *saving, json_t *index, const
     return status;
 }
 
+/* Their instances or targets are probably gone. Without a manifest, a backup reads all files. */
+static void remove_old_manifests(const char *directory)
+{
+    DIR *list = opendir(directory);
+    if (list == NULL) {
+        return;
+    }
+    for (const struct dirent *entry; (entry = readdir(list)) != NULL;) {
+        struct stat st;
+        if (fstatat(dirfd(list), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode) &&
+            time(NULL) - st.st_mtime > MANIFEST_AGE_S_MAX) {
+            (void)unlinkat(dirfd(list), entry->d_name, 0); /* the next backup tries again */
+        }
+    }
+    closedir(list);
+}
+
+/* Each instance or volume has one manifest for each repository. */
+static json_t *prepare_manifest(const struct host *host, const json_t *request)
+{
+    char *directory = xasprintf("%s/restic/manifests", host->state_dir), name[65];
+    char *subject = xasprintf("%s %s", restic_text(request, "host"),
+                              restic_text(json_object_get(request, "repository"), "location"));
+    sha256_hex(subject, strlen(subject), name);
+    dir_make(directory, 0700, ERROR_IGNORED); /* the backup then reads all files */
+    remove_old_manifests(directory);
+    json_t *path = json_sprintf("%s/%s", directory, name);
+    free(subject);
+    free(directory);
+    return path;
+}
+
+static json_t *describe_job(const struct host *host, const struct restic_saving *saving, const json_t *request,
+                            json_t *index)
+{
+    static const char *const views[] = {
+        [RESTIC_VIEW_IN_PLACE] = "in-place", [RESTIC_VIEW_SNAPSHOT] = "snapshot", [RESTIC_VIEW_COPY] = "copy"};
+    char baseline[UNCHANGED_TEXT_SIZE];
+    unchanged_format(saving->baseline, baseline);
+    return json_pack("{s:s, s:s, s:s, s:O?, s:O, s:I, s:o?, s:b, s:s, s:s, s:b}", "key", restic_text(request, "key"),
+                     "subject", restic_text(request, "subject"), "host", restic_text(request, "host"), "index", index,
+                     "volumes", saving->volumes, "size", (json_int_t)host->map.size, "manifest",
+                     prepare_manifest(host, request), "read_all", (int)saving->read_all, "view", views[saving->view],
+                     "baseline", baseline, "in_use", (int)saving->in_use);
+}
+
 int restic_save(struct host *host, const struct restic_saving *saving, struct error *err)
 {
     json_t *request = json_loads(saving->job, 0, NULL), *index = json_loads(saving->index, 0, NULL), *saved = NULL;
-    const struct restic_job job = {
-        .repository = json_object_get(request, "repository"),
-        .command = "restic-backup",
-        .in = json_pack("{s:s, s:s, s:s, s:O?, s:O, s:I}", "key", restic_text(request, "key"), "subject",
-                        restic_text(request, "subject"), "host", restic_text(request, "host"), "index", index,
-                        "volumes", saving->volumes, "size", (json_int_t)host->map.size),
-        .watch = watch_saving,
-        .ud = (void *)saving};
+    const struct restic_job job = {.repository = json_object_get(request, "repository"),
+                                   .command = "restic-backup",
+                                   .in = describe_job(host, saving, request, index),
+                                   .watch = watch_saving,
+                                   .ud = (void *)saving};
     int status = STATUS_OK;
     if (job.repository == NULL || index == NULL) {
         json_decref(job.in);
@@ -80,6 +127,7 @@ int restic_save(struct host *host, const struct restic_saving *saving, struct er
         err->code = err->code == STATUS_NOT_FOUND ? STATUS_FAILED_PRECONDITION : err->code;
         status = (int)err->code;
     } else {
+        snprintf(*saving->silent_changes, sizeof *saving->silent_changes, "%s", restic_text(saved, "silent_changes"));
         status = write_record(saving, index, saved, err);
     }
     json_decref(saved);

@@ -27,6 +27,7 @@ typedef Covey__Internal__V1__MakeBackupRequest Request;
 struct file_facts { /* see MakeBackupResponse */
     uint32_t contents, omitted, in_use;
     char consistency[16];
+    char silent_changes[RESTIC_SILENT_CHANGES_SIZE]; /* since version 0.5 */
 };
 
 /* The file keeps its facts in this attribute, for a leader that asks again or after a restart. */
@@ -46,6 +47,7 @@ struct backup_work {
     struct arena arena;
     const Request *request;
     json_t *volumes; /* for the helper */
+    struct backup_read last;
     struct file_facts facts;
 };
 
@@ -107,6 +109,23 @@ static void report_progress(void *ud, const struct restic_progress *progress)
     transfers__unlock(in->host);
 }
 
+static enum restic_view view_of(const struct backup_read *read)
+{
+    if (read->in_place) {
+        return RESTIC_VIEW_IN_PLACE;
+    }
+    return read->shares_inodes ? RESTIC_VIEW_SNAPSHOT : RESTIC_VIEW_COPY;
+}
+
+/* The temporary snapshot of a set may be hours old, and only the leader has its baseline. */
+static struct unchanged_baseline baseline_of(const struct backup_work *in)
+{
+    const size_t count = in->request->n_volumes;
+    const bool is_captured =
+        count > 0 && in->request->volumes[count - 1]->volume->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT;
+    return is_captured ? unchanged_parse(in->request->baseline) : in->last.baseline;
+}
+
 /* Saves the volumes with restic, and writes only their record into the file. */
 static int write_record(struct backup_work *in, struct error *err)
 {
@@ -116,6 +135,11 @@ static int write_record(struct backup_work *in, struct error *err)
                                          .config = in->request->config_path,
                                          .volumes = in->volumes,
                                          .file = path,
+                                         .read_all = in->request->read_all,
+                                         .view = view_of(&in->last),
+                                         .baseline = baseline_of(in),
+                                         .in_use = in->last.in_use,
+                                         .silent_changes = &in->facts.silent_changes,
                                          .report = report_progress,
                                          .ud = in};
     const int status = restic_save(in->host, &saving, err);
@@ -162,10 +186,9 @@ static void backup_main(struct host *host, void *arg)
 {
     struct backup_work *in = arg;
     struct error err = ERROR_INIT;
-    struct backup_read last;
-    int status = backup_views_hold(host, in->request, write_views, in, &last, &err);
-    snprintf(in->facts.consistency, sizeof in->facts.consistency, "%s", last.consistency);
-    in->facts.in_use = last.in_use;
+    int status = backup_views_hold(host, in->request, write_views, in, &in->last, &err);
+    snprintf(in->facts.consistency, sizeof in->facts.consistency, "%s", in->last.consistency);
+    in->facts.in_use = in->last.in_use;
     crash_point("backup:packed");
     if (status == STATUS_OK) {
         status = finish_file(host, in->request->id, &in->facts, &err);
@@ -274,10 +297,12 @@ static struct file_facts recall_facts(const struct host *host, const Request *re
 {
     struct file_facts facts = {0};
     char *path = backups__path(host, request->id, true);
-    const bool is_stored = getxattr(path, FACTS_ATTRIBUTE, &facts, sizeof facts) == (ssize_t)sizeof facts;
+    const bool is_stored =
+        getxattr(path, FACTS_ATTRIBUTE, &facts, sizeof facts) >= (ssize_t)offsetof(struct file_facts, silent_changes);
     free(path);
     if (is_stored) {
         facts.consistency[sizeof facts.consistency - 1] = '\0';
+        facts.silent_changes[sizeof facts.silent_changes - 1] = '\0';
         return facts;
     }
     const VolumeSpec *last = request->n_volumes > 0 ? request->volumes[request->n_volumes - 1]->volume : NULL;
@@ -288,7 +313,7 @@ static struct file_facts recall_facts(const struct host *host, const Request *re
 }
 
 int backups__make(struct host *host, const Request *request, Covey__Internal__V1__MakeBackupResponse *out,
-                  struct error *err)
+                  struct arena *arena, struct error *err)
 {
     *err = (struct error)ERROR_INIT;
     if (!host__name_ok(request->id)) {
@@ -308,6 +333,7 @@ int backups__make(struct host *host, const Request *request, Covey__Internal__V1
     out->in_use = facts.in_use != 0;
     out->contents = facts.contents;
     out->omitted = facts.omitted;
+    out->silent_changes = arena_strdup(arena, facts.silent_changes);
     out->size = out->done ? out->size : backup_size(host, request->id, false);
     transfers__lock(host);
     const struct backup_job *job = find_job(host, request->id);

@@ -32,7 +32,7 @@ void backups__clean(struct host *host, bool all);
 
 /* ---- backup_make.c ---- */
 int backups__make(struct host *host, const Covey__Internal__V1__MakeBackupRequest *request,
-                  Covey__Internal__V1__MakeBackupResponse *out, struct error *err);
+                  Covey__Internal__V1__MakeBackupResponse *out, struct arena *arena, struct error *err);
 /* Interrupts the backups that are being written. */
 void backups__stop_all(struct host *host);
 void backups__free(struct host *host);

@@ -88,6 +88,9 @@ static int read_temporary_copy(struct stable_read *read, struct error *err)
     /* Files need no limit, but a disk needs enough space, and so does a new file system of a fixed size. */
     const bool is_sized = writers__apply_to(volume->spec) && volume->pool.driver->sized && !pool__clones(&volume->pool);
     plan.size = volume->spec->block || is_sized ? plan.size : 0;
+    if (read->backup != NULL) {
+        read->backup->in_place = false;
+    }
     read->has_used =
         capture__one((struct capture_part){.source = volume, .plan = plan}, &consistency, err) == STATUS_OK &&
         report_consistency(read, consistency, err) == STATUS_OK;
@@ -123,6 +126,9 @@ static int read_in_long_pause(const struct stable_read *read, struct error *err)
 static int read_files_in_place(const struct stable_read *read, struct error *err)
 {
     struct writers writers = {.host = read->host};
+    if (read->backup != NULL) {
+        read->backup->in_place = true;
+    }
     int status = writers__watch(&writers, &read->volume, err);
     if (status == STATUS_OK && read->backup == NULL) {
         status = writers__hold(&writers, err);
@@ -165,6 +171,9 @@ static int read_opened(struct stable_read *read, struct error *err)
     const struct opened_volume *volume = &read->volume;
     if (read->backup != NULL) {
         read->backup->in_use = stable_read__is_in_use(volume);
+        read->backup->in_place = volume->spec->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT;
+        read->backup->shares_inodes = pool__clones(&volume->pool) || volume->pool.driver->volume_snapshot != NULL;
+        read->backup->baseline = unchanged_baseline_of_volume(volume->path);
     }
     if (capture__has_snapshots(volume) || read->wants_copy(volume)) {
         return read_temporary_copy(read, err);

@@ -5,6 +5,7 @@
 #define COVEY_SERVER_AGENT_TRANSFER_STABLE_READ_H
 
 #include "server/agent/system/specs.h"
+#include "server/model/unchanged.h"
 
 struct opened_volume;
 
@@ -26,6 +27,9 @@ struct backup_read {
     /* The result. */
     const char *consistency; /* see server/model/consistency.h */
     bool in_use;
+    bool in_place;                      /* the directory is the volume's own, and not a snapshot or a copy */
+    bool shares_inodes;                 /* a snapshot in the pool has the inodes and times of its volume */
+    struct unchanged_baseline baseline; /* of the requested volume, from before any temporary copy */
 };
 /* Like volumes__still(), but a file system volume that cannot be copied first is read while it is in use, because an
  * inconsistent backup is better than none. */

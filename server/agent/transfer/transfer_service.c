@@ -181,7 +181,7 @@ static int make_backup(struct rpc_call *call, const Covey__Internal__V1__MakeBac
     Covey__Internal__V1__MakeBackupResponse *out = arena_alloc(rpc_arena(call), sizeof(*out));
     covey__internal__v1__make_backup_response__init(out);
     *response = out;
-    return backups__make(ud, request, out, err);
+    return backups__make(ud, request, out, rpc_arena(call), err);
 }
 
 static int upload_backup_part(struct rpc_call *call, const Covey__Internal__V1__UploadBackupPartRequest *request,

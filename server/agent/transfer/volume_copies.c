@@ -129,9 +129,20 @@ static int open_snapshots(struct capture *capture, const SnapshotRequest *reques
     return STATUS_OK;
 }
 
+static void add_baselines(const struct capture *capture, SnapshotResponse *out)
+{
+    struct arena *arena = rpc_arena(capture->call);
+    out->n_baselines = capture->count;
+    out->baselines = arena_alloc(arena, capture->count * sizeof(void *));
+    for (size_t i = 0; i < capture->count; i++) {
+        out->baselines[i] = arena_alloc(arena, UNCHANGED_TEXT_SIZE);
+        unchanged_format(unchanged_baseline_of_volume(capture->parts[i].source->path), out->baselines[i]);
+    }
+}
+
 /* The snapshots of an interrupted attempt show an earlier instant, and are taken again. An attempt that was still
  * running has ended, now that the instance is marked as busy. */
-static int take_missing(struct capture *capture, struct error *err)
+static int take_missing(struct capture *capture, SnapshotResponse *out, struct error *err)
 {
     size_t existing = 0;
     for (size_t i = 0; i < capture->count; i++) {
@@ -144,6 +155,9 @@ static int take_missing(struct capture *capture, struct error *err)
         if (volumes__drop(capture->host, capture->parts[i].plan.path, err) != STATUS_OK) {
             return (int)err->code;
         }
+    }
+    if (capture->call != NULL) {
+        add_baselines(capture, out);
     }
     return capture__run(capture, err);
 }
@@ -178,7 +192,7 @@ static int take_snapshots(struct capture capture, const SnapshotRequest *request
     } else if (status == STATUS_OK && request->may_skip && should_skip(&capture, &in_use)) {
         out->skipped = true;
     } else if (status == STATUS_OK) {
-        status = capture__begin(&capture, err) == STATUS_OK ? take_missing(&capture, err) : (int)err->code;
+        status = capture__begin(&capture, err) == STATUS_OK ? take_missing(&capture, out, err) : (int)err->code;
         out->consistency = (char *)capture.consistency;
         capture__end(&capture);
     }

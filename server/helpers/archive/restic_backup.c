@@ -1,6 +1,6 @@
 /* `restic-init` creates a repository, and `restic-backup` saves the volumes of one backup as one snapshot. Each
  * volume's directory is stored at the path that it has in an archive, with the IDs that the container sees. */
-#include "restic.h"
+#include "restic_parent.h"
 
 #include "commands.h"
 #include "server/helpers/common/confine.h"
@@ -13,6 +13,7 @@
 enum {
     /* restic also reports an incomplete snapshot when it has stored a damaged file again, or one has just changed. */
     ATTEMPTS_MAX = 3,
+    PARENT_DIGITS = 32,  /* with a part of the ID, restic looks in the repository, and not in its cache */
     RESERVE_PERCENT = 5, /* of a directory target's file system stay free, but at most the next number */
     RESERVE_BYTES_MAX = 256 << 20,
 };
@@ -36,9 +37,14 @@ struct saving {
     struct id_ranges ids;        /* of the last volume */
     struct restic_mount *mounts; /* the volumes, and then their flags if there are any */
     json_t *flagged;             /* the prefixes of those volumes, as keys */
+    bool has_listed_flags;
+    struct restic_parent parent;
+    const char *previous; /* the snapshot from which the next run takes unchanged files, or NULL */
+    json_t *new_data;     /* as keys: the files in which a verbose run has found data that the repository lacked */
     json_t *summary;
     int64_t added_bytes;
-    bool has_vanished_files; /* in the last run */
+    bool has_vanished_files, has_flags; /* in the last run */
+    bool has_read_all;
 };
 
 /* A snapshot may have another map than the volume has now. An idmapped mount then shows it with the current one. */
@@ -80,6 +86,7 @@ static int list_flags(void *ud, struct error *err)
     const char *directory = arena_printf(arena, "%s/flags", helper__text(saving->session.in, "run"));
     const json_t *volume = NULL;
     size_t i = 0;
+    saving->has_listed_flags = true;
     saving->mounts[json_array_size(saving->volumes)] = (struct restic_mount){directory, RESTIC_FLAGS, false, -1};
     json_array_foreach(saving->volumes, i, volume)
     {
@@ -111,11 +118,23 @@ static void exclude_host_files(struct restic_session *session, struct restic_run
 static void read_status(void *ud, const char *line)
 {
     struct saving *saving = ud;
+    const bool is_about_file = strstr(line, "\"message_type\":\"verbose_status\"") != NULL;
+    if (is_about_file && strstr(line, "\"data_size\":0,") != NULL) { /* nearly all of those lines */
+        return;
+    }
     json_t *status = json_loads(line, 0, NULL);
+    if (is_about_file) {
+        json_object_set_new(saving->new_data, helper__text(status, "item"), json_true());
+        json_decref(status);
+        return;
+    }
     if (str_eq(helper__text(status, "message_type"), "summary")) {
         json_decref(saving->summary);
         saving->summary = status;
         saving->added_bytes += helper__number(status, "data_added_packed", 0);
+        if (strlen(helper__text(status, "snapshot_id")) == RESTIC_ID_DIGITS) {
+            saving->previous = arena_strdup(&saving->session.arena, helper__text(status, "snapshot_id"));
+        }
         return;
     }
     restic__send(&saving->session, json_pack("{s:I}", "bytes", (json_int_t)helper__number(status, "bytes_done", 0)));
@@ -134,52 +153,125 @@ static bool is_vanished_file(void *ud, const char *message)
     return vanished;
 }
 
-static int run_until_complete(struct saving *saving, struct restic_run *run, struct error *err)
-{
-    unsigned attempts = 0;
-    do {
-        saving->has_vanished_files = false;
-        if (restic__try(&saving->session, run, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (run->exit_code == RESTIC_EXIT_INCOMPLETE && run->errors == 0 && saving->has_vanished_files) {
-            return STATUS_OK;
-        }
-    } while (run->exit_code == RESTIC_EXIT_INCOMPLETE && ++attempts < ATTEMPTS_MAX);
-    return restic__result(run, err);
-}
+enum pass {
+    PASS_PLAIN,
+    PASS_WITHOUT_REREADS, /* leaves out the files that the next pass must read */
+    PASS_VERBOSE,         /* fills `new_data` */
+};
 
-/* The search for flags takes a fifth as long as a backup without changes, and few volumes have any. It therefore runs
- * beside restic, and a second snapshot adds the flags. A prune forgets the first one. */
-static int save_snapshot(struct saving *saving, struct error *err)
+static struct restic_run describe_run(struct saving *saving, enum pass pass)
 {
     struct restic_session *session = &saving->session;
     const size_t count = json_array_size(saving->volumes);
     const bool machine = json_is_true(json_object_get(json_array_get(saving->volumes, 0), "machine"));
     struct restic_run run = {.lock = RESTIC_SHARED_LOCK,
                              .mounts = saving->mounts,
-                             .mount_count = count,
+                             .mount_count = count + (json_object_size(saving->flagged) > 0),
                              .file = "/backup/index.json",
                              .file_text = json_dumps(json_object_get(session->in, "index"), JSON_INDENT(1)),
                              .ids = &saving->ids,
                              .on_output = read_status,
                              .on_error = is_vanished_file,
-                             .meanwhile = list_flags,
+                             .meanwhile = saving->has_listed_flags ? NULL : list_flags,
                              .ud = saving};
     RESTIC_ADD(session, &run, "backup", "--json", "--no-scan", "--host", helper__text(session->in, "host"), "--tag",
-               helper__text(session->in, "key"), "--tag", helper__text(session->in, "subject"), "/backup");
+               helper__text(session->in, "key"), "--tag", helper__text(session->in, "subject"), "/backup",
+               saving->previous != NULL
+                   ? arena_printf(&session->arena, "--parent=%.*s", PARENT_DIGITS, saving->previous)
+                   : "--force");
     exclude_host_files(session, &run, saving->mounts[count - 1].target, machine);
     if (count > 1) {
         const char *first = saving->mounts[0].target;
         exclude_host_files(session, &run,
                            arena_printf(&session->arena, "%.*s/*", (int)(strrchr(first, '/') - first), first), machine);
     }
-    const int status = run_until_complete(saving, &run, err);
-    if (status != STATUS_OK || json_object_size(saving->flagged) == 0) {
+    for (size_t i = 0; pass == PASS_WITHOUT_REREADS && i < json_array_size(saving->parent.rereads); i++) {
+        RESTIC_ADD(session, &run, "--exclude", json_string_value(json_array_get(saving->parent.rereads, i)));
+    }
+    if (pass == PASS_VERBOSE) {
+        RESTIC_ADD(session, &run, "--verbose=2");
+    }
+    return run;
+}
+
+/* A prune has removed the parent, or its file is damaged. */
+static bool lacks_parent(const struct saving *saving, const struct restic_run *run)
+{
+    return saving->previous != NULL && run->exit_code == RESTIC_EXIT_FAILED &&
+           (strstr(run->last_message, "no matching ID") != NULL ||
+            strstr(run->last_message, "failed to load snapshot") != NULL);
+}
+
+static int run_until_complete(struct saving *saving, enum pass pass, struct error *err)
+{
+    for (unsigned attempts = 1;; attempts++) {
+        struct restic_run run = describe_run(saving, pass);
+        saving->has_vanished_files = false;
+        saving->has_flags = run.mount_count > json_array_size(saving->volumes);
+        saving->has_read_all = saving->has_read_all || saving->previous == NULL;
+        if (restic__try(&saving->session, &run, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (run.exit_code == RESTIC_EXIT_INCOMPLETE && run.errors == 0 && saving->has_vanished_files) {
+            return STATUS_OK;
+        }
+        if (attempts < ATTEMPTS_MAX && lacks_parent(saving, &run)) {
+            saving->previous = NULL;
+        } else if (attempts == ATTEMPTS_MAX || run.exit_code != RESTIC_EXIT_INCOMPLETE) {
+            return restic__result(&run, err);
+        }
+    }
+}
+
+/* restic has no option to read chosen files, but it reads those that the parent lacks. */
+static int reread_files(struct saving *saving, struct error *err)
+{
+    const enum pass pass = json_object_size(saving->parent.suspects) > 0 ? PASS_VERBOSE : PASS_PLAIN;
+    if (saving->parent.reads_all) {
+        saving->previous = NULL;
+    } else if (run_until_complete(saving, PASS_WITHOUT_REREADS, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return run_until_complete(saving, pass, err);
+}
+
+/* Few backups have files that must be read again, or flags. Both searches therefore run beside restic, and further
+ * snapshots replace the first one if they find any. A prune forgets all but the last. */
+static int save_snapshot(struct saving *saving, struct error *err)
+{
+    struct restic_parent *parent = &saving->parent;
+    const bool compares = parent->reads_all && parent->old_file != NULL;
+    saving->previous = parent->reads_all ? NULL : parent->old.snapshot;
+    if (run_until_complete(saving, compares ? PASS_VERBOSE : PASS_PLAIN, err) != STATUS_OK ||
+        restic__await_scan(parent, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!saving->has_read_all && (parent->reads_all || json_array_size(parent->rereads) > 0)) {
+        return reread_files(saving, err);
+    }
+    const bool lacks_flags = json_object_size(saving->flagged) > 0 && !saving->has_flags;
+    return lacks_flags ? run_until_complete(saving, PASS_PLAIN, err) : STATUS_OK;
+}
+
+static int scan_and_save(struct saving *saving, struct error *err)
+{
+    const char *item = NULL;
+    const json_t *unused = NULL;
+    const int status = restic__begin_scan(&saving->session, &saving->parent, err) == STATUS_OK
+                           ? save_snapshot(saving, err)
+                           : (int)err->code;
+    restic__end_scan(&saving->parent);
+    if (status != STATUS_OK) {
         return status;
     }
-    run.mount_count++;
-    return run_until_complete(saving, &run, err);
+    if (*helper__text(saving->summary, "snapshot_id") == '\0') {
+        return error_set(err, STATUS_INTERNAL, "restic has not reported its snapshot");
+    }
+    json_object_foreach(saving->new_data, item, unused)
+    {
+        restic__note_new_data(&saving->parent, item);
+    }
+    return STATUS_OK;
 }
 
 /* On a full file system, no backup could be deleted or pruned. restic reports a directory that cannot be opened. */
@@ -205,12 +297,14 @@ static int add_first_key(struct restic_session *session, struct error *err)
     return restic__run(session, &run, err);
 }
 
-/* Input: "volumes" and "size" as for `backup`, "index", "host" (by which restic finds the previous snapshot), and the
- * tags "key" and "subject". Output: "snapshot", "bytes" (the size of all files), "added_bytes" and
- * "flagged". */
+/* Input: "volumes" and "size" as for `backup`, "index", "host", the tags "key" and "subject", "manifest" (the file that
+ * describes the parent) and "read_all". For the last volume: its "baseline", "in_use", and "view", which is "snapshot",
+ * "copy" or "in-place". Output: "snapshot", "bytes" (the size of all files), "added_bytes", "flagged" and
+ * "silent_changes". */
 int helper__restic_backup(const json_t *in, json_t *out, struct error *err)
 {
-    struct saving saving = {.volumes = json_object_get(in, "volumes"), .flagged = json_object()};
+    struct saving saving = {
+        .volumes = json_object_get(in, "volumes"), .flagged = json_object(), .new_data = json_object()};
     if (json_array_size(saving.volumes) == 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The backup has no volume");
     }
@@ -218,16 +312,18 @@ int helper__restic_backup(const json_t *in, json_t *out, struct error *err)
         return (int)err->code;
     }
     keep_reserve(&saving.session);
-    if (save_snapshot(&saving, err) != STATUS_OK) {
+    if (scan_and_save(&saving, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (*helper__text(saving.summary, "snapshot_id") == '\0') {
-        return error_set(err, STATUS_INTERNAL, "restic has not reported its snapshot");
+    const bool used_first = saving.session.keys == helper__text(saving.session.repository, "encryption_keys");
+    if (!used_first && add_first_key(&saving.session, err) != STATUS_OK) {
+        return (int)err->code;
     }
+    restic__keep_parent(&saving.parent, helper__text(saving.summary, "snapshot_id"));
     json_object_set(out, "snapshot", json_object_get(saving.summary, "snapshot_id"));
     json_object_set(out, "bytes", json_object_get(saving.summary, "total_bytes_processed"));
     json_object_set(out, "flagged", saving.flagged);
     json_object_set_new(out, "added_bytes", json_integer(saving.added_bytes));
-    const bool used_first = saving.session.keys == helper__text(saving.session.repository, "encryption_keys");
-    return used_first ? STATUS_OK : add_first_key(&saving.session, err);
+    json_object_set_new(out, "silent_changes", json_string(restic__describe_silent_changes(&saving.parent)));
+    return STATUS_OK;
 }

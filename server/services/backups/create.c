@@ -9,6 +9,7 @@
 #include "server/core/scheduler/run_queue.h"
 #include "server/model/compression.h"
 #include "server/services/pools/pools.h"
+#include "server/services/volumes/admission.h"
 #include "server/services/volumes/serving.h"
 #include <stdlib.h>
 #include <string.h>
@@ -108,6 +109,9 @@ static int insert_backup(struct sql *sql, struct backup_request *in, const char 
         return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
                              "Instance is busy running a \"%s\" operation",
                              instance->phase == PHASE_CREATING ? "create" : "delete");
+    }
+    if (codec_get_int(in->request, "read_all") != 0 && volume_require_level(sql, COVEY_API_0_5, err) != STATUS_OK) {
+        return error_prefix(err, "read_all"); /* an older member would skip files */
     }
     if (backup_check_upload(sql, in->request, &in->owner, in->caller, in->arena, err) != STATUS_OK ||
         (in->optimized && choose_format(sql, in, err) != STATUS_OK)) {

@@ -6,6 +6,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/operations/warn.h"
+#include "server/core/warnings/warnings.h"
 #include "server/model/consistency.h"
 #include "server/model/omissions.h"
 #include "server/services/transfer/route.h"
@@ -45,6 +46,9 @@ static int read_set(struct sql *sql, void *ud, struct error *err)
     }
     if (set.count == 0 && run->set.count > 0) {
         return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
+    }
+    for (size_t i = 0; i < set.count; i++) {
+        set.parts[i].request.read_all = codec_get_int(run->asked, "read_all") != 0;
     }
     run->set = set;
     return STATUS_OK;
@@ -98,6 +102,22 @@ static int write_followed(struct sql *sql, void *ud, struct buf *result, struct 
 
 /* ---- one part ---- */
 
+/* Nobody reads the operation of a scheduled backup. */
+static void report_silent_changes(struct op *op, const struct backup_part *part, const char *changes)
+{
+    struct arena *arena = op_arena(op);
+    const struct backup_owner *owner = &part->owner;
+    const bool is_volume = owner->volume != NULL;
+    const struct warning warning = {
+        .kind = WARNING_SILENT_CHANGE,
+        .project = owner->project,
+        .entity_url = is_volume ? volume_url(owner->volume, "custom", arena)
+                                : instance_url(arena, "instances", owner->project, owner->name),
+        .message = arena_printf(arena, "%s \"%s\": %s", is_volume ? "Volume" : "Instance", owner->name, changes)};
+    op_warn(op, "%s", warning.message);
+    warnings_raise(the_daemon, &warning);
+}
+
 static void note_result(struct op *op, struct backup_part *part, const Covey__Internal__V1__MakeBackupResponse *made)
 {
     const bool has_started = part->was_idle && made->in_use;
@@ -106,6 +126,9 @@ static void note_result(struct op *op, struct backup_part *part, const Covey__In
     part->row.contents = made->contents <= CONTENTS_EMPTY ? (enum contents)made->contents : CONTENTS_UNKNOWN;
     part->row.omitted = omissions_words(made->omitted, op_arena(op));
     part->in_use = made->in_use;
+    if (!str_empty(made->silent_changes)) {
+        report_silent_changes(op, part, made->silent_changes);
+    }
     if (made->omitted != 0) {
         const char *subject = arena_printf(op_arena(op), "The backup of %s \"%s\"",
                                            part->row.volume != 0 ? "volume" : "instance", part->name.name);
@@ -209,6 +232,17 @@ static int skip_capture(struct backup_run *run, bool in_use, struct error *err)
     return STATUS_OK;
 }
 
+/* The capture has the instance first, and then its volumes in the order of their parts. */
+static void assign_baselines(struct backup_set *set, const Covey__Internal__V1__SnapshotVolumeResponse *taken)
+{
+    size_t next = 1;
+    for (struct backup_part *part = set->parts; part < set->parts + set->count; part++) {
+        if (part->is_captured && taken->n_baselines == 1 + set->capture->n_others) {
+            part->request.baseline = taken->baselines[part->row.instance != 0 ? 0 : next++];
+        }
+    }
+}
+
 static int capture(struct backup_run *run, struct error *err)
 {
     if (run->set.capture == NULL) {
@@ -229,6 +263,7 @@ static int capture(struct backup_run *run, struct error *err)
     if (taken->skipped) {
         return skip_capture(run, taken->in_use, err);
     }
+    assign_baselines(&run->set, taken);
     const bool is_torn = str_eq(taken->consistency, CONSISTENCY_NONE);
     for (size_t i = 0; i < run->set.count; i++) {
         struct backup_part *part = &run->set.parts[i];

@@ -49,6 +49,9 @@ static json_t *complete_request(const struct sending *in, json_t *request)
         json_decref(request);
         return NULL;
     }
+    if (cli_switch(in->cli, "read-all")) {
+        json_object_set_new(request, "read_all", json_true());
+    }
     return request;
 }
 
