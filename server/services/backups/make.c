@@ -115,6 +115,7 @@ static void report_silent_changes(struct op *op, const struct backup_part *part,
                                 : instance_url(arena, "instances", owner->project, owner->name),
         .message = arena_printf(arena, "%s \"%s\": %s", is_volume ? "Volume" : "Instance", owner->name, changes)};
     op_warn(op, "%s", warning.message);
+    warnings_resolve(the_daemon, &warning); /* the acknowledgement of other files must not hide these */
     warnings_raise(the_daemon, &warning);
 }
 

@@ -103,7 +103,13 @@ def restic_reads_all_on_request_and_without_a_parent() -> None:
         assert "/backup/volume/rootfs/table" in done.stderr and "/table" in reported(member)[0], done
         assert pull(member, done.stdout.strip(), "/table") == b"other contents"
 
-        disk.alter(files / "table", b"other contents", b"after upgrades")
+        uuid, = [one["uuid"] for one in member.rest.get("/1.0/warnings?recursion=1") if "/table" in one["last_message"]]
+        member.covey("warning", "ack", uuid)
+        disk.alter(files / "table", b"other contents", b"third contents")
+        back_up(member, VOLUME, read_all=True)
+        assert reported(member), "the acknowledgement hides a new finding"
+
+        disk.alter(files / "table", b"third contents", b"after upgrades")
         for manifest in pathlib.Path(member.dir, "restic", "manifests").iterdir():  # version 0.4 has none
             manifest.unlink()
         assert pull(member, back_up(member, VOLUME), "/table") == b"after upgrades"
@@ -120,7 +126,7 @@ def restic_reads_all_on_request_and_without_a_parent() -> None:
         assert pull(member, back_up(member, VOLUME), "/table") == b"parent is gone"
 
 
-@test(900)
+@test(900, cost="long")
 def restic_reads_every_file_within_thirty_backups() -> None:
     with volume_on_disk() as (member, disk, files):
         count = 4
@@ -155,6 +161,8 @@ def restic_skips_unchanged_files_of_a_captured_set() -> None:
         done = member.rest.post("/1.0/instances/c1/backups", {"target": {"name": "off"}}, timeout=SECONDS)["metadata"]
         assert runs() == before + 2
         assert pull(member, done["volumes"][0], "/table")[:14] == b"sound contents"
+        back_up(member, VOLUME)  # from a snapshot of its own
+        assert runs() == before + 3
 
 
 main()
