@@ -55,4 +55,14 @@ await inBrowser(async (open) => {
 
   await follow(page, "Overview");
   await row(page, "Backup in a target").getByText(/ ago$/).waitFor(); // the rehearsal
+
+  await host("covey", "node1", "rename", "web", "shop");
+  await host("covey", "node1", "backup", "create", "off", "shop");
+  await follow(page, "Backups");
+  await sees(row(page, "web"), "before a rename or move");
+  await button(page, "Clean up").click();
+  await row(page.locator("dialog"), "default/web").getByText("Deleted").waitFor();
+  await fillDialog(page);
+  await closed(page);
+  await row(page, "web").waitFor({ state: "detached" });
 });

@@ -422,6 +422,17 @@ size_t inventory_list_future(struct arena *arena, struct future_backups **out)
     return count;
 }
 
+/* The last list may have been made while the set still lacked its instance. */
+static bool is_flaw_of_set(const struct target *target, const struct entry *entry)
+{
+    bool found = entry->flaw.is_of_set;
+    for (const struct entry *other = target->entries; other != NULL && !found && entry->key.kind == STORED_VOLUME;
+         other = other->hh.next) {
+        found = other->key.kind == STORED_INSTANCE && other->flaw.created_ms == entry->flaw.created_ms;
+    }
+    return found;
+}
+
 size_t inventory_list_flawed(struct arena *arena, struct flawed_object **out)
 {
     size_t count = 0;
@@ -429,7 +440,7 @@ size_t inventory_list_flawed(struct arena *arena, struct flawed_object **out)
     pthread_mutex_lock(&known.lock);
     for (const struct target *target = known.targets; target != NULL; target = target->hh.next) {
         for (const struct entry *entry = target->entries; entry != NULL; entry = entry->hh.next) {
-            if (entry->flaw.created_ms != 0 && !entry->flaw.is_of_set) {
+            if (entry->flaw.created_ms != 0 && !is_flaw_of_set(target, entry)) {
                 const struct stored_object object = {arena_strdup(arena, target->name),
                                                      (enum stored_kind)entry->key.kind, entry->key.id};
                 *out = arena_grow(arena, *out, count, sizeof **out);

@@ -27,7 +27,7 @@ def listed(member: Member, name: str) -> list[dict[str, Any]]:
 def start_with_small_pool() -> Member:
     """The running instance `web` has the volume `data`, and keeps one backup."""
     needs_covey("LXD reads volumes while they are in use")
-    speed_up()
+    speed_up(10)
     server: Member = Cluster(0, formed=False).add()
     source = pathlib.Path(harness.CURRENT.dir, "disk")
     source.mkdir()
@@ -149,7 +149,7 @@ def back_up_deleted_project(member: Member, project: str) -> tuple[str, pathlib.
     return key, repository(project=project)
 
 
-@test(400)
+@test(400, cost="long")
 def prune_retires_the_repositories_of_deleted_projects() -> None:
     member = start_with_restic()
     key, opened = back_up_deleted_project(member, "opened")

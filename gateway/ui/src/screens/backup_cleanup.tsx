@@ -24,7 +24,10 @@ function Plan({ plan }: { plan: BackupCleanup }): JSX.Element {
         empty={["No superseded backups", ""]}
         columns={[
           ["Created", ({ backup }) => formatTime(backup?.created_at ?? "")],
-          ["Backup", ({ backup }) => [backup?.project, backup?.pool, backup?.name || backup?.kind].filter(Boolean).join("/")],
+          [
+            "Backup",
+            ({ backup }) => [backup?.project, backup?.pool, backup?.name || backup?.kind].filter(Boolean).join("/"),
+          ],
           ["Result", ({ deleted }) => (deleted ? "Deleted" : "Stays")],
           ["Note", ({ reason }) => reason],
         ]}

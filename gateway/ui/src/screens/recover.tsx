@@ -60,7 +60,9 @@ function RecoverDialog({ target, backup }: { target: string; backup: Backup }): 
   const name = inPlace ? backup.name : copy;
   const url = apiUrl(segments`/backup-targets/${target}/recover`, { project, target: inPlace ? "" : place.target });
   const source: Input<RecoverBackupRequest> = key ? { key } : { source: backup.name };
-  const result: typeof source = inPlace ? { in_place: true, keep_volumes: mode === "root" } : { name, pool: place.pool, disk: mode === "disk" };
+  const result: typeof source = inPlace
+    ? { in_place: true, keep_volumes: mode === "root" }
+    : { name, pool: place.pool, disk: mode === "disk" };
   const request = { ...source, ...result };
   const preview = usePreview<{ plan: Plan }, RecoverBackupRequest>(url, request);
   const plan = { value: preview.value?.plan, error: preview.error };
@@ -97,7 +99,8 @@ function RecoverDialog({ target, backup }: { target: string; backup: Backup }): 
       />
       {inPlace ? (
         <p>
-          All changes {mode === "root" && "to the instance "}since the backup are lost, except snapshots. The present data stays until the backup has arrived.
+          All changes {mode === "root" && "to the instance "}since the backup are lost, except snapshots. The present
+          data stays until the backup has arrived.
         </p>
       ) : (
         <>
