@@ -153,8 +153,10 @@ static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct 
         const struct view *view = view_get();
         const bool mixed = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_3;
         const bool lacks_0_4 = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_4;
+        const bool lacks_0_5 = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_5;
         view_unref(view);
-        const bool too_new = (mixed && (bucket_key_is_new(key->name) || str_prefix(key->name, "alerts."))) ||
+        const bool too_new = (lacks_0_5 && str_eq(key->name, "backups.target.*.expire_superseded")) ||
+                             (mixed && (bucket_key_is_new(key->name) || str_prefix(key->name, "alerts."))) ||
                              (lacks_0_4 && (str_eq(key->name, "backups.target.*.addressing") || str_eq(key->name, "core.shutdown_action") ||
                                             str_prefix(key->name, "cluster.rebalance.")));
         if (too_new && entry->value[0] != '\0') {

@@ -58,6 +58,16 @@ def a_cleanup_deletes_superseded_backups() -> None:
     assert "last sound backup of instance gone" in result.stderr and marks(member) == ["shop:"] * 2, result
 
 
+@test(120)
+def a_move_to_another_project_supersedes_backups() -> None:
+    member, = create_servers(1)
+    run(member, "init --empty app", "backup create off app", "project create team -c features.profiles=false",
+        "move app app --target-project team")
+    assert marks(member) == ["app:renamed"]
+    run(member, "backup create off app --project team", "backup clean off --project team --yes")
+    assert marks(member) == ["app:"]
+
+
 @test(180)
 def a_key_lets_superseded_backups_expire() -> None:
     member, = create_servers(1)
