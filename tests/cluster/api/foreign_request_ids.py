@@ -13,8 +13,7 @@ from google.protobuf import json_format
 
 import harness
 from grants import holder
-from harness import ROOT, certificate_body, client_certificate, main, needs_covey, test
-from host_cluster import HostCluster
+from harness import ROOT, Cluster, certificate_body, client_certificate, main, needs_covey, test
 from typed_api import SECONDS, Api
 
 sys.path.append(os.path.join(ROOT, "docs", "tools"))
@@ -168,10 +167,13 @@ def used_id(first):
 @test(400, cost="costly", every_ci_run=True)
 def every_write_ignores_ids_of_other_callers():
     needs_covey("LXD has no request IDs")
-    cluster = HostCluster(1)
+    cluster = Cluster(1)
     member, base = cluster[1], client_certificate("second")
     member.rest.post("/1.0/certificates", {"type": "client", "name": "second", "certificate": certificate_body(base)})
     first, second, wrong = Caller(member), Caller(member, base), []
+
+    # Equal refusals would prove nothing if the second caller could not write at all.
+    assert second.outcome("Profiles/CreateProfile", {"name": "of-second"}) == "OK"
 
     def replay(method, fields, request_id):
         replayed, expected = second.outcome(method, fields, request_id), second.outcome(method, fields)
