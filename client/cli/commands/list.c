@@ -7,6 +7,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/filter.h"
 #include "proto/core/size.h"
+#include "client/cli/core/terminal.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -176,7 +177,7 @@ static int add_exposed(struct cli *cli, struct covey_client *client, struct colu
         return STATUS_OK;
     struct error why = ERROR_INIT;
     if (cli_mark_exposed(cli, client, instances, &any, &why) != STATUS_OK && why.code != STATUS_UNIMPLEMENTED)
-        fprintf(stderr, "Warning: The exposed ports are unknown: %s\n", why.text);
+        line_fprintf(stderr, "Warning: The exposed ports are unknown: %s\n", why.text);
     if (any)
         chosen->chosen[chosen->count++] = exposed;
     return STATUS_OK;

@@ -3,6 +3,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 
 #include <stdlib.h>
 
@@ -72,13 +73,13 @@ static void print_omissions(struct cli *cli, const json_t *reply)
     const json_t *unread = json_object_get(reply, "unread");
     fflush(stdout);
     if (json_is_true(json_object_get(reply, "more"))) {
-        fprintf(stderr, "Older records match too. Raise --limit, or add --until=%s.\n",
-                json_text(json_array_get(json_object_get(reply, "records"), 0), "time"));
+        line_fprintf(stderr, "Older records match too. Raise --limit, or add --until=%s.\n",
+                     json_text(json_array_get(json_object_get(reply, "records"), 0), "time"));
     }
     for (size_t i = 0; i < json_array_size(unread); i++) {
         const json_t *member = json_array_get(unread, i);
-        fprintf(stderr, "The records of %s are missing: %s\n", json_text(member, "location"),
-                json_text(member, "error"));
+        line_fprintf(stderr, "The records of %s are missing: %s\n", json_text(member, "location"),
+                     json_text(member, "error"));
         cli->exit_code = 1;
     }
 }

@@ -7,6 +7,7 @@
 #include "client/cli/core/file_transfer.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/signals.h"
+#include "client/cli/core/terminal.h"
 #include "covey/v1/backup.pb-c.h"
 #include "covey/v1/image.pb-c.h"
 
@@ -138,8 +139,8 @@ static int export_backup(struct cli *cli, struct covey_client *client, const str
         json_object_set_new(object, "project", json_string(cli_project(cli, client)));
         status = backup_download(cli, client, kind->get, json_copy(object), path, err);
         if (cli_call_wait(cli, client, kind->remove, json_incref(object), NULL, &removed) != STATUS_OK) {
-            fprintf(stderr, "Failed to delete the backup on the server, where it expires in 24 hours: %s\n",
-                    removed.text);
+            line_fprintf(stderr, "Failed to delete the backup on the server, where it expires in 24 hours: %s\n",
+                         removed.text);
         }
     }
     if (status == STATUS_OK && strcmp(path, "-") != 0) {

@@ -5,6 +5,7 @@
 #include "client/cli/core/file_transfer.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/signals.h"
+#include "client/cli/core/terminal.h"
 #include "covey/v1/image.pb-c.h"
 #include "proto/core/file_name.h"
 
@@ -68,7 +69,7 @@ int run_backup_files(struct cli *cli, struct error *err)
         json_t *page = NULL;
         status = client_call(client, "BackupRepositories/ListBackupFiles", json_incref(request), &page, err);
         if (*json_text(page, "volume") != '\0' && *json_text(request, "after") == '\0' && !cli->quiet) {
-            fprintf(stderr, "These files are in the backup of the volume %s.\n", json_text(page, "volume"));
+            line_fprintf(stderr, "These files are in the backup of the volume %s.\n", json_text(page, "volume"));
         }
         json_array_extend(files, json_object_get(page, "files"));
         json_object_set_new(request, "after", json_string(json_text(page, "next")));
@@ -182,16 +183,16 @@ static int run_maintenance(struct cli *cli, struct covey_client *client, const c
     size_t i = 0;
     json_array_foreach(json_object_get(json_object_get(final, "metadata"), "damaged"), i, key)
     {
-        printf("Damaged: %s\n", json_string_value(key));
+        line_printf("Damaged: %s\n", json_string_value(key));
     }
     json_array_foreach(json_object_get(json_object_get(final, "metadata"), "unchecked"), i, key)
     {
-        printf("Not checked: %s: %s\n", json_text(key, "key"), json_text(key, "reason"));
+        line_printf("Not checked: %s: %s\n", json_text(key, "key"), json_text(key, "reason"));
     }
     const json_t *faulty = json_object_get(json_object_get(final, "metadata"), "damaged_repositories");
     for (size_t k = 0; k < json_array_size(faulty); k++) {
-        fprintf(stderr, "Warning: the storage has damaged or lost files in the repository of project %s\n",
-                json_string_value(json_array_get(faulty, k)));
+        line_fprintf(stderr, "Warning: the storage has damaged or lost files in the repository of project %s\n",
+                     json_string_value(json_array_get(faulty, k)));
     }
     if (status == STATUS_OK && json_is_true(json_object_get(json_object_get(final, "metadata"), "partial"))) {
         cli_say(cli, "The target was too full to free all space at once. Run the command again\n");

@@ -2,6 +2,7 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 #include "server/model/spelling.h"
 
 #include <stdlib.h>
@@ -19,7 +20,7 @@ static int rehearse(struct cli *cli, struct covey_client *client, json_t *reques
         cli_say(cli, "%s: Restored %s. %s.\n", name, json_text(metadata, "key"), json_text(metadata, "check"));
     }
     if (*json_text(metadata, "leftover") != '\0') {
-        fprintf(stderr, "Warning: %s. This is repeated automatically.\n", json_text(metadata, "leftover"));
+        line_fprintf(stderr, "Warning: %s. This is repeated automatically.\n", json_text(metadata, "leftover"));
     }
     json_decref(final);
     return status;

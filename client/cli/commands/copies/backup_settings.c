@@ -6,6 +6,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -35,7 +36,7 @@ static void print_notes(const json_t *report)
     size_t i = 0;
     json_array_foreach(json_object_get(report, "notes"), i, note)
     {
-        fprintf(stderr, "%s\n", json_string_value(note));
+        line_fprintf(stderr, "%s\n", json_string_value(note));
     }
 }
 

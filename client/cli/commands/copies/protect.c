@@ -7,6 +7,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 #include "client/lib/warnings.h"
 #include "server/model/spelling.h"
 
@@ -42,7 +43,7 @@ int cli_instance_names(struct cli *cli, struct covey_client **client, json_t **n
 static void print_item(const char *label, const char *text)
 {
     const bool wraps = isatty(STDOUT_FILENO) != 0;
-    size_t column = (size_t)printf("  %s", label);
+    size_t column = (size_t)line_printf("  %s", label);
     for (bool first = true; *text != '\0'; first = false) {
         const size_t length = strcspn(text, " ");
         if (!first && wraps && column + 1 + length >= LINE_COLUMNS) {
@@ -51,7 +52,7 @@ static void print_item(const char *label, const char *text)
         } else if (!first) {
             column += (size_t)printf(" ");
         }
-        column += (size_t)printf("%.*s", (int)length, text);
+        column += (size_t)line_printf("%.*s", (int)length, text);
         text += length + (text[length] == ' ');
     }
     printf("\n");
@@ -69,7 +70,7 @@ static void print_step(const json_t *step)
     struct buf keys = {0};
     const char *key = NULL;
     const json_t *value = NULL;
-    printf("%s:\n", *json_text(step, "instance") != '\0' ? json_text(step, "instance") : "The whole cluster");
+    line_printf("%s:\n", *json_text(step, "instance") != '\0' ? json_text(step, "instance") : "The whole cluster");
     print_items("", json_object_get(step, "effects"));
     print_items("Warning: ", json_object_get(step, "warnings"));
     json_object_foreach(json_object_get(step, "config"), key, value)

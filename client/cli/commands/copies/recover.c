@@ -9,6 +9,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 #include "covey/v1/backup_target.pb-c.h"
 #include "server/model/bucket_rules.h"
 #include <stdlib.h>
@@ -92,7 +93,7 @@ static bool print_plan(const struct cli *cli, const json_t *plan, bool done)
     json_array_foreach(json_object_get(plan, "notes"), i, one)
     {
         const bool incomplete = json_is_true(json_object_get(one, "incomplete"));
-        fprintf(stderr, "%s: %s\n", incomplete ? "Incomplete" : "Warning", json_text(one, "text"));
+        line_fprintf(stderr, "%s: %s\n", incomplete ? "Incomplete" : "Warning", json_text(one, "text"));
         complete = complete && !incomplete;
     }
     return complete;

@@ -3,6 +3,7 @@
 #include "client/cli/commands/copies/restore.h"
 
 #include "client/cli/commands/copies/recover.h"
+#include "client/cli/core/terminal.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -41,7 +42,7 @@ static void report_result(struct restore *run, const json_t *call, const char *l
         }
     } else if (code != STATUS_OK &&
                !(code == STATUS_ALREADY_EXISTS && str_eq(json_text(call, "method"), "CreateNetwork"))) {
-        fprintf(stderr, "Would fail: %s: %s\n", label, json_text(result, "error"));
+        line_fprintf(stderr, "Would fail: %s: %s\n", label, json_text(result, "error"));
         run->failures++;
     }
     const json_t *metadata = restore_own(run, json_loads(json_text(result, "metadata"), 0, NULL)), *note = NULL;

@@ -2,6 +2,7 @@
  * once, so a repetition keeps what the administrator has corrected since. See restore.h. */
 #include "client/cli/commands/copies/restore.h"
 
+#include "client/cli/core/terminal.h"
 #include "server/model/network_reach.h"
 #include "server/model/network_rules.h"
 #include <string.h>
@@ -403,8 +404,8 @@ static int restore_identity(struct restore *run, const json_t *identity, const c
 
 void restore_warn_untrusted(const char *label)
 {
-    fprintf(stderr, "Warning: %s: This cluster does not trust the certificate, so its groups are not restored\n",
-            label);
+    line_fprintf(stderr, "Warning: %s: This cluster does not trust the certificate, so its groups are not restored\n",
+                 label);
 }
 
 void restore_roles(struct restore *run)

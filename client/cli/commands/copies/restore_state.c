@@ -3,6 +3,7 @@
 
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 #include <stdlib.h>
 
 json_t *restore_own(struct restore *run, json_t *value)
@@ -81,7 +82,7 @@ const char *restore_label(struct restore *run, const char *kind, const json_t *r
 
 void restore_report(struct restore *run, const char *label, struct error *err)
 {
-    fprintf(stderr, "Failed: %s: %s\n", label, err->text);
+    line_fprintf(stderr, "Failed: %s: %s\n", label, err->text);
     run->failures++;
     json_array_append_new(run->failed, json_string(label));
     *err = (struct error)ERROR_INIT;
@@ -92,7 +93,7 @@ void restore_note(struct restore *run, const char *label, const json_t *note)
     const char *text = arena_printf(&run->arena, "%s: %s", label, json_text(note, "text"));
     if (!json_is_true(json_object_get(note, "incomplete"))) {
         if (json_object_get(run->warned, text) == NULL) {
-            fprintf(stderr, "Warning: %s\n", text);
+            line_fprintf(stderr, "Warning: %s\n", text);
         }
         json_object_set_new(run->warned, text, json_true());
         return;

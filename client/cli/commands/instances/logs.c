@@ -223,7 +223,7 @@ int logs_wait_until_healthy(struct cli *cli, struct covey_client *client, const 
         cli_read_file(cli, client, "Instances/GetInstanceConsoleLog",
                       json_pack("{s:s, s:s}", "name", name, "tail", "20"), &text, ERROR_IGNORED) == STATUS_OK &&
         text.len > 0) {
-        fprintf(stderr, "The log of %s ends with:\n", name);
+        line_fprintf(stderr, "The log of %s ends with:\n", name);
         for (char *rest = NULL, *line = strtok_r(text.data, "\r\n", &rest); line != NULL;
              line = strtok_r(NULL, "\r\n", &rest)) {
             fprintf(stderr, "  %s\n", line);

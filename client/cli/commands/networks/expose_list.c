@@ -4,6 +4,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 #include "proto/core/hint.h"
 
 #include <stdlib.h>
@@ -64,7 +65,7 @@ static const json_t *state_of(struct covey_client *client, const json_t *exposur
                                     json_text(exposure, "project"));
         if (client_call(client, "NetworkLoadBalancers/GetNetworkLoadBalancerState", request, &state, &why) !=
             STATUS_OK) {
-            fprintf(stderr, "Warning: The health at %s is unknown: %s\n", address, why.text);
+            line_fprintf(stderr, "Warning: The health at %s is unknown: %s\n", address, why.text);
             state = json_null();
         }
         json_object_set_new(states, key, state);
@@ -122,7 +123,7 @@ void cli_show_exposures(struct cli *cli, struct covey_client *client, const char
         return;
     }
     if (read_exposures(cli, client, instance, &exposures, &why) != STATUS_OK && why.code != STATUS_UNIMPLEMENTED) {
-        printf("\nExposed:\n  Unknown: %s\n", why.text);
+        line_printf("\nExposed:\n  Unknown: %s\n", why.text);
     }
     for (size_t i = 0; i < json_array_size(exposures); i++) {
         const json_t *one = json_array_get(exposures, i);
