@@ -4,6 +4,7 @@
 #include "client/cli/commands/copies/recover.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
+#include "client/cli/core/terminal.h"
 
 #define CLEAN_METHOD "BackupTargets/CleanStoredBackups"
 
@@ -19,10 +20,10 @@ static void print_backup(const json_t *item)
     const char *name = json_text(backup, "name"), *reason = json_text(item, "reason");
     char created[CLI_SHORT_TIME_SIZE];
     cli_minute_time(json_text(backup, "created_at"), created);
-    printf("  %s%s%s%s%s%s%s, %s (%s, %s)%s%s\n", json_text(backup, "kind"), *name != '\0' ? " " : "", project,
-           *project != '\0' ? "/" : "", pool, *pool != '\0' ? "/" : "", name, created,
-           json_is_true(json_object_get(backup, "scheduled")) ? "scheduled" : "manual", json_text(backup, "superseded"),
-           *reason != '\0' ? ": " : "", reason);
+    line_printf("  %s%s%s%s%s%s%s, %s (%s, %s)%s%s\n", json_text(backup, "kind"), *name != '\0' ? " " : "", project,
+                *project != '\0' ? "/" : "", pool, *pool != '\0' ? "/" : "", name, created,
+                json_is_true(json_object_get(backup, "scheduled")) ? "scheduled" : "manual",
+                json_text(backup, "superseded"), *reason != '\0' ? ": " : "", reason);
 }
 
 /* Returns the number of backups below the heading. */
@@ -56,13 +57,13 @@ static size_t print_plan(const json_t *plan, bool is_shown)
     json_array_foreach(json_object_get(plan, "backups"), i, one)
     {
         if (is_deleted(one) && *json_text(one, "reason") != '\0') {
-            fprintf(stderr, "Warning: nothing replaces %s. %s\n", json_text(json_object_get(one, "backup"), "key"),
-                    json_text(one, "reason"));
+            line_fprintf(stderr, "Warning: nothing replaces %s. %s\n", json_text(json_object_get(one, "backup"), "key"),
+                         json_text(one, "reason"));
         }
     }
     json_array_foreach(json_object_get(plan, "notes"), i, one)
     {
-        fprintf(stderr, "Note: %s\n", json_string_value(one));
+        line_fprintf(stderr, "Note: %s\n", json_string_value(one));
     }
     return count;
 }

@@ -74,7 +74,7 @@ static int find_by_name(struct cli *cli, struct covey_client *client, json_t *re
     }
     json_array_foreach(json_object_get(chosen, "notes"), i, note)
     {
-        fprintf(stderr, "Warning: %s\n", json_text(note, "text"));
+        line_fprintf(stderr, "Warning: %s\n", json_text(note, "text"));
     }
     json_object_set(request, "key", json_object_get(json_object_get(chosen, "backup"), "key"));
     json_decref(chosen);
@@ -229,7 +229,7 @@ static void fill_for_people(struct table *table, const json_t *backups)
 static void print_reason(const char *label, const char *subject, const char *reason)
 {
     char *shown = terminal_escaped(reason);
-    fprintf(stderr, "%s: %s%s%s\n", label, subject, *subject != '\0' && *shown != '\0' ? ": " : "", shown);
+    line_fprintf(stderr, "%s: %s%s%s\n", label, subject, *subject != '\0' && *shown != '\0' ? ": " : "", shown);
     free(shown);
 }
 

@@ -5,6 +5,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 #include "server/model/consistency.h"
 #include "server/model/copy_age.h"
 
@@ -318,9 +319,9 @@ static void print_promotion(const char *name, const json_t *plan)
     const int snapshots = (int)json_number_value(json_object_get(replica, "missing_snapshots"));
     char taken[CLI_SHORT_TIME_SIZE], age[AGE_SIZE];
     format_time(replica, taken, age);
-    printf("%s would %s %s, from the replica of %s (%s%s).\n", name,
-           json_is_true(json_object_get(plan, "starts")) ? "start on" : "stay stopped and continue on",
-           json_text(replica, "location"), taken, age, str_eq(age, "unknown") ? " age" : " ago");
+    line_printf("%s would %s %s, from the replica of %s (%s%s).\n", name,
+                json_is_true(json_object_get(plan, "starts")) ? "start on" : "stay stopped and continue on",
+                json_text(replica, "location"), taken, age, str_eq(age, "unknown") ? " age" : " ago");
     puts(json_is_true(json_object_get(replica, "final"))
              ? "The replica has the last changes, so none of the replicated data would be lost."
              : "All changes since then would be lost.");
@@ -330,12 +331,12 @@ static void print_promotion(const char *name, const json_t *plan)
     const json_t *volumes = json_object_get(replica, "volumes");
     printf("The replica has the root disk");
     for (size_t i = 0; i < json_array_size(volumes); i++) {
-        printf(", volume %s", json_string_value(json_array_get(volumes, i)));
+        line_printf(", volume %s", json_string_value(json_array_get(volumes, i)));
     }
-    printf(". Any other local volume stays on %s; \"covey cluster what-if %s\" names those.\n",
-           json_text(plan, "former_location"), json_text(plan, "former_location"));
-    printf("%s keeps its data and local backups as a separate, stopped instance.\n",
-           json_text(plan, "former_location"));
+    line_printf(". Any other local volume stays on %s; \"covey cluster what-if %s\" names those.\n",
+                json_text(plan, "former_location"), json_text(plan, "former_location"));
+    line_printf("%s keeps its data and local backups as a separate, stopped instance.\n",
+                json_text(plan, "former_location"));
 }
 
 static json_t *promotion_request(struct cli *cli, const char *name, const char *location, bool dry_run)

@@ -6,6 +6,7 @@
 #include "client/cli/commands/copies/recover.h"
 #include "client/cli/core/command.h"
 #include "client/cli/core/questions.h"
+#include "client/cli/core/terminal.h"
 #include <string.h>
 
 /* Whether the restore of a profile, network or volume of this name has failed in this run. */
@@ -238,7 +239,7 @@ static size_t print_omissions(const struct restore *run)
 {
     json_t *omitted = json_object_get(run->state, "omitted");
     for (void *at = json_object_iter(omitted); at != NULL; at = json_object_iter_next(omitted, at)) {
-        fprintf(stderr, "Incomplete: %s\n", json_object_iter_key(at));
+        line_fprintf(stderr, "Incomplete: %s\n", json_object_iter_key(at));
     }
     return json_object_size(omitted);
 }
