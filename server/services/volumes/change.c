@@ -122,6 +122,11 @@ static int apply_on_host(const struct volume_change *in, Covey__Internal__V1__Vo
     return agent_resize_volume(to_agent(in->prepared->member, in->arena, 0), &spec, NULL, err);
 }
 
+static int refuse_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    return error_set(err, STATUS_NOT_FOUND, "This write has not been made");
+}
+
 /* The host gets the new size before the database, because it may refuse. It learns of security.unmapped afterwards,
  * because forgetting the UID/GID map of the files cannot be undone. */
 static int update_planned(struct rpc_call *call, struct volume_change *in, struct error *err)
@@ -131,6 +136,13 @@ static int update_planned(struct rpc_call *call, struct volume_change *in, struc
     const int64_t after = volume_size(&in->next);
     const bool becomes_unmapped = !spec.unmapped && volume_flag(&in->next, VOLUME_UNMAPPED);
     struct error why = ERROR_INIT;
+    struct error earlier = ERROR_INIT;
+    /* A repeated request ID writes nothing, so the host must not get a size that the database and the quota lack. */
+    if ((before != after || becomes_unmapped) &&
+        daemon_write_call(call, "update", refuse_write, NULL, NULL, NULL, &earlier) != STATUS_NOT_FOUND) {
+        *err = earlier;
+        return (int)err->code;
+    }
     if (before != after && apply_on_host(in, spec, after, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -2,6 +2,7 @@
 import concurrent.futures
 import hashlib
 import os
+import pathlib
 import uuid
 
 from clock import Clock
@@ -123,6 +124,21 @@ def replay_is_checked_like_a_read():
     owner = Api(member, holder(member, "owner", None, ("default",)).base)
     secrets = [owner.call("Images/CreateImageSecret", exec_id, fingerprint=fingerprint) for _ in range(2)]
     assert (secrets[0].id, secrets[0].metadata["secret"]) == (secrets[1].id, secrets[1].metadata["secret"])
+
+
+@test()
+def repeated_id_grows_no_volume():
+    """The disk would outgrow the size that the project's quota counts."""
+    needs_covey("LXD has no request IDs")
+    member, request_id = Cluster(1)[1], str(uuid.uuid4())
+    volumes = "/1.0/storage-pools/default/volumes/custom"
+    member.rest.post(volumes, {"name": "v", "content_type": "block", "config": {"size": "8MiB"}})
+    for size in ("16MiB", "64MiB"):
+        Api(member).call("StorageVolumes/UpdateStorageVolume", request_id, pool="default", type="custom", name="v",
+                         config={"size": size})
+    assert member.rest.get(f"{volumes}/v")["config"]["size"] == "16MiB"
+    files = pathlib.Path(member.dir, "storage-pools", "default").rglob("*")
+    assert max(file.stat().st_size for file in files) == 16 << 20
 
 
 @test(180)
