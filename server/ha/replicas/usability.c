@@ -135,13 +135,18 @@ static bool is_updated_automatically(const struct subject *in)
     return str_empty(in->power.error) && !str_eq(key_value(&instance_keys, REPLICA_SCHEDULE, schedule), "@never");
 }
 
-static void assess_age(const struct subject *in, struct replica_status *status)
+static void assess_date(const struct subject *in, struct replica_status *status)
 {
     const int64_t now_ns = time_unix_ns(), date_ns = replica_date_ns(status->replica);
-    const int64_t mark = in->knows_stops ? rest_mark(&in->power) : 0;
     status->in_future = copy_is_future(date_ns, now_ns);
     status->date_ns =
         status->in_future ? now_ns - copy_age_s(date_ns, in->instance->created_ns, now_ns) * NS_PER_S : date_ns;
+}
+
+/* After check_snapshots(). */
+static void assess_age(const struct subject *in, struct replica_status *status)
+{
+    const int64_t mark = in->knows_stops ? rest_mark(&in->power) : 0;
     status->has_stop = mark != 0 && status->replica->rest_mark == mark;
     status->lacks_change = status->replica->taken_ns <= in->out->changed_ns;
     const bool lacks_rest = mark != 0 && (!status->has_stop || status->missing_snapshots > 0);
@@ -161,6 +166,7 @@ static int assess_replica(struct sql *sql, const struct subject *in, struct repl
         return (int)err->code;
     }
     status->needs_update = fault != NULL || replica->state == REPLICA_OUTDATED || (can_be_exact && !exact);
+    assess_date(in, status);
     if (check_snapshots(sql, in, status, err) != STATUS_OK ||
         find_pool_fault(sql, in, replica->member, &fault, err) != STATUS_OK) {
         return (int)err->code;
