@@ -174,7 +174,9 @@ def failover_keeps_changes_to_stopped_instances() -> None:
 
 @test(300, cost="long", needs="machine")
 def write_to_a_stopped_machine_suspends_its_failover() -> None:
-    first, _, home = start_cluster(HEALING)
+    first, _, home = cluster = start_cluster(HEALING)
+    for member in cluster:
+        member.rest.patch("/1.0", {"config": {"vm.emulation": "true"}})
     first.covey("init", "db", "--empty", "--vm", "--target", home.name, "-c", "replica.members=1", *NEVER,
                 "-d", "root,size=16MiB")
     first.covey("storage", "volume", "create", "default", "disk", "size=8MiB", "--type", "block", "--target", home.name)
