@@ -322,7 +322,7 @@ int file_helper__mount_disks(struct host *host, const json_t *request, int *tree
                          "The disks of the stopped instance cannot be described in %d bytes of UTF-8: start it first",
                          FILE_MESSAGE_BYTES_MAX);
     }
-    const int64_t deadline_ms = time_mono_ms() + HELPER_QUICK_MS_MAX * host_patience;
+    const int64_t deadline_ms = time_mono_ms() + (int64_t)HELPER_QUICK_MS_MAX * host_patience;
     struct file_helper *helper = spawn_helper(host, host_helper_path(host), "mount-disks", deadline_ms, err);
     if (helper == NULL) {
         return (int)err->code;

@@ -395,6 +395,21 @@ static int write_through(const struct file_work *work, const struct target *targ
     return status;
 }
 
+static int append_from(int from, int file, struct error *err)
+{
+    return lseek(file, 0, SEEK_END) >= 0 ? copy_data(from, file, err)
+                                         : error_errno(err, errno, "Failed to write the file");
+}
+
+static int append_through_draft(const struct file_work *work, int draft, int file, struct error *err)
+{
+    if (copy_data(work->stream, draft, err) != STATUS_OK || check_complete(work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return lseek(draft, 0, SEEK_SET) == 0 ? append_from(draft, file, err)
+                                          : error_errno(err, errno, "Failed to write the file");
+}
+
 /* Collects the data in a draft beside the file, so that an upload that breaks off appends nothing. Kernel files and
  * single mounted files can have no draft, and receive the data as it arrives. */
 static int append_data(const struct file_work *work, int file, struct error *err)
@@ -404,19 +419,14 @@ static int append_data(const struct file_work *work, int file, struct error *err
     if (resolve_location(work->path, &place, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool drafted = open_draft(place.parent, &draft) >= 0;
     int status = STATUS_OK;
-    if (!drafted && !cannot_create_in_directory(errno)) {
-        status = error_errno(err, errno, "Failed to write the file");
-    } else if (drafted && (copy_data(work->stream, draft.fd, err) || check_complete(work, err))) {
-        status = (int)err->code;
-    } else if ((drafted && lseek(draft.fd, 0, SEEK_SET) < 0) || lseek(file, 0, SEEK_END) < 0) {
-        status = error_errno(err, errno, "Failed to write the file");
-    } else {
-        status = copy_data(drafted ? draft.fd : work->stream, file, err);
-    }
-    if (drafted) {
+    if (open_draft(place.parent, &draft) >= 0) {
+        status = append_through_draft(work, draft.fd, file, err);
         close_draft(place.parent, &draft);
+    } else if (cannot_create_in_directory(errno)) {
+        status = append_from(work->stream, file, err);
+    } else {
+        status = error_errno(err, errno, "Failed to write the file");
     }
     close(place.parent);
     return status;

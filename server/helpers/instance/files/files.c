@@ -88,6 +88,7 @@ int file__find_parent(char *copy, const char **name, struct error *err)
     while (len > 1 && copy[len - 1] == '/') {
         copy[--len] = '\0';
     }
+    *name = copy;
     if (!closed_disks_allow(copy, 0)) {
         error_errno(err, errno, "Failed to open \"%.200s\"", copy);
         return -1;
