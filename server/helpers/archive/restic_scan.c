@@ -97,7 +97,7 @@ static void add_reread(const struct scan *scan)
     for (const char *at = scan->path; *at != '\0'; at++) {
         if (isalnum((unsigned char)*at) || strchr("/._-", *at) != NULL) {
             buf_add(&pattern, at, 1);
-        } else if (pattern.data[pattern.len - 1] != '*') {
+        } else if (pattern.len == 0 || pattern.data[pattern.len - 1] != '*') {
             buf_puts(&pattern, "*");
         }
     }
