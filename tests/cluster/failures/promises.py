@@ -1,17 +1,26 @@
-"""A fixed seed of tests/soak/promises."""
+"""Fixed seeds of tests/soak/promises."""
 import os
 import sys
 
 from harness import ROOT, main, test
 
-THEN = ("wrong_clock", "night", "recover_in_place", "break_target", "delete_part", "lose_all_hosts", "lose_host")
+
+def take(*steps):
+    sys.path.insert(0, os.path.join(ROOT, "tests", "soak"))
+    from promise_model import driver
+    driver.run(1, 0, steps)
 
 
 @test(1200)
 def promises_about_copies_hold():
-    sys.path.insert(0, os.path.join(ROOT, "tests", "soak"))
-    from promise_model import driver
-    driver.run(1, 6, THEN)
+    take("write_without_pause", "wrong_clock", "night", "recover_in_place", "break_target", "delete_part",
+         "lose_all_hosts", "lose_host")
+
+
+@test(1200, cost="long")
+def promises_hold_after_hidden_changes_and_flawed_backups():
+    take("change_stopped", "back_up_elsewhere", "fill_pool", "crash_host", "read_everything", "lose_repository",
+         "clean_target", "expire_superseded")
 
 
 main()

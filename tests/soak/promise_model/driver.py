@@ -1,10 +1,10 @@
 """Runs one seed inside a scenario of the harness."""
 import contextlib
 
-from . import checks, fault_steps, steps
+from . import change_steps, checks, fault_steps, steps, target_steps
 from .world import STEPS, World
 
-STEP_MODULES = (steps, fault_steps)  # importing these registers their steps
+STEP_MODULES = (steps, change_steps, target_steps, fault_steps)  # importing these registers their steps
 
 
 def take_any(world):

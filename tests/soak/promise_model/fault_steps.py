@@ -1,11 +1,12 @@
 """Wrong clocks, leader changes, broken targets, and the loss of one host or of all."""
 import contextlib
+import shutil
 
 from harness import Member
 from overlay_cluster import OUTSIDE
 from random_session import require
 
-from . import checks, steps, targets
+from . import change_steps, checks, steps, targets
 from .world import DAY, SECONDS, attached_volumes, read_contents, step
 
 
@@ -28,12 +29,6 @@ def wrong_clock(world, instance):
     steps.write(world, instance)
 
 
-def wait_for_members(world):
-    for member in world.hosts:
-        member.wait_ready()
-    world.eventually("members are missing", lambda: world.problems("member", "quorum"))
-
-
 @step(1.5)
 def change_leader(world, _=None):
     """A failure that the doctor has reported lasts until a success."""
@@ -43,7 +38,7 @@ def change_leader(world, _=None):
     before, leader = failures(), world.hosts.leader()
     world.note(f"  the daemon of {leader.name} restarts")
     world.dice.choice([leader.stop, leader.kill])().start()
-    wait_for_members(world)
+    world.wait_for_members()
     world.eventually("forgotten failures", lambda: before - failures(), seconds=10)
 
 
@@ -97,7 +92,40 @@ def damage_target(world, instance):
     world.target_changes += 1
     world.note(verify(world, target).stdout)
     checks.check_all(world)
-    for one in world.instances:  # as the manual says
+    repair_target(world, target)
+
+
+@step(1)
+def lose_repository(world, instance):
+    """The restic repository of a project is gone. After the next backup, the list and the doctor show the loss."""
+    target = world.restic_target
+    require(not world.faults and not world.damaged)
+    if not world.backups_of(instance, target.name):
+        steps.back_up(world, instance, target.name)
+    world.wait_for_operations()
+    checks.check_retention(world)
+    lost = [key for key, record in world.listed.items() if key[0] == target.name
+            and record["format"] == "restic" and record["project"] == instance.project]
+    require(lost)
+    repository, = target.files.glob(f"restic/*/{instance.project}")
+    world.note(f"  {repository.relative_to(target.files)} is lost")
+    shutil.rmtree(repository)
+    for key in lost:
+        world.harm(world.backups[key])
+    world.damaged.add(target.name)
+    world.target_changes += 1
+    steps.back_up(world, instance, target.name)
+    unmarked = [key for key in lost if key in world.listed and world.listed[key]["verdict"] != "damaged"]
+    assert not unmarked, f"these are lost, but not listed as damaged: {unmarked}"
+    if any(key in world.listed for key in lost):
+        world.eventually("the doctor is silent about the lost repository", lambda: not world.problems("backup-damage"))
+    checks.check_all(world)
+    repair_target(world, target)
+
+
+def repair_target(world, target):
+    """As the manual says."""
+    for one in world.instances:
         if one.keys["backups.target"] == target.name:
             world.attempt(f"backup create {target.name} {one}")
     for _ in range(2):
@@ -139,11 +167,15 @@ def delete_lost_copies(world):
 
 @step(1)
 def lose_host(world, instance):
-    """Each instance that was promised a failover gets one, with data as recent as promised. No other one moves."""
+    """Each instance that was promised a failover gets one, with data as recent as promised. A stopped one loses
+    nothing, even if it was changed a moment ago."""
     require(not world.faults)
     name = instance.member
     host, residents = world.hosts.named(name), [one for one in world.instances if one.member == name]
     world.wait_for_operations()
+    if world.dice.random() < 0.4:
+        change_steps.stop_and_change(world, instance)
+    stopped = [one for one in residents if not one.running]
     host.run(["sync", "--file-system", *host.pool_paths.values()])  # those that stay keep their last writes
     promises = {one: checks.read_promises(world, one)[0] for one in residents}
     for one, promise in promises.items():
@@ -160,49 +192,73 @@ def lose_host(world, instance):
     world.wait_for_operations()
     world.locate()
     for one in [one for one in residents if one.member != name]:
-        wrong = checks.broken_promise(one, promises[one], read_contents(world.rest, world.rest.get(one.url())))
+        contents = read_contents(world.rest, world.rest.get(one.url()))
+        latest = {device: disk.content for device, disk in one.disks.items()}
+        assert one not in stopped or contents == latest, f"the stopped {one.name} had {latest}, and now has {contents}"
+        wrong = checks.broken_promise(one, promises[one], contents)
         assert not wrong or promises[one].outcome != "automatic", f"the failover of {one.name}: {wrong}"
         steps.adopt_contents(world, one, begin)
     world.hosts.boot(host)
-    wait_for_members(world)
+    world.wait_for_members()
     world.away.clear()
     world.covey(f"cluster restore {name} --force")
     delete_lost_copies(world)
 
 
 @contextlib.contextmanager
-def new_server(world, target):
-    """A single server that reaches both targets, and has pools of the old names."""
+def new_server(world):
+    """A single server that has both targets, and pools of the old names."""
     server = Member(next(world.numbers) + 100, OUTSIDE)
     server.launcher = ("nsenter", f"--net=/run/netns/{world.hosts.switch}")
     server.start()
     for pool in world.hosts.file_pools:
         server.rest.post("/1.0/storage-pools", {"name": pool, "driver": "dir"})
-    server.rest.patch("/1.0", {"config": target.config()})
+    for target in world.targets.values():
+        server.rest.patch("/1.0", {"config": target.config()})
     yield server
     server.stop()
 
 
+def wrong_restored_instance(world, instance, promise, contents):
+    """The promise is about one target, and the restore of a cluster takes a later set from the other one."""
+    chosen, newest = checks.promised_backup(world, instance, promise), checks.newest_backup(world, instance)
+    if chosen.clock_error > 0:
+        return None  # nobody can know its age
+    others = [one for one in world.backups_of(instance) if one.target != chosen.target and one.time > chosen.time]
+    for backup in others:
+        parts = [one.disk for one in world.set_of(backup)]
+        promise.latest = world.clock.now()
+        promise.warnings += [f"{backup.key} lacks {volume.name}" for volume in instance.volumes if volume not in parts]
+    if newest in others:
+        promise.earliest, promise.summary = newest.time - checks.ROUNDING_SECONDS, f"{newest.key} is the newest backup"
+    return checks.broken_promise(instance, promise, contents, chosen.clock_error)
+
+
 @step(1)
 def lose_all_hosts(world, instance):
-    """A new server restores everything from one target. The cluster is not touched, so the test goes on."""
-    target = world.targets[instance.keys["backups.target"]]
-    require(not world.faults and has_backups(world, target))
+    """A new server restores everything from both targets, with one command that names either of them. The cluster is
+    not touched, so the test goes on."""
+    require(not world.faults)
+    if len({one.keys["backups.target"] for one in world.instances}) == 1:
+        steps.set_keys(world, instance, {"backups.target": world.another(list(world.targets),
+                                                                         instance.keys["backups.target"])})
+        steps.write(world, instance)
+        steps.back_up(world, instance)
+    target = world.dice.choice(require([one for one in world.targets.values() if has_backups(world, one)]))
     world.wait_for_operations()
     promises = {one: checks.read_promises(world, one)[1] for one in world.instances}
-    with new_server(world, target) as server:
-        result = server.covey("backup", "restore", target.name, check=False, seconds=2 * SECONDS)
+    with new_server(world) as server:
+        result = server.covey("backup", "restore-cluster", target.name, "--yes", check=False, seconds=2 * SECONDS)
         world.note(result.stdout + result.stderr)
         records = {one["config"].get("user.model"): one
                    for one in server.rest.get("/1.0/instances?recursion=1&all-projects=true")}
         for one, promise in promises.items():
-            if promise.outcome != "manual" or promise.target != target.name:
+            if promise.outcome != "manual":
                 continue
             assert one.uid in records, f"{one.name} was not restored: {promise.summary}"
-            contents = read_contents(server.rest, records[one.uid], clustered=False)
             shared = [volume for volume in one.volumes if volume.uid in attached_volumes(records[one.uid])
                       and sum(volume.uid in attached_volumes(other) for other in records.values()) > 1]
             promise.warnings += [f"The restore lacks a copy of its own of {volume.name}" for volume in shared]
-            chosen = checks.choose(world, one, promise)
-            wrong = checks.broken_promise(one, promise, contents, chosen.clock_error)
-            assert not wrong or chosen.clock_error > 0, f"the restore of {one.name} into a new server: {wrong}"
+            contents = read_contents(server.rest, records[one.uid], clustered=False)
+            wrong = wrong_restored_instance(world, one, promise, contents)
+            assert not wrong, f"the restore of {one.name} into a new server: {wrong}"

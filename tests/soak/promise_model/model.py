@@ -3,6 +3,7 @@
 A disk's content is one line of text in the file /v, or EMPTY. All times are true times, whatever the hosts' clocks say.
 """
 import dataclasses
+import datetime
 import math
 
 EMPTY = ""
@@ -42,6 +43,10 @@ class Disk:
 
 @dataclasses.dataclass(eq=False)
 class Volume(Disk):
+    @property
+    def mount_point(self):
+        return f"/{self.uid}"
+
     def url(self, rest=""):
         return f"/1.0/storage-pools/{self.pool}/volumes/custom/{self.name}{rest}?target={self.member}"
 
@@ -54,6 +59,7 @@ class Instance(Disk):
     passed_rehearsal: str = ""  # the key of the last backup that has passed one
     rehearsal_fails: bool = False
     proven: tuple = ()  # identifies the last promise that a real restore has confirmed
+    mount_point = ""
 
     def __str__(self):
         return f"{self.name} --project {self.project}"
@@ -67,7 +73,7 @@ class Instance(Disk):
         return {ROOT: self} | {one.uid: one for one in self.volumes}
 
 
-@dataclasses.dataclass
+@dataclasses.dataclass(eq=False)
 class Backup:
     """An object in a target, as it was when the test first saw it."""
     key: str
@@ -78,8 +84,24 @@ class Backup:
     clock_error: int  # of the hosts at that time, in seconds
     scheduled: bool
     stamp: str  # the time in its key, which the parts of a set share
+    made_as: tuple  # the project and the name in its key
+    torn: bool  # covey lists it as inconsistent
     harmed: bool = False  # the test has damaged or deleted a part of its set
     gone: bool = False  # the test has deleted it, or has accepted its deletion
+
+    @property
+    def is_sound(self):
+        return not self.torn and not self.harmed
+
+    @property
+    def is_renamed(self):
+        """Its instance now has another name or project."""
+        return self.made_as != (self.disk.project, self.disk.name)
+
+    @property
+    def time(self):
+        """The true time at which it was requested."""
+        return datetime.datetime.fromisoformat(self.stamp).timestamp() - self.clock_error
 
 
 def instants(contents):

@@ -4,6 +4,7 @@ from random_session import require
 from . import checks
 from .model import EMPTY, Instance, Volume
 from .world import HEALING_SECONDS, MONTH, NIGHT, PROJECTS, read_contents, step
+from .writer import BUSY
 
 INSTANCES_MIN, INSTANCES_MAX, VOLUMES_MAX = 2, 3, 3
 KEYS = ("backups.target", "backups.schedule", "backups.keep", "replica.members", "replica.schedule", "volumes.follow")
@@ -15,6 +16,11 @@ def store(world, disk, content):
         world.rest.delete(f"{disk.url('/files')}&path=/v")
     else:
         world.rest.post(f"{disk.url('/files')}&path=/v", f"{content}\n".encode())
+
+
+def run_script(world, instance, lines):
+    done = world.request("POST", instance.url("/exec"), {"command": ["sh", "-ec", "; ".join(lines)]})
+    assert done["metadata"]["return"] == 0, done
 
 
 def expect_warning(result, why):
@@ -40,10 +46,7 @@ def write(world, instance):
     content = world.new_name("w")
     with world.writing(dict.fromkeys(instance.disks.values(), content)):
         if instance.running:
-            script = "; ".join(f"echo {content} 1<>{path}/v" for path in ["", *(f"/{one.uid}" for one in
-                                                                                instance.volumes)])
-            done = world.request("POST", instance.url("/exec"), {"command": ["sh", "-ec", script]})
-            assert done["metadata"]["return"] == 0, done
+            run_script(world, instance, [f"echo {content} 1<>{one.mount_point}/v" for one in instance.disks.values()])
         else:
             for disk in instance.disks.values():
                 store(world, disk, content)
@@ -75,11 +78,15 @@ def protect(world, instance):
     result = world.attempt(f"protect {instance} --yes --failover-after {HEALING_SECONDS} --backup-target "
                            f"{keys['backups.target']} --backup-keep {keys['backups.keep']} --backup-schedule",
                            keys["backups.schedule"], "--replica-schedule", keys["replica.schedule"])
-    is_shared = any(len(world.users(one)) > 1 for one in instance.volumes)
-    assert result.returncode == 0 or is_shared or world.damaged, result.stdout + result.stderr
+    assert result.returncode == 0 or world.shares_volume(instance) or world.damaged, result.stdout + result.stderr
     config = world.rest.get(instance.url())["expanded_config"]
     assert result.returncode or all(config.get(key) == value for key, value in keys.items()), config
     instance.keys = {key: config.get(key, "") for key in KEYS}
+
+
+def set_keys(world, instance, keys):
+    world.covey(f"config set {instance}", *(f"{key}={value}" for key, value in keys.items()))
+    instance.keys |= keys
 
 
 @step(3)
@@ -99,10 +106,20 @@ def change_keys(world, instance):
 
 def add_device(world, instance, volume):
     result = world.attempt(f"config device add {instance} {volume.uid} disk pool={volume.pool} source={volume.name} "
-                           f"path=/{volume.uid}")
+                           f"path={volume.mount_point}")
     assert result.returncode == 0, result.stderr
     world.locate()
     return result
+
+
+def create_volume(world, pool, member):
+    uid = world.new_name("v")
+    volume = Volume(uid, name=uid, pool=pool, member=member)
+    world.covey(f"storage volume create {pool} {uid} user.model={uid} --target {member}")
+    with world.writing({volume: uid}):
+        store(world, volume, uid)
+    world.volumes.append(volume)
+    return volume
 
 
 @step(2)
@@ -110,12 +127,7 @@ def attach(world, instance):
     unused = [one for one in world.volumes if not world.users(one) and one.member == instance.member]
     if not unused:
         require(len(world.volumes) < VOLUMES_MAX)
-        uid = world.new_name("v")
-        unused = [Volume(uid, name=uid, pool=world.dice.choice(world.hosts.file_pools), member=instance.member)]
-        world.covey(f"storage volume create {unused[0].pool} {uid} user.model={uid} --target {instance.member}")
-        with world.writing({unused[0]: uid}):
-            store(world, unused[0], uid)
-        world.volumes += unused
+        unused = [create_volume(world, world.dice.choice(world.hosts.file_pools), instance.member)]
     add_device(world, instance, unused[0])
 
 
@@ -179,7 +191,7 @@ def relocate(world, instance, options):
     was_running = instance.running
     set_power(world, instance, False)
     result = world.attempt(f"move {instance} {options}")
-    assert result.returncode == 0 or any(len(world.users(one)) > 1 for one in instance.volumes), result.stderr
+    assert result.returncode == 0 or world.shares_volume(instance), result.stderr
     world.locate()
     set_power(world, instance, was_running)
     return result.returncode == 0
@@ -232,20 +244,28 @@ def recover_in_place(world, instance):
     backups = [one for one in world.backups_of(instance) if not one.harmed and one.target not in world.faults]
     backup, begin = world.dice.choice(require(backups)), world.clock.now()
     require(f"/instance/{instance.project}/" in backup.key and backup.target not in world.damaged)
-    parts = [one.disk for one in world.backups.values() if (one.target, one.stamp) == (backup.target, backup.stamp)]
-    require(all(disk in instance.disks.values() for disk in parts))
+    require(all(one.disk in instance.disks.values() for one in world.set_of(backup)))
     world.note(world.attempt(f"backup recover {backup.target} {backup.key} {instance} --in-place").stdout)
     adopt_contents(world, instance, begin)
 
 
 @step(1.5)
-def back_up(world, instance):
-    target = instance.keys["backups.target"]
-    result = world.attempt(f"backup create {target} {instance}")
+def back_up(world, instance, target=None, options=""):
+    target = target or instance.keys["backups.target"]
+    result = world.attempt(f"backup create {target} {instance} {options}")
     assert result.returncode == 0 or target in world.faults or target in world.damaged, result.stderr
     manual = [one for one in world.backups_of(instance, target) if not one.scheduled]
     if len(manual) > 1 and target not in world.faults:
         world.delete_backup(manual[0])
+    world.observe_backups()
+
+
+@step(1)
+def read_everything(world, instance):
+    """A backup and an update of the replicas take nothing as unchanged."""
+    back_up(world, instance, options="--read-all")
+    result = world.attempt(f"replica update {instance} --read-all")
+    assert result.returncode == 0 or not can_fail_over(world, instance) or "already" in result.stderr, result.stderr
 
 
 @step(1)
@@ -268,7 +288,9 @@ def rehearse(world, instance):
 
 @step(1)
 def empty_volume(world, instance):
+    """A recovery in place can have brought the files of the writer back."""
     volume = world.dice.choice(require([one for one in instance.volumes if one.content != EMPTY]))
+    require(world.rest.request("GET", f"{volume.url('/files')}&path=/{BUSY}").code == 404)
     with world.writing({volume: EMPTY}):
         store(world, volume, EMPTY)
 
@@ -281,8 +303,7 @@ def is_due(world, instance):
 def missing_backups(world, instance, first_number):
     """The night's backup has the instance and all its volumes, or the doctor says why not."""
     target = instance.keys["backups.target"]
-    if (target in world.faults or target in world.damaged) and any(
-            instance.name in one["description"] + one["entity_url"] for one in world.problems("backup")):
+    if (target in world.faults or target in world.damaged) and world.findings_about(instance):
         return None
     stamps = [{one.stamp for one in world.backups_of(disk, target) if one.number >= first_number and one.scheduled}
               for disk in instance.disks.values()]

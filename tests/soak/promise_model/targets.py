@@ -15,6 +15,7 @@ class Directory:
     """A file system of its own. Create it before the hosts, whose mount namespaces then share it."""
     name = "nas"
     faults = ("full", "read-only", "unmounted")
+    expires_superseded = False
     SIZE = "2g"
 
     def __init__(self, kind):
@@ -57,6 +58,7 @@ class Directory:
 class Bucket:
     name = "cloud"
     faults = ("read-only", "unreadable", "archived")
+    expires_superseded = False
 
     def __init__(self, kind, hosts):
         self.format = kind

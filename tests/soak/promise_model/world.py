@@ -108,6 +108,7 @@ class World(Session):
         self.hosts = Hosts(3, config={"cluster.offline_threshold": str(OFFLINE_SECONDS)})
         self.hosts.create_pools(512)
         self.targets = {one.name: one for one in (self.directory, targets.Bucket(formats[1], self.hosts))}
+        self.restic_target, = [one for one in self.targets.values() if one.format == "restic"]
         for target in self.targets.values():
             self.rest.patch("/1.0", {"config": target.config()})
         self.hosts.import_image()
@@ -137,6 +138,11 @@ class World(Session):
             listed = self.rest.get("/1.0/operations?recursion=1&all-projects=true")
             return [one["description"] for status in ("pending", "running") for one in listed.get(status, [])]
         self.eventually("unfinished operations", running)
+
+    def wait_for_members(self):
+        for member in self.hosts:
+            member.wait_ready()
+        self.eventually("members are missing", lambda: self.problems("member", "quorum"))
 
     def problems(self, *kinds):
         """The findings of the doctor whose check begins with one of these words."""
@@ -171,6 +177,13 @@ class World(Session):
     def users(self, volume):
         return [one for one in self.instances if volume in one.volumes]
 
+    def shares_volume(self, instance):
+        return any(len(self.users(one)) > 1 for one in instance.volumes)
+
+    def findings_about(self, instance):
+        """The doctor's findings about backups that name the instance."""
+        return [one for one in self.problems("backup") if instance.name in one["description"] + one["entity_url"]]
+
     @contextlib.contextmanager
     def writing(self, contents):
         """Around whatever gives these disks these contents."""
@@ -197,12 +210,17 @@ class World(Session):
         disk = next(filter(is_owner, self.instances + self.volumes), None)
         self.note(f"  {target} has gained {record['key']}")
         return Backup(record["key"], target, disk, bool(disk and disk.content), len(self.backups),
-                      self.clock.error_at(record["created_at"]), record["scheduled"], record["created_at"])
+                      self.clock.error_at(record["created_at"]), record["scheduled"], record["created_at"],
+                      (record["project"], record["name"]), record.get("consistency") == "none")
 
     def backups_of(self, disk, target=None):
         """Those that are listed, oldest first."""
         found = [self.backups[key] for key in self.listed if target in (None, key[0])]
         return sorted((one for one in found if one.disk is disk), key=lambda one: one.number)
+
+    def set_of(self, backup):
+        """The backups that were made together with this one, whether they still exist or not."""
+        return [one for one in self.backups.values() if (one.target, one.stamp) == (backup.target, backup.stamp)]
 
     def delete_backup(self, backup):
         self.request("DELETE", f"/1.0/backup-targets/{backup.target}/backups?key={urllib.parse.quote(backup.key)}")
@@ -211,8 +229,8 @@ class World(Session):
         self.harm(backup)
 
     def harm(self, backup):
-        for one in self.backups.values():
-            one.harmed |= (one.target, one.stamp) == (backup.target, backup.stamp)
+        for one in self.set_of(backup):
+            one.harmed = True
 
     def take(self, name, instance):
         self.note(f"step {len(self.taken) + 1}: {name} {instance.name}, "
