@@ -32,7 +32,7 @@ def read_table(tree, name, row):
     source = re.sub(r'#include "[^"]*\.h"', "", read_sources(tree, "client/cli/table.c")
                     + read_sources(tree, "client/cli/flags.c"))
     text = subprocess.run(["cpp", "-P", f"-I{tree}"], input=source, stdout=subprocess.PIPE, text=True,
-                          check=True).stdout
+                          cwd=tree, check=True).stdout
     table = re.search(rf"{name}\[\] = \{{(.*?)^\}};", re.sub(r'(?<!\\)"\s+"', "", text), re.DOTALL | re.MULTILINE)[1]
     rows = row.findall(table)
     assert len(rows) == len(re.findall(r'^\s*\{"', table, re.MULTILINE)), f"some rows of {name} were not understood"

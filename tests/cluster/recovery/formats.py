@@ -17,6 +17,7 @@ WITH_RULES = 5  # and these an ACL, a network that uses it and has a forward, an
 WITH_SERVICES = 6  # and these an overlay, an OVN network, a zone, a device in MAAS and a browser's login
 WITH_ROLES = 7  # and these a group with a role
 WITH_ALERTS = 8  # and these a receiver of alerts
+WITH_FACTS = 9  # and these a backup of c2 that records its contents; their cluster has a group with a key
 LOGIN = {"Cookie": "__Host-covey-login=1b900334da2ee1721d6e99036aec79c8fb094df5a42f43bdbcc90e420711e231"}
 LOGIN_TIME = 1798378264  # it is valid for a day
 
@@ -127,6 +128,9 @@ def state_opens(member, folder):
     if int(folder.rsplit("-", 1)[1]) >= WITH_BACKUPS:
         assert member.rest.get("/1.0/instances/c1/backups") == ["/1.0/instances/c1/backups/kept"]
         member.rest.put("/1.0/storage-pools/default/volumes/custom/data", {"restore": "first"})
+    if int(folder.rsplit("-", 1)[1]) >= WITH_FACTS:
+        assert member.rest.get("/1.0/instances/c2/backups") == ["/1.0/instances/c2/backups/facts"]
+        assert member.rest.get("/1.0/instances/c2")["config"]["snapshots.expiry.manual"] == "7d"
     for name in ("c1", "c2"):
         member.rest.put(f"/1.0/instances/{name}/state", {"action": "start"})
         said = member.covey("exec", name, "--", "cat", "/etc/passwd").stdout
@@ -147,6 +151,8 @@ def backup_opens(member, folder):
     )
     assert "/1.0/profiles/kept" in member.rest.get("/1.0/profiles")
     member.rest.post("/1.0/profiles", {"name": "later"})
+    if int(folder.rsplit("-", 1)[1]) >= WITH_FACTS:
+        assert member.rest.get("/1.0/cluster/groups/default")["config"] == {"user.site": "kept"}
     roles_and_alerts_hold(member, folder)
     if int(folder.rsplit("-", 1)[1]) >= WITH_RULES:
         rules_hold(member)
@@ -184,6 +190,11 @@ def formats_of_0_2():
 @test(120)
 def formats_of_0_3():
     formats_open("format-8")
+
+
+@test(120)
+def formats_of_0_4():
+    formats_open("format-9")
 
 
 main()

@@ -1,7 +1,8 @@
-"""The protected cluster and the restic target that version 0.3 stored (tests/data/format-8) open completely."""
+"""The protected clusters and the restic targets that versions 0.3 and 0.4 stored (tests/data) open completely."""
 import lzma
 import os
 import pathlib
+import re
 import subprocess
 import time
 
@@ -13,33 +14,34 @@ from restic_program import use_restic
 from restic_targets import TARGET, directory_config
 
 DATA = pathlib.Path(ROOT, "tests", "data", "format-8")
-STORED_TIME = 1798801875
+DATA_OF_0_4 = DATA.with_name("format-9")
+STORED_TIMES = {DATA: 1798801875, DATA_OF_0_4: 1798801976}
 SECONDS = 120
 
 
-def unpack(*names: str) -> None:
+def unpack(*names: str, data: pathlib.Path = DATA) -> None:
     use_restic()
     if os.uname().machine != "x86_64":
         raise Skip("the stored instances are for x86-64")
     for name in names:
-        subprocess.run(["tar", "-C", harness.CURRENT.dir, "--numeric-owner", "--xattrs", "-xpf", DATA / name],
+        subprocess.run(["tar", "-C", harness.CURRENT.dir, "--numeric-owner", "--xattrs", "-xpf", data / name],
                        check=True, timeout=SECONDS)
 
 
-def add_member(cluster: Cluster) -> Member:
+def add_member(cluster: Cluster, data: pathlib.Path = DATA) -> Member:
     """Its clock continues where that of the stored cluster has stopped."""
     member = cluster.add(start=False)
-    member.extra_environment["COVEY_TEST_CLOCK_OFFSET_S"] = str(STORED_TIME + 60 - int(time.time()))
+    member.extra_environment["COVEY_TEST_CLOCK_OFFSET_S"] = str(STORED_TIMES[data] + 60 - int(time.time()))
     return member
 
 
 class StoredCluster(Cluster):
-    def __init__(self, receiver: WebReceiver) -> None:
+    def __init__(self, receiver: WebReceiver, data: pathlib.Path = DATA) -> None:
         super().__init__(0, formed=False)
-        unpack("members.tar.xz", "target.tar.xz")
+        unpack("members.tar.xz", "target.tar.xz", data=data)
         top = harness.CURRENT.dir
         for _ in range(3):
-            member = add_member(self)
+            member = add_member(self, data)
             pathlib.Path(member.dir, "database", "patch.global.sql").write_text(  # the state had other paths and ports
                 f"UPDATE storage_pools_config SET value = '{top}/' || node_id || '/storage-pools/default' "
                 "WHERE key = 'source';\n"
@@ -92,6 +94,30 @@ def released_protection_continues() -> None:
     member.covey("cluster", "remove", holder, "--force", "--yes", seconds=SECONDS)
     await_running(member, "db", other_than=holder)
     assert notes(member) == ["second root", "second volume"]
+
+
+@test(420, cost="costly")
+def cluster_of_0_4_continues() -> None:
+    """The pending change, the history of operations, the stored failure, the backups and the replica."""
+    cluster = StoredCluster(WebReceiver(), DATA_OF_0_4)
+    member = cluster[1]
+    assert member.rest.get("/1.0/cluster/groups/default")["config"] == {"user.site": "kept"}
+    kept = member.admin("sql", "global", "SELECT uuid FROM operations_history ORDER BY position LIMIT 1").stdout
+    assert member.rest.get(f"/1.0/operations/{re.search('[0-9a-f-]{36}(?= )', kept)[0]}")["status_code"] >= 200
+    wait_until(lambda: "is not mounted" in member.covey("doctor", check=False).stdout, SECONDS, "the stored failure")
+    await_running(member, "db")
+    await_running(member, "web")
+    assert member.rest.get("/1.0/instances/web")["expanded_config"]["limits.processes"] == "77"
+    wait_until(lambda: "| 0 " in member.admin("sql", "global", "SELECT sum(parts) FROM instances_changes").stdout,
+               SECONDS, "the pending change")
+
+    member.covey("backup", "recover", "off", "db", "copy", "--start", seconds=SECONDS)
+    assert notes(member, "copy") == ["third root", "third volume"]
+    member.covey("backup", "create", "off", "db", seconds=SECONDS)
+    member.covey("backup", "verify", "off", seconds=SECONDS)
+    assert {one["verdict"] for one in member.rest.get(f"{TARGET}/backups")} == {"good"}
+    member.covey("replica", "update", "db", seconds=SECONDS)
+    member.covey("replica", "verify", "db", seconds=SECONDS)
 
 
 @test(300)
