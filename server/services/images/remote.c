@@ -438,8 +438,12 @@ int image_fetch(struct op *op, const struct image_wish *wish, const Covey__Inter
 {
     const char *claimed = remote->facts->fingerprint;
     int status = STATUS_OK;
-    /* Other operations that need the same image wait here. */
-    while ((status = name_lock(LOCK_NOUN, claimed, err)) == STATUS_UNAVAILABLE && !op_cancelled(op) &&
+    /* Operations that need the same image from the same server wait here. Any server can claim any fingerprint, so a
+     * slow one must not delay the downloads from others. */
+    const char *origin = arena_printf(op_arena(op), "%s %s %s", claimed, wish->source->server, wish->source->url);
+    char lock[65];
+    sha256_hex(origin, strlen(origin), lock);
+    while ((status = name_lock(LOCK_NOUN, lock, err)) == STATUS_UNAVAILABLE && !op_cancelled(op) &&
            daemon_leads(the_daemon)) {
         *err = (struct error)ERROR_INIT;
     }
@@ -450,6 +454,6 @@ int image_fetch(struct op *op, const struct image_wish *wish, const Covey__Inter
     if (status == STATUS_OK) {
         status = download_locked(op, wish, remote, fingerprint, err);
     }
-    name_unlock(LOCK_NOUN, claimed);
+    name_unlock(LOCK_NOUN, lock);
     return status;
 }

@@ -6,15 +6,18 @@ import http.server
 import json
 import os
 import pathlib
+import tempfile
 import threading
 import time
 
 import harness
-from harness import Cluster, main, needs_covey, test
+from harness import Cluster, main, needs_covey, test, wait_until
 from image_server import ImageServer, split
 from oci_images import application_file, entry, layer, shell
 from oci_registry import Front, Registry
 from s3_server import ACCESS_KEY, BUCKET, SECRET_KEY, S3Server
+
+SECONDS_OF_STALL = 90
 
 
 class Relay(http.server.BaseHTTPRequestHandler):
@@ -148,6 +151,28 @@ def outage_of_image_server():
         "type": "image", "server": server.url, "fingerprint": fingerprint,
         "certificate": pathlib.Path(server.certificate).read_text(encoding="ascii")}})
     assert not lengths and member.rest.get("/1.0/images") == [path]
+
+
+@test(120)
+def slow_image_server_delays_no_other():
+    """A tenant's server claims the fingerprint of an image that another project needs."""
+    needs_covey("LXD has one lock for each fingerprint")
+    member, files = Cluster(1)[1], split(harness.busybox_image())
+    member.rest.post("/1.0/projects", {"name": "team", "config": {"features.images": "true"}})
+
+    def start_server():
+        server = ImageServer("127.0.0.1", tempfile.mkdtemp(dir=harness.CURRENT.dir))
+        server.offer("tiny", "20270101", *files)
+        return server, {"source": {"type": "image", "protocol": "simplestreams", "server": server.url, "alias": "tiny",
+                                   "certificate": pathlib.Path(server.certificate).read_text(encoding="ascii")}}
+    (slow, from_slow), (_, from_good) = start_server(), start_server()
+    path, released = "/images/tiny/20270101/root.tar.xz", threading.Event()
+    slow.files[path] = lambda _: released.wait(SECONDS_OF_STALL)
+    member.rest.request("POST", "/1.0/images?project=team", from_slow)
+    wait_until(lambda: path in slow.seen, 60, "the slow download")
+    member.rest.request("POST", "/1.0/images", from_good)
+    wait_until(lambda: member.rest.get("/1.0/images"), SECONDS_OF_STALL / 3, "the image of the other server")
+    released.set()
 
 
 main()
