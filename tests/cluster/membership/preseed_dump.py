@@ -4,6 +4,7 @@ import os
 import yaml
 from harness import Member, client_certificate, main, needs_covey, test
 from host_cluster import HostCluster
+from namespaces import inside
 
 
 def dump_without_host(member: Member) -> tuple[dict[str, object], str]:
@@ -50,6 +51,9 @@ def check_sections_of_incus(member: Member) -> None:
         member.preseed(yaml.safe_dump(preseed | {"certificates": [trusted]}))
     assert [(one["name"], one["restricted"], one["projects"])
             for one in member.rest.get("/1.0/certificates?recursion=1")] == [("team", True, ["team"])]
+    member.rest.patch("/1.0", {"config": {"core.https_address": member.core_address}})  # the preseed had none
+    with inside(member):
+        assert member.tls(certificate).get("/1.0/projects") == ["/1.0/projects/team"]
     assert member.rest.get("/1.0/profiles/own?project=team")["config"] == {"user.kind": "own"}
     assert "/1.0/profiles/own" not in member.rest.get("/1.0/profiles")
 

@@ -41,12 +41,17 @@ def check_views(member: Member) -> None:
 
 
 def check_projects(member: Member) -> None:
-    """Another project has an instance at the same address."""
+    """Another project has an instance at the same address, and one with the name of the exposed instance. That one has
+    no NIC, because a network refuses two instances of one name."""
     member.rest.post("/1.0/projects", {"name": "team", "config": {"features.profiles": "false"}})
     member.covey("init", "--empty", "shop", "--project", "team")
     expose(member, ADDRESS, 82, "shop", project="team")
     assert exposed(member, "project=team") == {f"{ADDRESS}:82 shop"}
     assert exposed(member, "all-projects=true") - exposed(member) == {f"{ADDRESS}:82 shop"}
+    member.covey("init", "--empty", "web", "--project", "team", "--no-profiles", "--storage", "default")
+    assert exposed(member, "project=team&instance=web") == set()
+    assert "Exposed" not in member.covey("info", "web", "--project", "team").stdout
+    fails(member, '"web" is not exposed', "unexpose", "web", "--project", "team")
     member.covey("unexpose", "--address", ADDRESS, "--project", "team")
     assert exposed(member, "all-projects=true") == exposed(member) == {f"{ADDRESS}:{PORT} web"}
 
