@@ -43,6 +43,8 @@ int executor_authorize(void *ud, int action, const char *a, const char *b, const
     const struct db *db = ud;
     if (!db->in_request)
         return SQLITE_OK;
+    if (action == SQLITE_UPDATE && strcmp(a, "sqlite_master") == 0) /* SQLite asks when it declares a virtual table, and refuses a real update itself */
+        return SQLITE_OK;
     switch (action) {
     case SQLITE_SELECT: case SQLITE_READ: case SQLITE_FUNCTION: case SQLITE_RECURSIVE:
         return SQLITE_OK;

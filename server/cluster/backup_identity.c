@@ -1,10 +1,9 @@
 /* See backup_identity.h. */
 #include "backup_identity.h"
 
+#include "server/core/base/features.h"
 #include "server/model/sql_values.h"
 #include <stdlib.h>
-
-enum { SCHEMA_STEP = 39 }; /* storage/schema/039_scheduled_runs.sql */
 
 struct backup_identity backup_identity_standalone(struct arena *arena)
 {
@@ -23,7 +22,7 @@ int backup_identity_read(struct sql *sql, struct arena *arena, struct backup_ide
 {
     bool known = false;
     *out = (struct backup_identity){.former = "", .epoch = 1};
-    if (db_schema_has(sql, SCHEMA_STEP, &known, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_BACKUP_IDENTITY, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *row =
@@ -46,7 +45,7 @@ int backup_identity_read(struct sql *sql, struct arena *arena, struct backup_ide
 int backup_identity_inherit(struct sql *sql, struct error *err)
 {
     bool known = false;
-    if (db_schema_has(sql, SCHEMA_STEP, &known, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_BACKUP_IDENTITY, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!known) { /* the step will record the former ID */

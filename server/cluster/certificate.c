@@ -9,6 +9,7 @@
 #include "covey/v1/cluster.rpc.h"
 
 #include "server/core/base/change.h"
+#include "server/core/base/features.h"
 #include "server/core/base/state.h"
 
 #include "server/core/base/identity.h"
@@ -70,10 +71,9 @@ static int read_change(struct sql *sql, void *ud, struct error *err)
 
 int certificate_generation(struct sql *sql, int64_t *out, struct error *err)
 {
-    enum { STEP = 2 }; /* storage/schema/002_certificate_generation.sql */
     bool known = false;
     *out = 0;
-    int status = db_schema_has(sql, STEP, &known, err);
+    int status = feature_check(sql, FEATURE_CERTIFICATE_GENERATION, &known, err);
     return status != STATUS_OK || !known ? status : sql_get_int(sql, out, err, "SELECT certificate_generation FROM cluster WHERE id = 1", "");
 }
 
@@ -83,7 +83,7 @@ static int commit_change(struct sql *sql, void *ud, struct buf *result, struct e
     int64_t pending = 0, generation = 0;
     int status = certificate_generation(sql, &generation, err);
     if (status == STATUS_OK && generation == 0) {
-        status = error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        status = feature_refuse(FEATURE_CERTIFICATE_GENERATION, NULL, err);
     }
     status = status == STATUS_OK ? sql_get_int(sql, &pending, err, "SELECT count(*) FROM nodes WHERE state = 1", "") : status;
     if (status == STATUS_OK && pending > 0) {

@@ -2,12 +2,13 @@
 #include "failover_mark.h"
 
 #include "server/core/base/daemon.h"
+#include "server/core/base/features.h"
 #include "server/core/warnings/list.h"
 
 int member_mark_failed_over(struct sql *sql, uint64_t member, struct error *err)
 {
     bool known = false;
-    if (db_schema_has(sql, CONDITIONS_SCHEMA, &known, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_CONDITIONS, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     return known ? sql_exec(sql, err, "INSERT OR IGNORE INTO nodes_healed (node_id) VALUES (?1)", "i", (int64_t)member)
@@ -26,11 +27,9 @@ int member_unmark_failed_over(struct sql *sql, uint64_t member, struct error *er
 
 int member_has_failover_mark(struct sql *sql, uint64_t member, bool *failed_over, struct error *err)
 {
-    bool known = false;
     int64_t count = 0;
-    if (db_schema_has(sql, CONDITIONS_SCHEMA, &known, err) != STATUS_OK ||
-        (known && sql_get_int(sql, &count, err, "SELECT count(*) FROM nodes_healed WHERE node_id = ?1", "i",
-                              (int64_t)member) != STATUS_OK)) {
+    if (sql_get_int(sql, &count, err, "SELECT count(*) FROM nodes_healed WHERE node_id = ?1", "i", (int64_t)member) !=
+        STATUS_OK) {
         return (int)err->code;
     }
     *failed_over = count > 0;

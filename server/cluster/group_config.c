@@ -1,22 +1,16 @@
 /* See group_config.h. */
 #include "group_config.h"
 
+#include "server/core/base/features.h"
 #include "server/model/cluster_group_keys.h"
 #include "storage/db.h"
-
-enum { SCHEMA_STEP = 52 };
 
 #define GROUP_ID "(SELECT id FROM cluster_groups WHERE name = ?1)"
 
 int group_config_load(struct sql *sql, const char *group, struct settings *config, struct arena *arena,
                       struct error *err)
 {
-    bool has_table = false;
     *config = (struct settings){0};
-    const int status = db_schema_has(sql, SCHEMA_STEP, &has_table, err);
-    if (status != STATUS_OK || !has_table) {
-        return status;
-    }
     struct sql_stmt *rows = sql_query(
         sql, "SELECT key, value FROM cluster_groups_config WHERE cluster_group_id = " GROUP_ID " ORDER BY key", "s",
         group);
@@ -28,13 +22,8 @@ int group_config_load(struct sql *sql, const char *group, struct settings *confi
 
 static int store_config(struct sql *sql, const char *group, const struct settings *config, struct error *err)
 {
-    bool has_table = false;
-    if (db_schema_has(sql, SCHEMA_STEP, &has_table, err) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_GROUP_CONFIG, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!has_table) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "A cluster group can have a configuration only when all members have been upgraded");
     }
     int status = sql_exec(sql, err, "DELETE FROM cluster_groups_config WHERE cluster_group_id = " GROUP_ID, "s", group);
     for (size_t i = 0; i < config->count && status == STATUS_OK; i++) {

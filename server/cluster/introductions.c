@@ -1,5 +1,6 @@
 /* See introductions.h. */
 #include "introductions.h"
+#include "server/core/base/features.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/sql_values.h"
 
@@ -7,7 +8,7 @@
 
 #include <stdlib.h>
 
-enum { SCHEMA_STEP = 25, TYPE_SERVER = 2, NS_PER_S = 1000000000 }; /* storage/schema/025_introductions.sql */
+enum { TYPE_SERVER = 2, NS_PER_S = 1000000000 }; /* storage/schema/025_introductions.sql */
 
 /* Limits a statement on certificates to the one with the fingerprint ?1, if it is a member's that no member has. */
 #define UNUSED_CERTIFICATE                                                                                             \
@@ -20,7 +21,7 @@ int introduction_record(struct sql *sql, const char *fingerprint, int64_t former
 {
     const int64_t expires_ns = time_unix_ns() + (int64_t)PENDING_MEMBER_KEEP_S * NS_PER_S;
     bool stored = false;
-    const int status = db_schema_has(sql, SCHEMA_STEP, &stored, err);
+    const int status = feature_check(sql, FEATURE_INTRODUCTIONS, &stored, err);
     if (status != STATUS_OK || !stored) {
         return status;
     }
@@ -37,11 +38,6 @@ int introduction_record(struct sql *sql, const char *fingerprint, int64_t former
 
 int introduction_withdraw(struct sql *sql, const char *fingerprint, struct error *err)
 {
-    bool stored = false;
-    const int status = db_schema_has(sql, SCHEMA_STEP, &stored, err);
-    if (status != STATUS_OK || !stored) {
-        return status;
-    }
     if (sql_exec(sql, err,
                  "UPDATE certificates SET (type, name) = (SELECT former_type, former_name FROM introductions"
                  " WHERE fingerprint = ?1)" UNUSED_CERTIFICATE
@@ -60,14 +56,9 @@ int introduction_withdraw(struct sql *sql, const char *fingerprint, struct error
  * expires with its pending row instead. */
 static int find_expired(struct sql *sql, void *fingerprint, struct error *err)
 {
-    bool stored = false;
     struct error missing = ERROR_INIT;
     *(char **)fingerprint = NULL;
-    int status = db_schema_has(sql, SCHEMA_STEP, &stored, err);
-    if (status != STATUS_OK || !stored) {
-        return status;
-    }
-    status = sql_get_text(
+    int status = sql_get_text(
         sql, fingerprint, &missing,
         "SELECT fingerprint FROM introductions i WHERE expires_at <= ?1 AND NOT EXISTS"
         " (SELECT 1 FROM nodes n WHERE n.fingerprint = i.fingerprint AND n.state = " SQL_MEMBER_PENDING ") LIMIT 1",

@@ -11,6 +11,7 @@
 #include "remove.h"
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
+#include "server/core/base/features.h"
 #include "server/model/storage_keys.h"
 #include "covey/v1/cluster.rpc.h"
 
@@ -335,16 +336,15 @@ static int read_pools(struct sql *sql, const struct removal *in, struct pool_row
 /* Volumes there that no object of the member's names. */
 static int read_left(struct sql *sql, const struct removal *in, Covey__Internal__V1__LeaveRequest *out, struct error *err)
 {
-    enum { STEP = 13, PARTS_STEP = 27 }; /* storage/schema/013_replicas.sql, 027_replica_parts.sql */
-    static const char parts[] = " UNION ALL SELECT storage_pool_id, min(kind, 2), volume FROM instances_replicas_parts WHERE node_id = ?1";
     static const char query[] = "SELECT p.name, l.kind, l.volume FROM (SELECT storage_pool_id, kind, volume FROM volume_copies WHERE node_id = ?1 AND kind <= 2"
-                                " UNION ALL SELECT storage_pool_id, CASE snapshot_id WHEN 0 THEN 0 ELSE 2 END, volume FROM instances_replicas WHERE node_id = ?1%s) l"
+                                " UNION ALL SELECT storage_pool_id, CASE snapshot_id WHEN 0 THEN 0 ELSE 2 END, volume FROM instances_replicas WHERE node_id = ?1"
+                                " UNION ALL SELECT storage_pool_id, min(kind, 2), volume FROM instances_replicas_parts WHERE node_id = ?1) l"
                                 " JOIN storage_pools p ON p.id = l.storage_pool_id WHERE NOT (p." POOL_REMOTE ")";
-    bool known = false, has_parts = false;
-    if (db_schema_has(sql, STEP, &known, err) != STATUS_OK || !known || db_schema_has(sql, PARTS_STEP, &has_parts, err) != STATUS_OK) {
+    bool known = false;
+    if (feature_check(sql, FEATURE_REPLICAS, &known, err) != STATUS_OK || !known) {
         return (int)err->code;
     }
-    struct sql_stmt *s = sql_query(sql, arena_printf(in->arena, query, has_parts ? parts : ""), "i", (int64_t)in->id);
+    struct sql_stmt *s = sql_query(sql, query, "i", (int64_t)in->id);
     while (sql_next(s)) {
         Covey__Internal__V1__LeftVolume *one = arena_alloc(in->arena, sizeof *one);
         covey__internal__v1__left_volume__init(one);
@@ -404,15 +404,10 @@ static int revoke_tokens(struct sql *sql, const char *name, struct buf *result, 
 /* What it was to remove in pools that all members see, the leader removes. */
 static int hand_on_copies(struct sql *sql, int64_t id, struct error *err)
 {
-    enum { STEP = 4 }; /* storage/schema/004_volume_copies.sql */
-    bool known = false;
-    int status = db_schema_has(sql, STEP, &known, err);
-    return status == STATUS_OK && known
-               ? sql_exec(sql, err,
-                          "UPDATE volume_copies SET node_id = ?2 WHERE node_id = ?1 AND storage_pool_id IN"
-                          " (SELECT id FROM storage_pools WHERE " POOL_REMOTE ")",
-                          "ii", id, (int64_t)daemon_id(the_daemon))
-               : status;
+    return sql_exec(sql, err,
+                    "UPDATE volume_copies SET node_id = ?2 WHERE node_id = ?1 AND storage_pool_id IN"
+                    " (SELECT id FROM storage_pools WHERE " POOL_REMOTE ")",
+                    "ii", id, (int64_t)daemon_id(the_daemon));
 }
 
 /* Result: the member's id, then the tokens that ended, each followed by a blank. */

@@ -4,6 +4,7 @@
 #include "covey/v1/network_acl.pb-c.h"
 #include "proto/rpc/call_request.h"
 #include "server/core/base/daemon.h"
+#include "server/core/base/features.h"
 #include "server/model/mask_paths.h"
 
 #include <string.h>
@@ -91,18 +92,21 @@ static bool limits_acl_by_fields(const ProtobufCMessage *request)
 }
 
 /* Earlier versions take a gRPC client's mask that names a key of a map for the whole map, or for nothing. */
-static const char *find_unsupported(const struct rpc_call *call, const ProtobufCMessage *request, int64_t level)
+static const char *find_unsupported(const struct rpc_call *call, const ProtobufCMessage *request,
+                                    const Covey__Internal__V1__ViewMember *member)
 {
     const ProtobufCFieldDescriptor *mask =
         protobuf_c_message_descriptor_get_field_by_name(request->descriptor, "update_mask");
-    if (mask != NULL && level < COVEY_API_0_4 && rpc_call_is_grpc(call) && is_set(request, mask) &&
+    if (mask != NULL && !feature_is_on_member(FEATURE_RELEASE_0_4, member->id) && rpc_call_is_grpc(call) &&
+        is_set(request, mask) &&
         mask_has_keys(*(const Google__Protobuf__FieldMask *const *)((const char *)request + mask->offset))) {
         return mask->name;
     }
-    if (mask != NULL && level < COVEY_API_0_5 && rpc_call_is_grpc(call) && limits_acl_by_fields(request)) {
+    if (mask != NULL && !feature_is_on_member(FEATURE_RELEASE_0_5, member->id) && rpc_call_is_grpc(call) &&
+        limits_acl_by_fields(request)) {
         return mask->name;
     }
-    const ProtobufCFieldDescriptor *field = find_newer_field(request, level);
+    const ProtobufCFieldDescriptor *field = find_newer_field(request, member->api_extensions);
     return field != NULL ? field->name : NULL;
 }
 
@@ -114,7 +118,7 @@ int request_level_check(const struct rpc_call *call, const ProtobufCMessage *req
     }
     const struct view *view = view_get();
     const Covey__Internal__V1__ViewMember *found = view_member_by_id(view, member);
-    const char *field = found != NULL ? find_unsupported(call, request, found->api_extensions) : NULL;
+    const char *field = found != NULL ? find_unsupported(call, request, found) : NULL;
     if (field != NULL) {
         error_because(
             err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,

@@ -38,6 +38,4 @@ static inline const char *consistency_remark(const char *text)
     return str_eq(text, CONSISTENCY_CRASH) ? "crash-consistent" : str_eq(text, CONSISTENCY_NONE) ? "inconsistent" : "";
 }
 
-enum { CONSISTENCY_SCHEMA_STEP = 42 }; /* gives the rows of backups and replicas their column */
-
 #endif

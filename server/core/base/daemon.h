@@ -14,19 +14,6 @@
 #include <signal.h>
 
 enum {
-    COVEY_API_LEVEL = 9,  /* grows with every change of how members talk; docs/design/upgrade.md */
-    COVEY_API_HOLDER = 2, /* from this level on a member runs calls for what it holds (ROUTE_HOLDER) */
-    COVEY_API_SERVING = 3, /* from this level on a member leaves volumes alone that hold another one's images or backups */
-    COVEY_API_SHARING = 4, /* from this level on a member applies security.shifted and security.unmapped of volumes */
-    COVEY_API_BUCKETS = 5, /* from this level on a member sends backups to buckets */
-    COVEY_API_MACHINES = 6,     /* from this level on a member knows virtual machines */
-    COVEY_API_IDENTITIES = 6,   /* from this level on a member applies OIDC identities, roles, and ACME certificates */
-    COVEY_API_APPLICATIONS = 6, /* from this level on a member runs containers from OCI images */
-    COVEY_API_0_3 = 7,          /* from this level on a member has the methods and fields that version 0.3 added */
-    COVEY_API_0_4 = 8,          /* from this level on a member has the methods and fields that version 0.4 added */
-    COVEY_API_0_5 = 9,          /* from this level on a member has the methods and fields that version 0.5 added */
-    COVEY_API_FLOOR =
-        1, /* the oldest level that can serve beside this one: raised to the level of an incompatible change */
     LEADER_WAIT_MS = 10000, /* how long a call waits for a leader before it fails */
 };
 

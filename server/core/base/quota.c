@@ -240,15 +240,12 @@ static int sum_limits(struct sql *sql, int64_t project, const char *query, const
 
 static int add_saved_states(struct sql *sql, int64_t project, const char *pool, int64_t *used, struct error *err)
 {
-    enum { SAVED_STATES_STEP = 33 }; /* storage/schema/033_machine_state.sql */
-    bool known = false;
     int64_t bytes = 0;
-    if (db_schema_has(sql, SAVED_STATES_STEP, &known, err) != STATUS_OK ||
-        (known && sql_get_int(sql, &bytes, err,
-                              "SELECT coalesce(sum(s.bytes), 0) FROM saved_states s JOIN instances i"
-                              " ON i.id = s.instance_id WHERE i.project_id = ?1 AND (?2 = '' OR i.storage_pool_id ="
-                              " (SELECT id FROM storage_pools WHERE name = ?2)) AND " COUNTS,
-                              "is", project, pool != NULL ? pool : "") != STATUS_OK)) {
+    if (sql_get_int(sql, &bytes, err,
+                    "SELECT coalesce(sum(s.bytes), 0) FROM saved_states s JOIN instances i"
+                    " ON i.id = s.instance_id WHERE i.project_id = ?1 AND (?2 = '' OR i.storage_pool_id ="
+                    " (SELECT id FROM storage_pools WHERE name = ?2)) AND " COUNTS,
+                    "is", project, pool != NULL ? pool : "") != STATUS_OK) {
         return (int)err->code;
     }
     *used = add_saturated(*used, bytes);

@@ -2,6 +2,7 @@
 #include "request_key.h"
 
 #include "daemon.h"
+#include "features.h"
 #include "proto/core/cleanup.h"
 #include "storage/write_keys.h"
 
@@ -63,9 +64,7 @@ void request_scoped_id(const struct rpc_call *call, char out[REQUEST_DIGEST_BYTE
 /* The common level never falls, so an outdated view only causes keys that nobody needs. */
 bool request_keys_are_shared(void)
 {
-    const struct view *view = view_get();
-    const bool mixed = view->message->api_extensions < COVEY_API_0_5;
-    view_unref(view);
+    const bool mixed = !feature_is_usable(FEATURE_CALLER_KEYS);
     return mixed;
 }
 

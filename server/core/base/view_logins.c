@@ -1,10 +1,9 @@
 /* The view's part for browser logins: building it from the database, and finding a login. */
 #include "view.h"
 
+#include "features.h"
 #include <stdlib.h>
 #include <string.h>
-
-enum { SCHEMA_LOGINS = 17, SCHEMA_LOGIN_ACCOUNTS = 31 };
 
 typedef Covey__Internal__V1__ViewLogin view_login;
 
@@ -15,10 +14,13 @@ const char *view_oidc_issuer(const struct view *view)
 
 int view_logins_account_column(struct sql *sql, const char **column, struct error *err)
 {
-    int64_t version = 0;
-    const int status = sql_get_int(sql, &version, err, "SELECT max(version) FROM schema", "");
-    *column = version >= SCHEMA_LOGIN_ACCOUNTS ? "account" : version >= SCHEMA_LOGINS ? "''" : NULL;
-    return status;
+    bool has_logins = false, has_accounts = false;
+    if (feature_check(sql, FEATURE_LOGINS, &has_logins, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_LOGIN_ACCOUNTS, &has_accounts, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *column = has_accounts ? "account" : has_logins ? "''" : NULL;
+    return STATUS_OK;
 }
 
 int view_logins_build(struct sql *sql, struct arena *arena, Covey__Internal__V1__View *view, struct error *err)

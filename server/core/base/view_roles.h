@@ -16,9 +16,6 @@ enum principal_kind { /* the first character of a key; the name follows */
 
 /* ---- view_roles_read.c: from the replicated database ---- */
 
-/* Whether the schema has the tables of roles yet. */
-int view_roles_stored(struct sql *sql, bool *present, struct error *err);
-
 enum { VIEW_ROLES_NO_POSITION = -1 };
 struct view_roles_base {
     const Covey__Internal__V1__View *view;

@@ -2,15 +2,11 @@
  * does not depend on the number of identities. */
 #include "view_roles.h"
 
+#include "features.h"
 #include <stdlib.h>
 #include <string.h>
 
-enum { ROLES_STEP = 30, PRINCIPAL_CHANGES_STEP = 34 }; /* of the schema */
-
-int view_roles_stored(struct sql *sql, bool *present, struct error *err)
-{
-    return db_schema_has(sql, ROLES_STEP, present, err);
-}
+enum { ROLES_STEP = 30 }; /* of the schema */
 
 /* Each query returns these columns, with the rows of one principal next to each other and in a stable order. */
 enum { COLUMN_KEY, COLUMN_GROUP, COLUMN_PROJECT, COLUMN_ROLE, COLUMN_BLOCKED, COLUMN_LABEL, COLUMN_LABELLED_AT };
@@ -98,7 +94,7 @@ static int read_position(struct sql *sql, int64_t since, int64_t *position, bool
     int64_t named = 0;
     *position = VIEW_ROLES_NO_POSITION;
     *complete = false;
-    const int status = db_schema_has(sql, PRINCIPAL_CHANGES_STEP, &present, err);
+    const int status = feature_check(sql, FEATURE_PRINCIPAL_CHANGES, &present, err);
     if (status != STATUS_OK || !present) {
         return status;
     }
@@ -116,12 +112,11 @@ int view_roles_read(struct sql *sql, const struct view_roles_base *base, struct 
 {
     static const Covey__Internal__V1__View empty = COVEY__INTERNAL__V1__VIEW__INIT;
     Covey__Internal__V1__View change = empty;
-    bool present = false, continues = false;
-    if (view_roles_stored(sql, &present, err) != STATUS_OK ||
-        read_position(sql, base->position, position, &continues, err) != STATUS_OK) {
+    bool continues = false;
+    if (read_position(sql, base->position, position, &continues, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; present && i < sizeof queries / sizeof *queries; i++) {
+    for (size_t i = 0; i < sizeof queries / sizeof *queries; i++) {
         struct sql_stmt *row =
             continues ? sql_query(sql, queries[i].changed, "i", base->position) : sql_query(sql, queries[i].all, "");
         while (sql_next(row)) {

@@ -5,10 +5,10 @@
 #include "proto/core/cleanup.h"
 #include "proto/rpc/response_warnings.h"
 #include "proto/rpc/roles.h"
+#include "server/core/base/features.h"
 #include <string.h>
 
 enum {
-    SCHEMA_STEP = 47, /* storage/schema/047_operation_history.sql */
     HISTORY_KEEP_S = 3600,
     HISTORY_BYTES_MAX = 16 << 20, /* every snapshot of the database contains the history */
     ROW_OVERHEAD_BYTES = 256,     /* the other columns and the indexes */
@@ -81,7 +81,7 @@ static int prune_history(struct sql *sql, struct error *err)
 
 int op__history_add(struct sql *sql, const Covey__V1__Operation *operation, bool *stored, struct error *err)
 {
-    const int status = db_schema_has(sql, SCHEMA_STEP, stored, err);
+    const int status = feature_check(sql, FEATURE_OPERATION_HISTORY, stored, err);
     if (status != STATUS_OK || !*stored) {
         return status;
     }
@@ -112,11 +112,6 @@ struct lookup {
 static int read_operation(struct sql *sql, void *ud, struct error *err)
 {
     struct lookup *lookup = ud;
-    bool has_table = false;
-    const int status = db_schema_has(sql, SCHEMA_STEP, &has_table, err);
-    if (status != STATUS_OK || !has_table) {
-        return status;
-    }
     struct sql_stmt *row =
         sql_query(sql,
                   "SELECT operation, projects.name FROM operations_history"
@@ -163,7 +158,7 @@ void op__history_load_error(struct sql *sql, struct op *op)
 int op__history_find_request(struct sql *sql, const struct op_request_keys *keys, struct buf *uuid, bool *has_keys,
                              struct error *err)
 {
-    const int status = db_schema_has(sql, SCHEMA_STEP, has_keys, err);
+    const int status = feature_check(sql, FEATURE_OPERATION_HISTORY, has_keys, err);
     if (status != STATUS_OK || !*has_keys || keys->stored == NULL) {
         return status;
     }

@@ -3,12 +3,11 @@
 
 #include "server/core/base/daemon.h"
 
+#include "server/core/base/features.h"
 #include <stdlib.h>
 #include <string.h>
 
 #define OF_FAILURE " WHERE work = ?1 AND object = ?2 AND part = ?3"
-
-enum { SCHEMA_STEP = 44 }; /* storage/schema/044_scheduled_failures.sql */
 
 static const char *part_of(const struct lasting_failure *failure)
 {
@@ -18,7 +17,7 @@ static const char *part_of(const struct lasting_failure *failure)
 int failure_write(struct sql *sql, const struct lasting_failure *failure, struct error *err)
 {
     bool known = false;
-    const int status = db_schema_has(sql, SCHEMA_STEP, &known, err);
+    const int status = feature_check(sql, FEATURE_SCHEDULED_FAILURES, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }
@@ -43,7 +42,7 @@ static int read_update(struct sql *sql, void *ud, struct error *err)
     struct update *update = ud;
     const struct lasting_failure *failure = update->failure;
     bool known = false;
-    const int status = db_schema_has(sql, SCHEMA_STEP, &known, err);
+    const int status = feature_check(sql, FEATURE_SCHEDULED_FAILURES, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }
@@ -83,13 +82,8 @@ int failure_is_stored(const struct lasting_failure *failure, bool *stored, struc
 int failures_load(struct sql *sql, const char *work, struct arena *arena, struct lasting_failure **out, size_t *count,
                   struct error *err)
 {
-    bool known = false;
     *out = NULL;
     *count = 0;
-    const int status = db_schema_has(sql, SCHEMA_STEP, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *rows = sql_query(
         sql, "SELECT object, part, message, since FROM scheduled_failures WHERE work = ?1 ORDER BY object, part", "s",
         work);

@@ -6,6 +6,7 @@
 #include "covey/v1/volume.pb-c.h"
 #include "run_queue.h"
 #include "self_request.h"
+#include "server/core/base/features.h"
 #include "server/core/warnings/list.h"
 
 static const struct scheduled_work {
@@ -45,7 +46,7 @@ static int read_update(struct sql *sql, void *ud, struct error *err)
     struct update *update = ud;
     const struct schedule_result *result = update->result;
     bool known = false;
-    const int status = db_schema_has(sql, CONDITIONS_SCHEMA, &known, err);
+    const int status = feature_check(sql, FEATURE_CONDITIONS, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }

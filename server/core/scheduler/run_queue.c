@@ -4,6 +4,7 @@
 #include "proto/core/speedup.h"
 #include "scheduler.h"
 #include "self_request.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include <stdatomic.h>
 
@@ -18,7 +19,6 @@
 #define LATER "start_at = ?1 + (?2 << min(failures, " DOUBLINGS_MAX ")), failures = failures + 1"
 
 enum {
-    SCHEMA_STEP = 39, /* storage/schema/039_scheduled_runs.sql */
     FIRST_DELAY_MS = 60 * 1000,
     BUSY_DELAY_MS = 20 * 1000,
 };
@@ -42,7 +42,7 @@ struct addition {
 static int write_addition(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct addition *in = ud;
-    int status = db_schema_has(sql, SCHEMA_STEP, &in->known, err);
+    int status = feature_check(sql, FEATURE_SCHEDULED_RUNS, &in->known, err);
     if (status != STATUS_OK || !in->known) {
         return status;
     }
@@ -75,13 +75,8 @@ int run_queue_add(const struct timetable *timetable, const struct timetable_roun
 int run_queue_claim(struct sql *sql, const struct caller *caller, const struct timetable *timetable, int64_t object,
                     const char *operation, struct error *err)
 {
-    bool known = false;
     if (!str_eq(caller->address, SCHEDULER_ADDRESS)) {
         return STATUS_OK;
-    }
-    const int status = db_schema_has(sql, SCHEMA_STEP, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
     }
     return sql_exec(sql, err,
                     "UPDATE scheduled_runs SET operation = ?3, start_at = 0 WHERE timetable = ?1 AND object = ?2",
@@ -90,12 +85,7 @@ int run_queue_claim(struct sql *sql, const struct caller *caller, const struct t
 
 int run_queue_repeated_minute(struct sql *sql, const char *operation, int64_t *minute, struct error *err)
 {
-    bool known = false;
     *minute = 0;
-    const int status = db_schema_has(sql, SCHEMA_STEP, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     return sql_get_int(sql, minute, err,
                        "SELECT coalesce(max(minute), 0) FROM scheduled_runs WHERE operation = ?1 AND failures > 0", "s",
                        operation);
@@ -105,7 +95,7 @@ int run_queue_repeated_minute(struct sql *sql, const char *operation, int64_t *m
 static int release_run(struct sql *sql, const char *operation, bool repeat, struct error *err)
 {
     bool known = false;
-    int status = db_schema_has(sql, SCHEMA_STEP, &known, err);
+    int status = feature_check(sql, FEATURE_SCHEDULED_RUNS, &known, err);
     if (status == STATUS_OK && known && repeat) {
         status = sql_exec(sql, err, "UPDATE scheduled_runs SET " LATER " WHERE operation = ?3 AND start_at = 0", "iis",
                           time_unix_ns(), first_delay_ns(), operation);
@@ -198,7 +188,7 @@ static int read_selection(struct sql *sql, void *ud, struct error *err)
     bool known = false;
     in->runs = NULL;
     in->count = 0;
-    const int status = db_schema_has(sql, SCHEMA_STEP, &known, err);
+    const int status = feature_check(sql, FEATURE_SCHEDULED_RUNS, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }
@@ -221,11 +211,6 @@ static int read_selection(struct sql *sql, void *ud, struct error *err)
 
 static int write_lost(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    bool known = false;
-    const int status = db_schema_has(sql, SCHEMA_STEP, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     if (sql_exec(sql, err, "DELETE FROM scheduled_runs WHERE " DONE_IN_FUTURE, "i", time_unix_ns()) != STATUS_OK) {
         return (int)err->code;
     }

@@ -4,6 +4,7 @@
 #include "proto/core/text_line.h"
 #include "server/core/base/advice.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/timestamp.h"
@@ -35,10 +36,7 @@ int warning_status_parse(const char *text, enum warning_status *out)
 
 bool warnings_mirror_conditions(void)
 {
-    const struct view *view = view_get();
-    const bool applied = view->message->schema_applied >= CONDITIONS_SCHEMA;
-    view_unref(view);
-    return applied;
+    return feature_is_usable(FEATURE_CONDITIONS);
 }
 
 enum column {
@@ -275,8 +273,8 @@ int warnings_read(struct sql *sql, void *ud, struct error *err)
 {
     struct warning_query *query = ud;
     bool has_conditions = false, has_incidents = false;
-    if (db_schema_has(sql, CONDITIONS_SCHEMA, &has_conditions, err) != STATUS_OK ||
-        db_schema_has(sql, INCIDENTS_SCHEMA, &has_incidents, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_CONDITIONS, &has_conditions, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_INCIDENTS, &has_incidents, err) != STATUS_OK) {
         return (int)err->code;
     }
     const char *select =

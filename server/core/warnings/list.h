@@ -7,8 +7,6 @@
 #include "server/core/base/list_window.h"
 #include "warnings.h"
 
-enum { CONDITIONS_SCHEMA = 23, INCIDENTS_SCHEMA = 49 }; /* the steps in storage/schema */
-
 /* The column warnings.holder. */
 enum warning_holder {
     HOLDER_DATABASE = 0, /* the row itself is the condition */

@@ -1,6 +1,7 @@
 /* Makes the warnings of one holder equal to the conditions that it has published. Runs on the leader. */
 #include "publish.h"
 
+#include "server/core/base/features.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -51,7 +52,7 @@ static int by_key(const void *a, const void *b)
 static int load_rows(struct sql *sql, struct mirror *mirror, struct error *err)
 {
     struct arena *arena = &mirror->arena;
-    if (db_schema_has(sql, INCIDENTS_SCHEMA, &mirror->has_escalation, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_INCIDENTS, &mirror->has_escalation, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *s = sql_query(sql, mirror->has_escalation ? SELECT_ROWS("escalation") : SELECT_ROWS("0"), "iii",

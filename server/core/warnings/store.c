@@ -2,6 +2,7 @@
 #include "warnings.h"
 
 #include "list.h"
+#include "server/core/base/features.h"
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -67,7 +68,7 @@ int warning_raise(struct sql *sql, const struct warning *warning, int64_t now_ns
     int64_t id = 0;
     bool has_fix = false;
     if (write_row(sql, warning, now_ns, err) != STATUS_OK ||
-        (warning->fix != NULL && db_schema_has(sql, CONDITIONS_SCHEMA, &has_fix, err) != STATUS_OK)) {
+        (warning->fix != NULL && feature_check(sql, FEATURE_CONDITIONS, &has_fix, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (!has_fix) {
@@ -116,7 +117,7 @@ int warnings_follow(struct sql *sql, const char *url, const char *to, int64_t pr
 {
     bool has_fix = false;
     /* A warning's own fix has the former name. The kind's fix takes the name from the URL. */
-    if (db_schema_has(sql, CONDITIONS_SCHEMA, &has_fix, err) != STATUS_OK ||
+    if (feature_check(sql, FEATURE_CONDITIONS, &has_fix, err) != STATUS_OK ||
         (has_fix && !str_eq(url, to) &&
          sql_exec(sql, err, "UPDATE warnings SET fix = '' WHERE entity_type = 'url' AND entity = ?1 AND holder = ?2", "si",
                   url, (int64_t)HOLDER_DATABASE) != STATUS_OK)) {

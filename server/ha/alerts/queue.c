@@ -4,6 +4,7 @@
 
 #include "plan.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/ha/incidents/scene.h"
 
@@ -12,7 +13,6 @@
 #include <string.h>
 
 enum {
-    ALERTS_SCHEMA = 41,
     SILENT_MS = 4000,         /* two reports are missing; a new leader knows that before it runs the job */
     FAILOVER_WAIT_S_MAX = 90, /* with a longer cluster.healing_threshold, the failovers get a message of their own */
     FAILOVER_S = 10,          /* from that threshold to the beginning of the failover */
@@ -187,7 +187,7 @@ static int read_destination(struct sql *sql, struct update *update, size_t index
 static int read_update(struct sql *sql, void *ud, struct error *err)
 {
     struct update *update = ud;
-    if (db_schema_has(sql, ALERTS_SCHEMA, &update->has_tables, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_ALERTS, &update->has_tables, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!update->has_tables) {
@@ -344,14 +344,8 @@ int queue_remove(int64_t id, struct error *err)
 
 int queue_count(struct sql *sql, const char *receiver, int64_t *count, struct error *err)
 {
-    bool has_tables = false;
-    *count = 0;
-    if (db_schema_has(sql, ALERTS_SCHEMA, &has_tables, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return has_tables ? sql_get_int(sql, count, err,
-                                    "SELECT count(*) FROM alert_queue q JOIN alert_destinations d"
-                                    " ON d.id = q.destination_id WHERE instr(d.name, ?1 || ' ') = 1",
-                                    "s", receiver)
-                      : STATUS_OK;
+    return sql_get_int(sql, count, err,
+                       "SELECT count(*) FROM alert_queue q JOIN alert_destinations d"
+                       " ON d.id = q.destination_id WHERE instr(d.name, ?1 || ' ') = 1",
+                       "s", receiver);
 }

@@ -38,11 +38,6 @@ struct recovery {
 static int read_moved(struct sql *sql, void *ud, struct error *err)
 {
     const struct recovery *in = ud;
-    bool kept = false;
-    const int status = placements_kept(sql, &kept, err);
-    if (status != STATUS_OK || !kept) {
-        return status;
-    }
     struct sql_stmt *rows =
         sql_query(sql,
                   "SELECT p.name, i.name, i.id FROM instances_placements d"

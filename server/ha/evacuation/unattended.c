@@ -6,6 +6,7 @@
 #include "server/cluster/failover_mark.h"
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/levels.h"
 #include "server/core/scheduler/scheduler.h"
@@ -14,7 +15,6 @@
 #include <unistd.h>
 
 enum {
-    MARK_API_LEVEL = 5,  /* a leader of an earlier level would keep the mark in a manual restore */
     HOLDERS_MS = 120000, /* how much later than this member the others may boot */
     HOLDERS_POLL_MS = 500,
     RETURN_POLL_MS = 1000,
@@ -189,22 +189,10 @@ static int create_operation(struct rpc_call *call, uint64_t member, const struct
     return op_create(call, &spec, response, err);
 }
 
-static bool all_know_the_mark(void)
-{
-    const struct view *view = view_get();
-    bool known = true;
-    for (size_t i = 0; i < view->message->n_members; i++) {
-        const Covey__Internal__V1__ViewMember *member = view->message->members[i];
-        known = known && (member->state == MEMBER_PENDING || level_claim_of(member).level.api >= MARK_API_LEVEL);
-    }
-    view_unref(view);
-    return known;
-}
-
 static int evacuate_for_shutdown(struct rpc_call *call, const UnattendedRequest *request,
                                  Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    if (!all_know_the_mark()) {
+    if (!feature_is_usable(FEATURE_SHUTDOWN_MARK)) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Some members still run an earlier version");
     }
     return create_operation(call, request->member, &evacuate_kind, UNATTENDED_MODE, prepare_evacuation, response, err);

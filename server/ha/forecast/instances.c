@@ -198,17 +198,15 @@ static int load_subject(struct sql *sql, struct subject *subject, struct arena *
 {
     const struct instance *instance = subject->instance;
     int64_t shared = 0;
-    bool known = false;
     subject->lease_ms = -1;
     if (sql_get_int(sql, &shared, err, "SELECT count(*) FROM storage_pools o WHERE o.id = ?1 AND o." POOL_REMOTE, "i",
-                    instance->pool_id) != STATUS_OK ||
-        replicas_known(sql, &known, err) != STATUS_OK) {
+                    instance->pool_id) != STATUS_OK) {
         return (int)err->code;
     }
     subject->shared = shared > 0;
-    if (known && sql_get_int(sql, &subject->lease_ms, err,
-                             "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1), -1)", "i",
-                             (int64_t)instance->member) != STATUS_OK) {
+    if (sql_get_int(sql, &subject->lease_ms, err,
+                    "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1), -1)", "i",
+                    (int64_t)instance->member) != STATUS_OK) {
         return (int)err->code;
     }
     if (subject->lease_ms > 0 && lease_covers(sql, instance, &subject->leased, err) != STATUS_OK) {

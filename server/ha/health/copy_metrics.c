@@ -43,11 +43,6 @@ static int add_objects(struct sql_stmt *rows, enum stored_kind kind, struct clus
 
 static int add_rehearsals(struct sql *sql, struct cluster_samples *samples, struct error *err)
 {
-    bool known = false;
-    const int status = db_schema_has(sql, BACKUP_REHEARSALS_SCHEMA, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *rows =
         sql_query(sql,
                   "SELECT p.name, i.name, r.succeeded_date FROM backup_rehearsals r"

@@ -87,11 +87,7 @@ static int read_table(struct sql *sql, struct targets *all, const char *table, s
 {
     enum { NETWORK_ID = 1, NETWORK, LISTEN = 4, CONTENT, PROJECT };
     struct arena *arena = all->arena;
-    bool known = false;
-    int status = network_table_exists(sql, table, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
+    int status = STATUS_OK;
     struct sql_stmt *rows = sql_query(sql,
                                       arena_printf(arena,
                                                    "SELECT " PLACED_BALANCER_COLUMNS ", p.name FROM %s b"

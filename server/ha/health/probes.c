@@ -211,9 +211,7 @@ static int check_proxy_ports(struct sql *sql, void *ud, struct error *err)
     struct instance *list = NULL;
     size_t count = 0;
     int64_t forwards = 0;
-    bool known = false;
-    if (network_table_exists(sql, "networks_forwards", &known, err) != STATUS_OK ||
-        (known && sql_get_int(sql, &forwards, err, "SELECT count(node_id) FROM networks_forwards", "") != STATUS_OK) ||
+    if (sql_get_int(sql, &forwards, err, "SELECT count(node_id) FROM networks_forwards", "") != STATUS_OK ||
         (forwards > 0 &&
          instances_load(sql, &(struct instance_filter){0}, true, findings->arena, &list, &count, err) != STATUS_OK)) {
         return (int)err->code;

@@ -3,6 +3,7 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/base/identity.h"
 #include "server/core/scheduler/timetable.h"
 #include "server/ha/replicas/replicas.h"
@@ -151,7 +152,7 @@ static int read_ages(struct sql *sql, const struct reading *reading, const struc
 static int read_volume_ages(struct sql *sql, struct survey *survey, struct error *err)
 {
     struct arena *arena = survey->arena;
-    if (volume_snapshots_ready(sql, ERROR_IGNORED) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) != STATUS_OK) {
         return STATUS_OK; /* older members keep the schema at a version without such snapshots */
     }
     struct sql_stmt *s =
@@ -183,7 +184,7 @@ static int read_survey(struct sql *sql, void *ud, struct error *err)
     bool known = false;
     *err = (struct error)ERROR_INIT;
     if (read_pools(sql, reading, err) != STATUS_OK || read_volume_ages(sql, reading->survey, err) != STATUS_OK ||
-        replicas_known(sql, &known, err) != STATUS_OK) {
+        feature_check(sql, FEATURE_REPLICAS, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!known) {

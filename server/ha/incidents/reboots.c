@@ -6,6 +6,7 @@
 #include "server/cluster/noun.h"
 #include "server/core/base/background_task.h"
 #include "server/core/base/cluster_calls.h"
+#include "server/core/base/features.h"
 #include "server/core/warnings/list.h"
 #include "server/ha/evacuation/steps.h"
 
@@ -25,7 +26,7 @@ static int write_reboot(struct sql *sql, void *ud, struct buf *result, struct er
 {
     const RecordRebootRequest *request = ud;
     bool has_table = false;
-    if (db_schema_has(sql, INCIDENTS_SCHEMA, &has_table, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_INCIDENTS, &has_table, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!has_table) {

@@ -3,6 +3,7 @@
 
 #include "proto/core/url.h"
 #include "server/cluster/failover_mark.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/core/operations/operations.h"
@@ -67,10 +68,10 @@ static int volume_follows(struct sql *sql, int64_t volume, int64_t instance_id, 
     return status;
 }
 
-#define SELECT_VOLUMES(replicated)                                                                                     \
+#define SELECT_VOLUMES                                                                                                 \
     "SELECT p.name, o.name, v.name, v.id, f.instance_id FROM storage_volumes v"                                        \
     " JOIN storage_pools o ON o.id = v.storage_pool_id JOIN projects p ON p.id = v.project_id"                         \
-    " LEFT JOIN (" replicated ") f ON f.volume_id = v.id"                                                              \
+    " LEFT JOIN (" REPLICATED ") f ON f.volume_id = v.id"                                                              \
     " WHERE v.node_id = ?1 AND v.type = " SQL_VOLUME_CUSTOM " AND NOT o." POOL_REMOTE                                  \
     " ORDER BY p.name, o.name, v.name"
 /* The volumes that the replicas of the member's instances include on other members. */
@@ -79,18 +80,12 @@ static int volume_follows(struct sql *sql, int64_t volume, int64_t instance_id, 
     " JOIN instances i ON i.id = c.instance_id JOIN instances_replicas r ON r.instance_id = i.id"                      \
     " AND r.snapshot_id = 0 AND r.node_id = c.node_id AND r.taken_date = c.taken_date"                                 \
     " WHERE c.kind = 1 AND c.node_id <> ?1 AND i.node_id = ?1 GROUP BY c.storage_volume_id"
-#define NONE_REPLICATED "SELECT 0 AS volume_id, 0 AS instance_id"
 _Static_assert(PART_VOLUME == 1, "the number in the query");
 
 static int read_local_volumes(struct sql *sql, uint64_t member, struct name_list *names, struct arena *arena,
                               struct error *err)
 {
-    bool has_parts = false;
-    if (replica_parts_known(sql, &has_parts, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    struct sql_stmt *row =
-        sql_query(sql, has_parts ? SELECT_VOLUMES(REPLICATED) : SELECT_VOLUMES(NONE_REPLICATED), "i", (int64_t)member);
+    struct sql_stmt *row = sql_query(sql, SELECT_VOLUMES, "i", (int64_t)member);
     while (sql_next(row)) {
         bool follows = false;
         if (sql_int(row, 4) != 0 && volume_follows(sql, sql_int(row, 3), sql_int(row, 4), &follows, err) != STATUS_OK) {
@@ -107,26 +102,20 @@ static int read_local_volumes(struct sql *sql, uint64_t member, struct name_list
     return sql_done(row, err);
 }
 
-#define SELECT_INSTANCES(has_replica)                                                                                  \
+#define SELECT_INSTANCES                                                                                               \
     "SELECT p.name, i.name, i.node_id <> ?1, EXISTS (SELECT 1 FROM storage_pools o WHERE o.id = i.storage_pool_id"     \
-    " AND o." POOL_REMOTE "), " has_replica " FROM instances i JOIN projects p ON p.id = i.project_id"                 \
+    " AND o." POOL_REMOTE "), EXISTS (SELECT 1 FROM instances_replicas r WHERE r.instance_id = i.id"                   \
+    " AND r.snapshot_id = 0 AND r.node_id <> ?1) FROM instances i JOIN projects p ON p.id = i.project_id"              \
     " WHERE i.node_id = ?1 OR i.id IN (SELECT instance_id FROM instances_config"                                       \
     " WHERE key = '" EVACUATION_ORIGIN "' AND value = ?2) ORDER BY p.name, i.name"
 
 static int read_holdings(struct sql *sql, uint64_t id, struct scene_member *member, struct arena *arena,
                          struct error *err)
 {
-    bool has_replicas = false;
-    if (replicas_known(sql, &has_replicas, err) != STATUS_OK ||
-        read_local_volumes(sql, id, &member->local_volumes, arena, err) != STATUS_OK) {
+    if (read_local_volumes(sql, id, &member->local_volumes, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct sql_stmt *row = sql_query(
-        sql,
-        has_replicas ? SELECT_INSTANCES("EXISTS (SELECT 1 FROM instances_replicas r WHERE r.instance_id = i.id"
-                                        " AND r.snapshot_id = 0 AND r.node_id <> ?1)")
-                     : SELECT_INSTANCES("0"),
-        "is", (int64_t)id, member->name);
+    struct sql_stmt *row = sql_query(sql, SELECT_INSTANCES, "is", (int64_t)id, member->name);
     while (sql_next(row)) {
         if (sql_int(row, 2) != 0) {
             add_instance(&member->moved, row, arena);
@@ -147,7 +136,7 @@ static int read_holdings(struct sql *sql, uint64_t id, struct scene_member *memb
 static int read_members(struct sql *sql, struct scene *scene, struct error *err)
 {
     bool has_reboots = false;
-    if (db_schema_has(sql, INCIDENTS_SCHEMA, &has_reboots, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_INCIDENTS, &has_reboots, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *row = sql_query(
@@ -215,7 +204,7 @@ static int read_loss(struct sql *sql, struct scene_condition *condition, struct 
 {
     bool has_record = false;
     int64_t copies = 1;
-    if (replica_states_known(sql, &has_record, err) != STATUS_OK ||
+    if (feature_check(sql, FEATURE_REPLICA_STATES, &has_record, err) != STATUS_OK ||
         (has_record && !str_empty(condition->problem->location) &&
          sql_get_int(sql, &copies, err,
                      "SELECT count(*) FROM warnings_lost_copies l JOIN warnings w ON w.id = l.warning_id"

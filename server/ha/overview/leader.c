@@ -27,8 +27,7 @@ struct reading {
 
 #define IS_SHARED "EXISTS (SELECT 1 FROM storage_pools o WHERE o.id = ?2 AND o." POOL_REMOTE ")"
 
-static int is_unprotected(struct sql *sql, const struct instance *instance, bool has_replicas, bool *unprotected,
-                          struct error *err)
+static int is_unprotected(struct sql *sql, const struct instance *instance, bool *unprotected, struct error *err)
 {
     struct backup_policy backups;
     int64_t has_copy = 0;
@@ -38,9 +37,8 @@ static int is_unprotected(struct sql *sql, const struct instance *instance, bool
     }
     if (backup_policy_load_own(sql, instance, &backups, err) != STATUS_OK ||
         sql_get_int(sql, &has_copy, err,
-                    has_replicas ? "SELECT " IS_SHARED " OR EXISTS (SELECT 1 FROM instances_replicas"
-                                   " WHERE instance_id = ?1 AND snapshot_id = 0 AND node_id <> ?3)"
-                                 : "SELECT " IS_SHARED " AND ?1 AND ?3",
+                    "SELECT " IS_SHARED " OR EXISTS (SELECT 1 FROM instances_replicas"
+                    " WHERE instance_id = ?1 AND snapshot_id = 0 AND node_id <> ?3)",
                     "iii", instance->id, instance->pool_id, (int64_t)instance->member) != STATUS_OK) {
         return (int)err->code;
     }
@@ -49,13 +47,13 @@ static int is_unprotected(struct sql *sql, const struct instance *instance, bool
 }
 
 /* An instance whose member has not reported to a new leader yet counts neither as running nor as down. */
-static int survey_instance(struct sql *sql, const struct instance *instance, bool has_replicas, SurveyedInstance *out,
-                           struct arena *arena, struct error *err)
+static int survey_instance(struct sql *sql, const struct instance *instance, SurveyedInstance *out, struct arena *arena,
+                           struct error *err)
 {
     struct power power;
     bool unprotected = false;
     if (power_read(sql, instance->id, arena, &power, err) != STATUS_OK ||
-        is_unprotected(sql, instance, has_replicas, &unprotected, err) != STATUS_OK) {
+        is_unprotected(sql, instance, &unprotected, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int64_t code = instance_status(the_daemon, instance->member, instance->project, instance->name, NULL);
@@ -78,9 +76,7 @@ static int read_instances(struct sql *sql, struct reading *reading, struct error
     Covey__Internal__V1__ClusterSurvey *survey = reading->survey;
     struct instance *instances = NULL;
     size_t count = 0;
-    bool has_replicas = false;
-    if (replicas_known(sql, &has_replicas, err) != STATUS_OK ||
-        instances_load(sql, &(struct instance_filter){0}, true, arena, &instances, &count, err) != STATUS_OK) {
+    if (instances_load(sql, &(struct instance_filter){0}, true, arena, &instances, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     survey->instances = arena_alloc(arena, (count + 1) * sizeof(void *));
@@ -90,7 +86,7 @@ static int read_instances(struct sql *sql, struct reading *reading, struct error
             continue;
         }
         SurveyedInstance *one = survey->instances[survey->n_instances++] = arena_alloc(arena, sizeof *one);
-        if (survey_instance(sql, &instances[i], has_replicas, one, arena, err) != STATUS_OK) {
+        if (survey_instance(sql, &instances[i], one, arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

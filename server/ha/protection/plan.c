@@ -2,6 +2,7 @@
  * result. */
 #include "protection.h"
 
+#include "server/core/base/features.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/volumes/admission.h"
@@ -213,7 +214,7 @@ int protection__plan(struct sql *sql, struct protection_plan *plan, struct error
     covey__v1__protection_plan__init(plan->shown);
     plan->steps = arena_alloc(plan->arena, plan->name_count * sizeof *plan->steps);
     plan->step_count = 0;
-    if (volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK || load_cluster(sql, plan, err) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_RELEASE_0_3, err) != STATUS_OK || load_cluster(sql, plan, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < plan->name_count; i++) {

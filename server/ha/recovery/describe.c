@@ -7,6 +7,7 @@
 
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
+#include "server/core/base/features.h"
 #include "server/core/base/repair_round.h"
 #include "server/core/events/events.h"
 #include "server/model/sql_values.h"
@@ -331,7 +332,7 @@ static int read_all(struct sql *sql, void *ud, struct error *err)
     bool known = false;
     round->items = NULL;
     round->count = 0;
-    const int status = volumes_known(sql, &known, err);
+    const int status = feature_check(sql, FEATURE_CUSTOM_VOLUMES, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }
@@ -350,7 +351,7 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
     struct description_batch *in = ud;
     bool known = false;
     in->description_count = 0;
-    int status = volumes_known(sql, &known, err);
+    int status = feature_check(sql, FEATURE_CUSTOM_VOLUMES, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }

@@ -109,8 +109,8 @@ static int read_places(struct sql *sql, void *ud, struct error *err)
             return status;
         }
     }
-    struct sql_stmt *s =
-        sql_query(sql, arena_printf(in->arena, "%s%s ORDER BY 1", volumes, replica_parts_union(sql)), "");
+    struct sql_stmt *s = sql_query(
+        sql, arena_printf(in->arena, "%s UNION SELECT volume FROM instances_replicas_parts ORDER BY 1", volumes), "");
     while (sql_next(s)) {
         in->known = arena_grow(in->arena, in->known, in->known_count, sizeof *in->known);
         in->known[in->known_count++] = arena_strdup(in->arena, sql_text(s, 0));

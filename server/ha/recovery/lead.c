@@ -31,10 +31,8 @@ static int read_epoch(struct sql *sql, void *ud, struct error *err)
 
 static int write_epoch(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    enum { STEP = 4 }; /* storage/schema/004_volume_copies.sql */
-    bool copies = false;
-    if (db_schema_has(sql, STEP, &copies, err) != STATUS_OK || pending_add_all_limits(sql, err) != STATUS_OK ||
-        (copies && sql_exec(sql, err, COPIES_NEW_EPOCH, "i", *(int64_t *)ud) != STATUS_OK)) {
+    if (pending_add_all_limits(sql, err) != STATUS_OK ||
+        sql_exec(sql, err, COPIES_NEW_EPOCH, "i", *(int64_t *)ud) != STATUS_OK) {
         return err->code;
     }
     return sql_exec(sql, err, "UPDATE cluster SET epoch = ?1 WHERE id = 1 AND epoch < ?1", "i", *(int64_t *)ud);

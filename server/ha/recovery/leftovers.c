@@ -6,6 +6,7 @@
 #include "found.h"
 
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/scheduler/reconcile.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/pools/pools.h"
@@ -15,7 +16,6 @@
 #include <string.h>
 
 enum {
-    SCHEMA_STEP = 13, /* storage/schema/013_replicas.sql adds the last table that the query always needs */
     LEFTOVERS_MAX = 1000,
     RETRY_MS = 60000, /* for volumes whose member is offline */
 };
@@ -68,21 +68,20 @@ static int read_leftovers(struct sql *sql, void *ud, struct error *err)
     int64_t pools[LEFTOVERS_MAX];
     bool known = false;
     in->count = 0;
-    if (db_schema_has(sql, SCHEMA_STEP, &known, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_REPLICAS, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!known) {
         return STATUS_OK;
     }
-    const char *query = arena_printf(in->arena,
-                                     "SELECT id, node_id, storage_pool_id, kind, volume, project, name, uuid, volume IN"
-                                     " (SELECT volume FROM instances UNION SELECT volume FROM storage_volumes"
-                                     " UNION SELECT volume FROM instances_snapshots"
-                                     " UNION SELECT volume FROM storage_volumes_snapshots"
-                                     " UNION SELECT file FROM backups UNION SELECT volume FROM instances_replicas%s)"
-                                     " FROM volume_copies"
-                                     " WHERE operation = '' AND epoch < " COPIES_EPOCH " ORDER BY id",
-                                     replica_parts_union(sql));
+    static const char query[] = "SELECT id, node_id, storage_pool_id, kind, volume, project, name, uuid, volume IN"
+                                " (SELECT volume FROM instances UNION SELECT volume FROM storage_volumes"
+                                " UNION SELECT volume FROM instances_snapshots"
+                                " UNION SELECT volume FROM storage_volumes_snapshots"
+                                " UNION SELECT file FROM backups UNION SELECT volume FROM instances_replicas"
+                                " UNION SELECT volume FROM instances_replicas_parts)"
+                                " FROM volume_copies"
+                                " WHERE operation = '' AND epoch < " COPIES_EPOCH " ORDER BY id";
     struct sql_stmt *s = sql_query(sql, query, "");
     while (in->count < LEFTOVERS_MAX && sql_next(s)) {
         VolumeSpec *volume = arena_alloc(in->arena, sizeof *volume);
@@ -222,7 +221,7 @@ static int settle_leftovers(struct pass *pass, struct error *err)
 static int find_leftovers(struct sql *sql, struct reconcile_list *owed, struct error *err)
 {
     bool known = false;
-    const int status = db_schema_has(sql, SCHEMA_STEP, &known, err);
+    const int status = feature_check(sql, FEATURE_REPLICAS, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }

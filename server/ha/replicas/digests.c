@@ -3,6 +3,7 @@
 
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
+#include "server/core/base/features.h"
 #include "server/services/volumes/replica_rows.h"
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
@@ -39,7 +40,7 @@ struct record {
 
 static int read_known(struct sql *sql, void *ud, struct error *err)
 {
-    return replica_states_known(sql, ud, err);
+    return feature_check(sql, FEATURE_REPLICA_STATES, ud, err);
 }
 
 /* Keeps the earlier digests that replica_digest_find() returns for an existing replica. Without a new digest, they

@@ -4,6 +4,7 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/base/phase.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/model/sql_values.h"
@@ -94,8 +95,8 @@ static int check_failover(struct sql *sql, void *ud, const char *uuid, struct er
                     "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1), 1)", "i",
                     (int64_t)request->member) != STATUS_OK ||
         (!request->gone && planned_shutdown_load(sql, request->member, &shutdown, err) != STATUS_OK) ||
-        replica_evidence_known(sql, &knows_stops, err) != STATUS_OK ||
-        content_change_known(sql, &knows_changes, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_REPLICA_EVIDENCE, &knows_stops, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_CONTENT_CHANGES, &knows_changes, err) != STATUS_OK ||
         shared_count(sql, request->member, request->gone, &shared, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -186,7 +187,7 @@ static int count_left(struct sql *sql, void *ud, struct error *err)
                     "i", (int64_t)in->member) != STATUS_OK) {
         return (int)err->code;
     }
-    if (replicas_known(sql, &known, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_REPLICAS, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     return known ? sql_get_int(sql, &in->count, err, "SELECT count(*) FROM instances i WHERE" TO_BE_TAKEN, "ii",

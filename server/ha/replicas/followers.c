@@ -1,6 +1,7 @@
 /* See followers.h. */
 #include "followers.h"
 
+#include "server/core/base/features.h"
 #include "server/model/volume_source.h"
 #include "server/services/volumes/devices.h"
 
@@ -9,7 +10,7 @@ int followers_load(struct sql *sql, const struct instance *instance, struct aren
 {
     bool known = false;
     *out = (struct followers){0};
-    const int status = replica_parts_known(sql, &known, err);
+    const int status = feature_check(sql, FEATURE_REPLICA_PARTS, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }

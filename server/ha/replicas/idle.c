@@ -4,6 +4,7 @@
 #include "covey/internal/v1/replica_copies.call.h"
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
+#include "server/core/base/features.h"
 #include "server/services/volumes/replica_exact.h"
 #include "verify.h"
 #include <string.h>
@@ -122,7 +123,7 @@ int idle_check_load(struct sql *sql, const struct instance *instance, const stru
 {
     struct loading in = {.check = out, .arena = arena};
     *out = (struct idle_check){.instance = instance, .fingerprint = ""};
-    const int status = replica_evidence_known(sql, &out->supported, err);
+    const int status = feature_check(sql, FEATURE_REPLICA_EVIDENCE, &out->supported, err);
     if (status != STATUS_OK || !out->supported) {
         return status;
     }

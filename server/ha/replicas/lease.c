@@ -3,6 +3,7 @@
  * end of the last lease that this leader has granted is kept only in memory. */
 #include "replicas.h"
 
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/services/instances/move/live_rows.h"
 #include "server/services/pools/rules.h"
@@ -130,7 +131,7 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
     Covey__Internal__V1__RenewLeaseResponse *answer = in->answer;
     const int64_t member = (int64_t)in->request->member;
     answer->n_instances = answer->n_lost = 0;
-    if (replicas_known(sql, &in->known, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_REPLICAS, &in->known, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!in->known) {

@@ -2,6 +2,7 @@
 #include "failover.h"
 
 #include "proto/core/time_text.h"
+#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 
 #define NS_PER_S INT64_C(1000000000)
@@ -57,7 +58,7 @@ int failover_warning_raise(struct sql *sql, struct failover_switch *over, const 
     /* The acknowledgement of an earlier failover does not cover this one. */
     if (warning_resolve(sql, &warning, time_unix_ns(), err) != STATUS_OK ||
         warning_raise(sql, &warning, time_unix_ns(), err) != STATUS_OK ||
-        replica_states_known(sql, &known, err) != STATUS_OK) {
+        feature_check(sql, FEATURE_REPLICA_STATES, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!known || over->gone || chosen->final) {
@@ -81,7 +82,7 @@ int failover_warning_raise(struct sql *sql, struct failover_switch *over, const 
 static int count_ended(struct sql *sql, void *ud, struct error *err)
 {
     bool known = false;
-    const int status = replica_states_known(sql, &known, err);
+    const int status = feature_check(sql, FEATURE_REPLICA_STATES, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }

@@ -14,6 +14,7 @@
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/move/replica_swap.h"
 #include "server/services/instances/move/root_transfer.h"
@@ -93,7 +94,7 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
     }
     const struct replica_filter replicas = {.instance = instance->id};
     if (replicas_load(sql, &replicas, arena, &in->replicas, &in->replica_count, err) != STATUS_OK ||
-        replica_parts_known(sql, &in->has_parts, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_REPLICA_PARTS, &in->has_parts, err) != STATUS_OK ||
         sent_volumes_load(sql, in->op, instance, &in->volumes, err) != STATUS_OK ||
         read_snapshots(sql, in, err) != STATUS_OK ||
         replica_targets_choose(sql, instance, &in->online, arena, &in->targets, err) != STATUS_OK) {
@@ -285,7 +286,7 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     struct instance *now = NULL; /* nothing is sent for a deleted instance */
     bool trusted = false;
     if (instance_load_id(sql, in->instance->id, arena, &now, err) != STATUS_OK ||
-        replicas_exact_known(sql, &to->exact, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_EXACT_REPLICAS, &to->exact, err) != STATUS_OK ||
         replica_is_exact(sql, to->former, &trusted, err) != STATUS_OK ||
         instance_agent_spec(sql, &to->there, arena, &spec, err) != STATUS_OK ||
         transfer_from_member(sql, transfer, in->instance->member, snapshot_volume(in->source, in->spec, arena), err) !=

@@ -1,6 +1,7 @@
 /* The request for an update of an instance's replicas, and its operation. send.c does the work. */
 #include "replicas.h"
 
+#include "server/core/base/features.h"
 #include "server/core/base/names.h"
 
 enum { TURN_MS = 24 * 3600 * 1000 };
@@ -56,14 +57,9 @@ struct replication_request {
 static int check_request(struct sql *sql, void *ud, struct error *err)
 {
     struct replication_request *in = ud;
-    bool known = false;
     if (instance_load(sql, in->project, in->request->instance, in->arena, &in->instance, err) != STATUS_OK ||
-        replicas_known(sql, &known, err) != STATUS_OK) {
+        feature_require(sql, FEATURE_REPLICAS, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Wait for other cluster nodes to upgrade their versions");
     }
     if (in->instance->phase != PHASE_CREATED) {
         return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,

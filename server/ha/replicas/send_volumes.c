@@ -2,6 +2,7 @@
 #include "send_volumes.h"
 
 #include "send_repair.h"
+#include "server/core/base/features.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/replica_exact.h"
 
@@ -227,7 +228,8 @@ static int begin_volume(struct sql *sql, const struct sent_volumes *volumes, str
     }
     transfer_to_custom(transfer, member, owner_of(volumes, one), target);
     transfer->like = former_copy(volumes, one);
-    if (replicas_exact_known(sql, &transfer->keep_base, err) != STATUS_OK) { /* version 0.2 cannot read a delta */
+    if (feature_check(sql, FEATURE_EXACT_REPLICAS, &transfer->keep_base, err) !=
+        STATUS_OK) { /* version 0.2 cannot read a delta */
         return (int)err->code;
     }
     transfer->keep_base = transfer->keep_base || replica_keeps_base(target->pool->driver);

@@ -2,17 +2,13 @@
 #include "suspension.h"
 
 #include "replicas.h"
+#include "server/core/base/features.h"
 
 typedef Covey__Internal__V1__RenewLeaseRequest RenewLeaseRequest;
 
 int planned_shutdown_load(struct sql *sql, uint64_t member, struct planned_shutdown *out, struct error *err)
 {
-    bool known = false;
     *out = (struct planned_shutdown){0};
-    const int status = replica_states_known(sql, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *s =
         sql_query(sql, "SELECT run, stopped_date FROM nodes_shutdowns WHERE node_id = ?1", "i", (int64_t)member);
     if (sql_next(s)) {
@@ -52,7 +48,7 @@ int planned_shutdown_changes(struct sql *sql, const RenewLeaseRequest *request, 
     if (announced && str_eq(stored.run, request->run)) { /* a delayed request cannot take a stage back */
         *changes = request->stage == SHUTDOWN_STOPPED && stored.stopped_ns == 0;
     } else if (request->stage != SHUTDOWN_NONE) {
-        return replica_states_known(sql, changes, err);
+        return feature_check(sql, FEATURE_REPLICA_STATES, changes, err);
     } else if (stored.planned && !announced) {
         struct census census;
         const int status = take_census(sql, online, &census, err);

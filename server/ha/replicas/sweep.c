@@ -7,6 +7,7 @@
 #include "queue.h"
 #include "repair.h"
 #include "server/agent/system/conditions.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/names.h"
 #include "server/core/base/table_watch.h"
@@ -208,7 +209,7 @@ static int read_sweep(struct sql *sql, void *ud, struct error *err)
     size_t count = 0;
     int64_t used = 0;
     bool known = false;
-    int status = replicas_known(sql, &known, err);
+    int status = feature_check(sql, FEATURE_REPLICAS, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }

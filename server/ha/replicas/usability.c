@@ -2,6 +2,7 @@
 #include "usability.h"
 
 #include "replicas.h"
+#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/copy_age.h"
 #include "server/model/key_table.h"
@@ -161,7 +162,7 @@ static int assess_replica(struct sql *sql, const struct subject *in, struct repl
     const char *fault = find_data_fault(in, replica);
     bool can_be_exact = false, exact = false;
     if (find_merge_fault(sql, in, replica, &fault, err) != STATUS_OK ||
-        replicas_exact_known(sql, &can_be_exact, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_EXACT_REPLICAS, &can_be_exact, err) != STATUS_OK ||
         replica_is_exact(sql, replica, &exact, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -208,7 +209,7 @@ static int describe_left_behind(struct sql *sql, const struct subject *in, struc
 static int load_power(struct sql *sql, struct subject *in, struct error *err)
 {
     bool start_is_due = false;
-    if (replica_evidence_known(sql, &in->knows_stops, err) != STATUS_OK ||
+    if (feature_check(sql, FEATURE_REPLICA_EVIDENCE, &in->knows_stops, err) != STATUS_OK ||
         power_read(sql, in->instance->id, in->arena, &in->power, err) != STATUS_OK ||
         content_change_load(sql, in->instance->id, &in->out->changed_ns, err) != STATUS_OK ||
         due_start_exists(sql, in->instance->id, &start_is_due, err) != STATUS_OK) {

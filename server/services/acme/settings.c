@@ -1,6 +1,7 @@
 /* Reads the `acme.*` keys, and checks the rules that span several of them. See acme.h. */
 #include "acme.h"
 
+#include "server/core/base/features.h"
 #include "server/core/base/identity.h"
 #include "server/model/acme_rules.h"
 #include "server/model/key_table.h"
@@ -105,9 +106,8 @@ static int check_members(struct error *err)
     for (size_t i = 0; i < view->message->n_members && status == STATUS_OK; i++) {
         const Covey__Internal__V1__ViewMember *member = view->message->members[i];
         if (member->state != MEMBER_PENDING && member->id != daemon_id(the_daemon) &&
-            member->api_extensions < COVEY_API_IDENTITIES) {
-            status = error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                                   "acme.domain: upgrade the member %s first", member->name);
+            !feature_is_on_member(FEATURE_ACME, member->id)) {
+            status = feature_refuse(FEATURE_ACME, member->name, err);
         }
     }
     view_unref(view);

@@ -4,7 +4,6 @@
 #include "proto/core/speedup.h"
 
 enum {
-    SCHEMA_STEP = 28,
     /* With doubling, fewer than five orders fail in the first hour, which is the common authorities' limit. */
     RETRY_S_MIN = 300,
     RETRY_S_MAX = 6 * 3600,
@@ -24,12 +23,7 @@ static int read_row(struct sql *sql, void *ud, struct error *err)
     const char **texts[] = {&row->account_owner, &row->account_key, &row->account,        &row->certificate,
                             &row->key,           &row->subject,     &row->order_settings, &row->error};
     enum { TEXTS = sizeof texts / sizeof(void *) };
-    bool has_table = false;
     *row = (struct acme_row){"", "", "", "", "", "", "", ""};
-    const int status = db_schema_has(sql, SCHEMA_STEP, &has_table, err);
-    if (status != STATUS_OK || !has_table) {
-        return status;
-    }
     struct sql_stmt *query = sql_query(sql,
                                        "SELECT account_owner, account_key, account, certificate, key, subject, "
                                        "order_settings, error, order_date, failures FROM acme",

@@ -10,6 +10,7 @@
 #include "proto/core/login_secret.h"
 #include "server/cluster/members.h"
 #include "server/core/audit/audit.h"
+#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/timestamp.h"
 #include "server/core/base/view.h"
@@ -54,8 +55,7 @@ static int require_table(struct sql *sql, const char **account_column, struct er
         return err->code;
     }
     if (*account_column == NULL) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Logins are unavailable until all members are upgraded");
+        return feature_refuse(FEATURE_LOGINS, NULL, err);
     }
     return STATUS_OK;
 }
@@ -141,8 +141,7 @@ static int attach_account(struct sql *sql, const struct login_write *in, struct 
 {
     const struct account *account = in->caller->account;
     if (!str_eq(in->account_column, "account")) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "OIDC logins are unavailable until all members are upgraded");
+        return feature_refuse(FEATURE_LOGIN_ACCOUNTS, NULL, err);
     }
     if (sql_exec(sql, err, "UPDATE logins SET account = ?2 WHERE uuid = ?1", "ss", in->uuid, account->text) !=
             STATUS_OK ||

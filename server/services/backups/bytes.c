@@ -12,6 +12,7 @@
 #include "server/cluster/offline.h"
 #include "server/core/base/bytes.h"
 #include "server/core/base/cluster_calls.h"
+#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/base/view.h"
 #include "server/services/instances/create/disk_source.h"
@@ -207,14 +208,9 @@ static int measure_upload(const char *file, int64_t *bytes, struct error *err)
 }
 
 /* An older member would ignore the description of the disks, or the overrides. */
-static int check_members(int64_t level, const char *what, struct error *err)
+static int check_members(enum feature feature, const char *what, struct error *err)
 {
-    const struct view *view = view_get();
-    const bool mixed = view->message->n_members > 1 && view->message->api_extensions < level;
-    view_unref(view);
-    return mixed ? error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                                 "Cannot import %s until all members are upgraded", what)
-                 : STATUS_OK;
+    return feature_is_usable(feature) ? STATUS_OK : feature_refuse(feature, what, err);
 }
 
 /* Sets *index for a backup, or what `restore` says about another kind of file. */
@@ -240,11 +236,11 @@ static int describe_upload(const ProtobufCMessage *request, struct arena *arena,
         return (int)err->code;
     }
     if (restore->foreign != NULL) {
-        if (check_members(COVEY_API_0_4, "OVF properties", ERROR_IGNORED) != STATUS_OK) {
+        if (check_members(FEATURE_IMPORTS_0_4, "OVF properties", ERROR_IGNORED) != STATUS_OK) {
             foreign_drop_ovf(restore->foreign, arena);
         }
-        return restore->foreign->proxmox ? check_members(COVEY_API_0_4, "backups of Proxmox VE", err)
-                                         : check_members(COVEY_API_0_3, "disks", err);
+        return restore->foreign->proxmox ? check_members(FEATURE_IMPORTS_0_4, "backups of Proxmox VE", err)
+                                         : check_members(FEATURE_IMPORTS_0_3, "disks", err);
     }
     *err = as_backup;
     return !may_be_disk ? (int)err->code
@@ -271,7 +267,7 @@ static int check_overrides(const char *method, const ProtobufCMessage *request, 
         return STATUS_OK;
     }
     return str_eq(method, "RestoreInstance")
-               ? check_members(COVEY_API_0_4, "with other configuration or devices", err)
+               ? check_members(FEATURE_IMPORTS_0_4, "with other configuration or devices", err)
                : error_invalid(err, "overrides", "overrides: a volume has no instance configuration or devices");
 }
 

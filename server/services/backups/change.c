@@ -213,15 +213,8 @@ void backup_change_register(void)
 static int write_swept(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct arena *arena = ud;
-    bool known = false;
     int64_t *gone = NULL;
     size_t count = 0;
-    if (backups_known(sql, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
-    }
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT id FROM backups WHERE (operation <> '' AND operation NOT IN (SELECT uuid "
                                    "FROM operations)) OR (operation = '' AND expiry_date > 0 AND expiry_date <= ?1)",
@@ -240,11 +233,6 @@ static int write_swept(struct sql *sql, void *ud, struct buf *result, struct err
 static int count_sweepable_backups(struct sql *sql, void *ud, struct error *err)
 {
     int64_t *count = ud;
-    bool known = false;
-    int status = backups_known(sql, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     return sql_get_int(sql, count, err,
                        "SELECT count(*) FROM backups WHERE operation <> '' OR (expiry_date > 0 AND expiry_date <= ?1)",
                        "i", time_unix_ns());

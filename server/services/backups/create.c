@@ -3,6 +3,7 @@
 
 #include "server/cluster/members.h"
 #include "server/cluster/offline.h"
+#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/base/timestamp.h"
@@ -93,16 +94,11 @@ static int insert_backup(struct sql *sql, struct backup_request *in, const char 
 {
     int64_t count = 0;
     char file[37];
-    bool known = false;
     if (backup_owner_load(sql, in->request, in->arena, &in->owner, err) != STATUS_OK ||
         backup_check_project(sql, in->owner.project, err) != STATUS_OK ||
         (in->owner.volume != NULL && volume_check_copy(sql, in->owner.volume, err) != STATUS_OK) ||
-        backups_known(sql, &known, err) != STATUS_OK) {
+        feature_require(sql, FEATURE_BACKUPS, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Wait for other cluster nodes to upgrade their versions");
     }
     const struct instance *instance = in->owner.instance;
     if (instance != NULL && instance->phase != PHASE_CREATED) {
@@ -110,7 +106,7 @@ static int insert_backup(struct sql *sql, struct backup_request *in, const char 
                              "Instance is busy running a \"%s\" operation",
                              instance->phase == PHASE_CREATING ? "create" : "delete");
     }
-    if (codec_get_int(in->request, "read_all") != 0 && volume_require_level(sql, COVEY_API_0_5, err) != STATUS_OK) {
+    if (codec_get_int(in->request, "read_all") != 0 && feature_require(sql, FEATURE_RELEASE_0_5, err) != STATUS_OK) {
         return error_prefix(err, "read_all"); /* an older member would skip files */
     }
     if (backup_check_upload(sql, in->request, &in->owner, in->caller, in->arena, err) != STATUS_OK ||

@@ -5,6 +5,7 @@
 #include "listing.h"
 #include "rehearse.h"
 #include "retention.h"
+#include "server/core/base/features.h"
 #include "server/model/consistency.h"
 #include "server/services/volumes/volumes.h"
 
@@ -82,7 +83,7 @@ static int read_past(struct sql *sql, void *ud, struct error *err)
 {
     struct past *in = ud;
     int64_t count = 0;
-    if (db_schema_has(sql, BACKUP_FACTS_SCHEMA_STEP, &in->is_known, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_BACKUP_FACTS, &in->is_known, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (in->is_known &&

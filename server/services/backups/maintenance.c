@@ -2,6 +2,7 @@
  * operation then skips the groups that are done. See maintenance.h. */
 #include "maintenance.h"
 
+#include "server/core/base/features.h"
 #include "server/services/volumes/admission.h"
 #include <string.h>
 
@@ -250,7 +251,7 @@ static const struct op_kind kinds[MAINTENANCE_TASKS] = {{.type = KIND_BACKUP_VER
 
 static int check_members(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
-    return volume_require_level(sql, COVEY_API_0_3, err);
+    return feature_require(sql, FEATURE_RELEASE_0_3, err);
 }
 
 static int create_task(struct rpc_call *call, enum maintenance_task task, const ProtobufCMessage *request,

@@ -6,6 +6,7 @@
 #include "proto/core/speedup.h"
 #include "server/agent/system/conditions.h"
 #include "server/agent/system/threads.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/failures.h"
 #include "server/core/scheduler/scheduler.h"
@@ -350,7 +351,7 @@ static void check_target(struct round *round, const struct bucket *bucket)
 static int read_failures(struct sql *sql, void *ud, struct error *err)
 {
     struct round *round = ud;
-    round->is_upgraded = volume_require_level(sql, COVEY_API_0_3, ERROR_IGNORED) == STATUS_OK;
+    round->is_upgraded = feature_require(sql, FEATURE_RELEASE_0_3, ERROR_IGNORED) == STATUS_OK;
     for (size_t i = 0; i < MAINTENANCE_TASKS; i++) {
         if (failures_load(sql, works[i], &round->arena, &round->failures[i], &round->failure_counts[i], err) !=
             STATUS_OK) {

@@ -4,6 +4,7 @@
 
 #include "listing.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/operations/warn.h"
 #include "server/core/scheduler/failures.h"
 #include "server/core/scheduler/run_queue.h"
@@ -204,16 +205,10 @@ static int admit_rehearsal(struct sql *sql, void *ud, const char *uuid, struct e
 {
     const struct admission_request *in = ud;
     int64_t count = 0;
-    bool known = false;
-    if (volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK ||
-        db_schema_has(sql, BACKUP_REHEARSALS_SCHEMA, &known, err) != STATUS_OK ||
+    if (feature_require(sql, FEATURE_REHEARSALS, err) != STATUS_OK ||
         sql_get_int(sql, &count, err, "SELECT count(*) FROM operations WHERE type = ?1 AND status < ?2", "ii",
                     (int64_t)KIND_BACKUP_REHEARSAL, (int64_t)OP_SUCCESS) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Wait for other cluster nodes to upgrade their versions");
     }
     if (count > REHEARSALS_MAX) { /* this one is counted */
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "%d rehearsals are running or waiting already",

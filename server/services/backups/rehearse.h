@@ -10,8 +10,6 @@ struct instance;
 
 #define BACKUP_REHEARSAL_WORK "backups.rehearsal" /* in struct lasting_failure */
 
-enum { BACKUP_REHEARSALS_SCHEMA = 40 };
-
 /* ---- rehearse_project.c ---- */
 /* Whether this is the temporary project of a rehearsal, which may have been deleted just now. May block. */
 int backup_rehearsal_owns(const char *project, bool *temporary, struct error *err);

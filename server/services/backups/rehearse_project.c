@@ -28,12 +28,10 @@ static int read_lookup(struct sql *sql, void *ud, struct error *err)
 {
     const struct lookup *in = ud;
     int64_t ordinary = 1;
-    bool known = false;
-    if (db_schema_has(sql, BACKUP_REHEARSALS_SCHEMA, &known, err) != STATUS_OK ||
-        (known && sql_get_int(sql, &ordinary, err,
-                              "SELECT count(*) FROM projects WHERE name = ?1"
-                              " AND id NOT IN (SELECT project_id FROM backup_rehearsal_projects)",
-                              "s", in->project) != STATUS_OK)) {
+    if (sql_get_int(sql, &ordinary, err,
+                    "SELECT count(*) FROM projects WHERE name = ?1"
+                    " AND id NOT IN (SELECT project_id FROM backup_rehearsal_projects)",
+                    "s", in->project) != STATUS_OK) {
         return (int)err->code;
     }
     *in->temporary = ordinary == 0;

@@ -2,6 +2,7 @@
 #include "rehearse_run.h"
 
 #include "ages.h"
+#include "server/core/base/features.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/scheduler/failures.h"
 #include "server/core/scheduler/run_queue.h"
@@ -142,7 +143,7 @@ int rehearse__check_scheduled(struct rehearsal_run *run, struct error *err)
 
 static int read_known(struct sql *sql, void *known, struct error *err)
 {
-    return db_schema_has(sql, BACKUP_REHEARSALS_SCHEMA, known, err);
+    return feature_check(sql, FEATURE_REHEARSALS, known, err);
 }
 
 static void run_sweep(void)

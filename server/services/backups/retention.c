@@ -2,6 +2,7 @@
 #include "retention.h"
 
 #include "listing.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/local_time.h"
 #include "server/core/base/project.h"
@@ -384,7 +385,7 @@ int retention_find_in_rows(struct sql *sql, struct arena *arena, struct row_find
     bool known = false;
     *out = NULL;
     *count = 0;
-    const int status = db_schema_has(sql, BACKUP_FACTS_SCHEMA_STEP, &known, err);
+    const int status = feature_check(sql, FEATURE_BACKUP_FACTS, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }

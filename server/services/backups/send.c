@@ -5,6 +5,7 @@
 #include "listing.h"
 #include "restic.h"
 #include "retention.h"
+#include "server/core/base/features.h"
 #include "server/core/scheduler/run_queue.h"
 #include "server/services/transfer/transfer.h"
 #include "server/services/volumes/admission.h"
@@ -39,7 +40,7 @@ int backup_check_upload(struct sql *sql, const ProtobufCMessage *request, const 
     const bool scheduled = codec_get_int(request, "scheduled") != 0;
     struct bucket bucket;
     if (upload == NULL) { /* an older leader could not resume the scheduled backup of a volume */
-        return scheduled && owner->volume != NULL ? volume_require_level(sql, COVEY_API_BUCKETS, err) : STATUS_OK;
+        return scheduled && owner->volume != NULL ? feature_require(sql, FEATURE_BUCKETS, err) : STATUS_OK;
     }
     if (str_empty(upload->name) && caller->restricted) {
         return error_set(err, STATUS_PERMISSION_DENIED, "target.name: a restricted client must name a backup target");
@@ -48,7 +49,7 @@ int backup_check_upload(struct sql *sql, const ProtobufCMessage *request, const 
         return error_invalid(err, "scheduled", "scheduled: needs target.name");
     }
     if (bucket_of_request(upload, arena, &bucket, err) != STATUS_OK ||
-        volume_require_level(sql, COVEY_API_BUCKETS, err) != STATUS_OK) {
+        feature_require(sql, FEATURE_BUCKETS, err) != STATUS_OK) {
         return (int)err->code;
     }
     return scheduled ? check_no_overlap(sql, owner, err) : STATUS_OK;

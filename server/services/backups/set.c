@@ -5,6 +5,7 @@
 
 #include "policy.h"
 #include "server/core/base/daemon.h"
+#include "server/core/base/features.h"
 #include "server/model/compression.h"
 #include "server/model/consistency.h"
 #include "server/model/key_table.h"
@@ -29,13 +30,9 @@ static enum freeze freeze_of(const struct instance *instance)
 
 /* A member before version 0.4 freezes an instance for the whole copy of its volumes. It pauses no other writers, and
  * does not report that a volume was in use. */
-static int is_older_member(struct sql *sql, uint64_t member, bool *is_older, struct error *err)
+static bool is_older_member(uint64_t member)
 {
-    int64_t count = 0;
-    const int status = sql_get_int(sql, &count, err, "SELECT count(*) FROM nodes WHERE id = ?1 AND api_extensions < ?2",
-                                   "ii", (int64_t)member, (int64_t)COVEY_API_0_4);
-    *is_older = count > 0;
-    return status;
+    return !feature_is_on_member(FEATURE_RELEASE_0_4, member);
 }
 
 /* The ID of a part's temporary snapshot. */
@@ -123,17 +120,17 @@ static int plan_capture(struct sql *sql, const char *operation, struct arena *ar
     struct backup *rows = NULL;
     struct instance *instance = NULL;
     size_t count = 0;
-    bool can = false, any = false, is_older = false;
+    bool can = false, any = false;
     int status = backups_load(sql, &(struct backup_filter){.operation = operation}, arena, &rows, &count, err);
     if (status != STATUS_OK || count < 2 || rows[0].instance == 0) {
         return status;
     }
     if (instance_load_id(sql, rows[0].instance, arena, &instance, err) != STATUS_OK ||
-        is_older_member(sql, instance->member, &is_older, err) != STATUS_OK ||
         backup_pool_has_snapshots(sql, instance->pool_id, instance->member, arena, &can, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool freezes = is_older ? freeze_of(instance) == FREEZE_ALWAYS : freeze_of(instance) != FREEZE_NEVER;
+    const bool freezes =
+        is_older_member(instance->member) ? freeze_of(instance) == FREEZE_ALWAYS : freeze_of(instance) != FREEZE_NEVER;
     if (!can && !freezes) {
         return STATUS_OK;
     }
@@ -362,13 +359,9 @@ static int judge_for_older_member(struct sql *sql, struct backup_part *part, int
                                   struct error *err)
 {
     const struct volume *volume = part->owner.volume;
-    bool is_older = false, has_snapshots = false, runs = false;
-    if (volume == NULL || volume->block || volume->iso) {
+    bool has_snapshots = false, runs = false;
+    if (volume == NULL || volume->block || volume->iso || !is_older_member(part->row.member)) {
         return STATUS_OK;
-    }
-    const int status = is_older_member(sql, part->row.member, &is_older, err);
-    if (status != STATUS_OK || !is_older) {
-        return status;
     }
     if (backup_pool_has_snapshots(sql, volume->pool_id, part->row.member, arena, &has_snapshots, err) != STATUS_OK ||
         find_running_user(sql, volume, part->is_captured ? instance : 0, arena, &runs, err) != STATUS_OK) {

@@ -3,6 +3,7 @@
 
 #include "proto/core/hint.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/mask.h"
 #include "server/model/server_keys.h"
@@ -144,7 +145,7 @@ static int store(struct rpc_call *call, struct draft *draft, const struct settin
 
 static int check_upgraded(struct sql *sql, void *ud, struct error *err)
 {
-    return volume_require_level(sql, COVEY_API_0_3, err);
+    return feature_require(sql, FEATURE_RELEASE_0_3, err);
 }
 
 /* `format` is the one that the target has or may get. */

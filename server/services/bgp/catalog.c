@@ -3,6 +3,7 @@
 
 #include "proto/core/url.h"
 #include "server/agent/network/ip_addresses.h"
+#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/services/instances/instance.h"
 #include "server/services/networks/addresses/balancers.h"
@@ -354,7 +355,8 @@ int bgp_catalog_load(struct sql *sql, struct arena *arena, struct bgp_catalog *o
     bool has_forwards = false;
     *out = (struct bgp_catalog){0};
     if (bgp_routers_load(sql, arena, &out->routers, &out->router_count, err) != STATUS_OK ||
-        rules_known(sql, &has_forwards, err) != STATUS_OK || load_networks(&loader, err) != STATUS_OK) {
+        feature_check(sql, FEATURE_NETWORK_RULES, &has_forwards, err) != STATUS_OK ||
+        load_networks(&loader, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < loader.network_count; i++) {

@@ -9,6 +9,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/cluster/noun.h"
+#include "server/core/base/features.h"
 #include "server/model/sql_values.h"
 #include "server/services/volumes/admission.h"
 #include <stdlib.h>
@@ -285,7 +286,7 @@ static int refuse_concurrent(const char *operation, struct error *err)
 static int prepare_change(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     const char *other = NULL;
-    if (volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK ||
+    if (feature_require(sql, FEATURE_RELEASE_0_3, err) != STATUS_OK ||
         find_operation(sql, uuid, ud, &other, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -55,13 +55,7 @@ static struct agent_route to_chassis(uint64_t member, struct arena *arena)
 /* The UUID in OVN's names. It is "" until the schema step of OVN networks has been applied. */
 static int read_cluster_uuid(struct sql *sql, struct arena *arena, const char **out, struct error *err)
 {
-    int64_t tables = 0;
     *out = "";
-    const int status =
-        sql_get_int(sql, &tables, err, "SELECT count(*) FROM sqlite_master WHERE name = 'ovn_identity'", "");
-    if (status != STATUS_OK || tables == 0) {
-        return status;
-    }
     struct sql_stmt *s = sql_query(sql, "SELECT uuid FROM ovn_identity", "");
     if (sql_next(s)) {
         *out = arena_strdup(arena, sql_text(s, 0));

@@ -1,5 +1,6 @@
 /* covey.internal.v1.Control on the leader: writes the global keys, tells all members, then the event. Also finds operations for the others. */
 #include "server/core/base/change.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "receivers.h"
 #include "server.h"
@@ -136,6 +137,19 @@ static bool is_stored(const Covey__Internal__V1__SetConfigRequest__ConfigEntry *
     return stored;
 }
 
+static int check_members(const char *pattern, const char *name, struct error *err)
+{
+    enum feature feature = FEATURE_SERVER_KEYS_0_3;
+    if (str_eq(pattern, "backups.target.*.addressing") || str_eq(pattern, "core.shutdown_action") || str_prefix(pattern, "cluster.rebalance.")) {
+        feature = FEATURE_SERVER_KEYS_0_4;
+    } else if (str_eq(pattern, "backups.target.*.expire_superseded")) {
+        feature = FEATURE_SERVER_KEYS_0_5;
+    } else if (!bucket_key_is_new(pattern) && !str_prefix(pattern, "alerts.")) {
+        return STATUS_OK;
+    }
+    return feature_is_usable(feature) ? STATUS_OK : feature_refuse(feature, name, err);
+}
+
 /* Checks again, since the request may come from anybody who may change configuration; hashes what is hidden. */
 static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct arena *arena, struct error *err)
 {
@@ -150,17 +164,8 @@ static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct 
         if ((!is_stored(entry) || activates) && config_key_check(key, entry->value, &reason) != STATUS_OK) {
             return config_key_refuse(key, entry->value, reason.text, err);
         }
-        const struct view *view = view_get();
-        const bool mixed = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_3;
-        const bool lacks_0_4 = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_4;
-        const bool lacks_0_5 = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_5;
-        view_unref(view);
-        const bool too_new = (lacks_0_5 && str_eq(key->name, "backups.target.*.expire_superseded")) ||
-                             (mixed && (bucket_key_is_new(key->name) || str_prefix(key->name, "alerts."))) ||
-                             (lacks_0_4 && (str_eq(key->name, "backups.target.*.addressing") || str_eq(key->name, "core.shutdown_action") ||
-                                            str_prefix(key->name, "cluster.rebalance.")));
-        if (too_new && entry->value[0] != '\0') {
-            return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, "Cannot set %s until all members are upgraded", entry->key);
+        if (entry->value[0] != '\0' && check_members(key->name, entry->key, err) != STATUS_OK) {
+            return (int)err->code;
         }
         if (key->hidden && !key->unhashed && entry->value[0] != '\0') {
             char *hash = password_hash(entry->value);

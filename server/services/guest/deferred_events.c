@@ -16,11 +16,6 @@ enum {
 
 static atomic_int holds;
 
-int deferred_events_known(struct sql *sql, bool *known, struct error *err)
-{
-    return db_schema_has(sql, STEP_DEFERRED_WORK, known, err);
-}
-
 /* ---- the record: {"config": {KEY: VALUE or null}, "devices": {NAME: OPTIONS or null}} ---- */
 
 /* Records the former state of whatever `listed` has, if the two states differ in it. */
@@ -240,11 +235,6 @@ static int write_batch(struct sql *sql, void *ud, struct buf *result, struct err
 
 static int count_records(struct sql *sql, void *ud, struct error *err)
 {
-    bool known = false;
-    const int status = deferred_events_known(sql, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     return sql_get_int(sql, ud, err, "SELECT count(*) FROM guest_changes", "");
 }
 

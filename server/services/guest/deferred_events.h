@@ -7,8 +7,7 @@
 
 enum { GUEST_WRITE_BYTES_MAX = 2 << 20 }; /* of the events in one write; the log has each of them twice */
 
-/* These two run inside a transaction. The second needs the first to be true. */
-int deferred_events_known(struct sql *sql, bool *known, struct error *err);
+/* Inside a transaction. Needs FEATURE_DEFERRED_WORK. */
 int deferred_events_store(struct sql *sql, int64_t profile, const struct spec *former, struct error *err);
 
 /* Emits all stored events. Blocks. */

@@ -4,6 +4,7 @@
 
 #include "deferred_events.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/apply/host_spec.h"
 #include "server/services/instances/apply/pass.h"
@@ -115,9 +116,10 @@ static unsigned parts_of(const struct profile_change *change, size_t index)
 static int plan_events(struct sql *sql, void *ud, struct error *err)
 {
     struct profile_change *change = ud;
-    const bool shares = volume_require_level(sql, COVEY_API_0_3, ERROR_IGNORED) == STATUS_OK;
+    const bool shares = feature_require(sql, FEATURE_RELEASE_0_3, ERROR_IGNORED) == STATUS_OK;
     size_t bytes = 0;
-    if (read_users(sql, change, err) != STATUS_OK || deferred_events_known(sql, &change->defers, err) != STATUS_OK) {
+    if (read_users(sql, change, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_DEFERRED_WORK, &change->defers, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < change->count && bytes <= GUEST_WRITE_BYTES_MAX; i++) {

@@ -47,8 +47,6 @@ int image_store_property(struct sql *sql, int64_t image, const char *key, const 
 int image_alias_check(const char *name, const char *description, struct error *err);
 int image_alias_insert(struct sql *sql, int64_t project, int64_t image, const char *name, const char *description, struct error *err);
 
-/* Whether all members know where images are from. */
-int image_sources_known(struct sql *sql, bool *known, struct error *err);
 int image_store_source(struct sql *sql, int64_t image, const Covey__V1__ImageUpdateSource *source, struct error *err); /* NULL: none */
 
 /* ---- service.c ---- */

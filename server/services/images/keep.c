@@ -3,6 +3,7 @@
 #include "admission.h"
 #include "holders.h"
 #include "registry.h"
+#include "server/core/base/features.h"
 #include "unpacked.h"
 
 #include "proto/core/hint.h"
@@ -74,7 +75,7 @@ static int record_write(struct sql *sql, void *ud, struct buf *result, struct er
         return error_set(err, STATUS_ALREADY_EXISTS, "Image with same fingerprint already exists");
     }
     /* An older member cannot store a copy. */
-    if (instance_type_is_machine(request->type) && volume_require_level(sql, COVEY_API_MACHINES, err) != STATUS_OK) {
+    if (instance_type_is_machine(request->type) && feature_require(sql, FEATURE_MACHINES, err) != STATUS_OK) {
         return error_prefix(err, "Cannot add images of virtual machines yet");
     }
     const struct image_admission admission = admission_of(request);

@@ -3,10 +3,10 @@
 #include "registry.h"
 
 #include "server/core/base/etag.h"
+#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include <stdlib.h>
 #include <string.h>
-
 
 int image_row_find(struct sql *sql, int64_t project, const char *prefix, bool public_only, int64_t *id, struct error *err)
 {
@@ -176,18 +176,8 @@ static int load_profiles(struct sql *sql, int64_t id, const char *project, Covey
     return sql_done(s, err);
 }
 
-int image_sources_known(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 12 }; /* storage/schema/012_image_sources.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
-
 static int load_source(struct sql *sql, int64_t id, Covey__V1__Image *image, struct arena *arena, struct error *err)
 {
-    bool known = false;
-    if (image_sources_known(sql, &known, err) != STATUS_OK || !known) {
-        return (int)err->code;
-    }
     struct sql_stmt *s = sql_query(sql, "SELECT server, protocol, certificate, alias FROM images_source WHERE image_id = ?1", "i", id);
     while (sql_next(s)) {
         Covey__V1__ImageUpdateSource *source = arena_alloc(arena, sizeof *source);
@@ -205,7 +195,7 @@ static int load_source(struct sql *sql, int64_t id, Covey__V1__Image *image, str
 int image_store_source(struct sql *sql, int64_t image, const Covey__V1__ImageUpdateSource *source, struct error *err)
 {
     bool known = false;
-    if (source == NULL || image_sources_known(sql, &known, err) != STATUS_OK || !known) {
+    if (source == NULL || feature_check(sql, FEATURE_IMAGE_SOURCES, &known, err) != STATUS_OK || !known) {
         return (int)err->code;
     }
     return sql_exec(sql, err,

@@ -40,13 +40,6 @@ static int read_named(struct sql_stmt *s, struct image_list *out, struct error *
 
 static int read_updatable(struct sql *sql, void *ud, struct error *err)
 {
-    bool known = false;
-    if (image_sources_known(sql, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
-    }
     return read_named(sql_query(sql,
                                 "SELECT projects.name, fingerprint FROM images JOIN projects ON projects.id = "
                                 "project_id JOIN images_source ON image_id = images.id"

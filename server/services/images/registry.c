@@ -4,6 +4,7 @@
 #include "holders.h"
 #include "proto/core/size.h"
 #include "routes.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
@@ -14,8 +15,6 @@
 #include <strings.h>
 
 typedef Covey__Internal__V1__ImagePull Pull;
-
-enum { PULLS_STEP = 29 /* storage/schema/029_registry_pulls.sql */ };
 
 static const char *name_of(const Covey__V1__ImageSource *source)
 {
@@ -135,13 +134,11 @@ int registry_store_pull(struct sql *sql, int64_t image, const Pull *pull, bool i
 
 int image_needs_credentials(struct sql *sql, int64_t image, int64_t project, bool *needs, struct error *err)
 {
-    bool known = false;
     int64_t count = 0;
-    if (db_schema_has(sql, PULLS_STEP, &known, err) != STATUS_OK ||
-        (known && sql_get_int(sql, &count, err,
-                              "SELECT count(*) FROM images_private WHERE image_id = ?1 AND NOT EXISTS"
-                              " (SELECT 1 FROM images_pulls WHERE image_id = ?1 AND project_id = ?2)",
-                              "ii", image, project) != STATUS_OK)) {
+    if (sql_get_int(sql, &count, err,
+                    "SELECT count(*) FROM images_private WHERE image_id = ?1 AND NOT EXISTS"
+                    " (SELECT 1 FROM images_pulls WHERE image_id = ?1 AND project_id = ?2)",
+                    "ii", image, project) != STATUS_OK) {
         return (int)err->code;
     }
     *needs = count > 0;
@@ -180,16 +177,13 @@ static int read_file_of_digest(struct sql *sql, void *ud, struct error *err)
 static int read_file_of_fingerprint(struct sql *sql, void *ud, struct error *err)
 {
     struct stored_file *in = ud;
-    bool known = false;
     int64_t refused = 0;
     snprintf(in->found, sizeof in->found, "%s", in->claimed);
-    if (db_schema_has(sql, PULLS_STEP, &known, err) != STATUS_OK ||
-        (known &&
-         sql_get_int(sql, &refused, err,
-                     "SELECT count(*) > 0 AND min(id IN (SELECT image_id FROM images_private) AND NOT EXISTS"
-                     " (SELECT 1 FROM images_pulls AS p JOIN projects ON projects.id = p.project_id"
-                     " WHERE p.image_id = images.id AND projects.name = ?2)) FROM images WHERE fingerprint = ?1",
-                     "ss", in->claimed, in->wish->project) != STATUS_OK)) {
+    if (sql_get_int(sql, &refused, err,
+                    "SELECT count(*) > 0 AND min(id IN (SELECT image_id FROM images_private) AND NOT EXISTS"
+                    " (SELECT 1 FROM images_pulls AS p JOIN projects ON projects.id = p.project_id"
+                    " WHERE p.image_id = images.id AND projects.name = ?2)) FROM images WHERE fingerprint = ?1",
+                    "ss", in->claimed, in->wish->project) != STATUS_OK) {
         return (int)err->code;
     }
     return refused == 0 ? STATUS_OK : image_refuse_private(err);
@@ -216,27 +210,13 @@ struct lookup {
     bool is_current;      /* the image cannot be outdated, or is updated automatically */
 };
 
-static int require_upgrade(struct sql *sql, struct error *err)
-{
-    bool known = false;
-    int64_t older = 0;
-    if (db_schema_has(sql, PULLS_STEP, &known, err) != STATUS_OK ||
-        sql_get_int(sql, &older, err, "SELECT count(*) FROM nodes WHERE state <> ?1 AND api_extensions < ?2", "ii",
-                    (int64_t)MEMBER_PENDING, (int64_t)COVEY_API_APPLICATIONS) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return known && older == 0
-               ? STATUS_OK
-               : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                               "Images from OCI registries need all cluster members to be upgraded first");
-}
-
 /* Credentials that the registry has not accepted yet find nothing, so that wrong ones give an error. */
 static int read_cached(struct sql *sql, void *ud, struct error *err)
 {
     struct lookup *in = ud;
     int64_t owner = 0, project = 0;
-    if (require_upgrade(sql, err) != STATUS_OK || project_id(sql, in->project, &project, err) != STATUS_OK ||
+    if (feature_require(sql, FEATURE_REGISTRY_PULLS, err) != STATUS_OK ||
+        project_id(sql, in->project, &project, err) != STATUS_OK ||
         project_using(sql, in->project, "features.images", &owner, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -114,13 +114,6 @@ struct local_lookup {
 static int read_cached(struct sql *sql, int64_t project, struct local_lookup *in, struct error *err)
 {
     const Covey__V1__ImageSource *source = in->wish->source;
-    bool known = false;
-    if (image_sources_known(sql, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
-    }
     struct sql_stmt *s =
         sql_query(sql,
                   "SELECT fingerprint FROM images JOIN images_source ON image_id = images.id WHERE project_id = ?1 AND "

@@ -64,8 +64,6 @@ int instances_load(struct sql *sql, const struct instance_filter *filter, bool s
 /* NOT_FOUND `Instance not found`; unknown project: `Project not found`. Inside a transaction. */
 int instance_load(struct sql *sql, const char *project, const char *name, struct arena *arena, struct instance **out, struct error *err);
 int instance_load_id(struct sql *sql, int64_t id, struct arena *arena, struct instance **out, struct error *err);
-/* Whether volumes have ids: all members know them. Inside a transaction. */
-int volume_ids(struct sql *sql, bool *known, struct error *err);
 const char *instance_uuid(const struct instance *instance); /* every instance has one since it was created */
 struct copy_owner instance_owner(const struct instance *instance); /* of volumes that no row names */
 /* What the agent needs; inside a transaction. */

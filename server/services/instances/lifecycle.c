@@ -1,6 +1,7 @@
 /* Starting, stopping, restarting, freezing. Handlers and runs on the leader; the member does the work. Every run may begin again at a new leader:
  * what the agent repeats harmlessly is repeated, what must be judged once (was it stopped when the request came?) is stored in the request. */
 #include "handlers.h"
+#include "server/core/base/features.h"
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/instances/run/automatic_start.h"
 #include "server/services/instances/run/halted.h"
@@ -171,11 +172,7 @@ static int stop_and_tell(struct op *op, const struct change *change, const struc
 /* A member before version 0.4 would keep the stop waiting for a copy, and carry it out after the leader has given up. */
 static bool can_kill_beside_copies(const struct instance *instance)
 {
-    const struct view *view = view_get();
-    const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, instance->member);
-    const bool can = member == NULL || member->api_extensions >= COVEY_API_0_4;
-    view_unref(view);
-    return can && !instance->ephemeral;
+    return feature_is_on_member(FEATURE_RELEASE_0_4, instance->member) && !instance->ephemeral;
 }
 
 static enum job_kind job_kind_of(const struct change *change, const struct instance *instance)

@@ -240,13 +240,9 @@ static struct rpc_range packed_since(struct buf *bytes, size_t offset)
 /* Instances come in the order of their IDs, so one query passes all those that have no snapshots. */
 static int find_next_with_snapshots(struct share *in, int64_t id, struct error *err)
 {
-    bool known = false;
-    in->next_with_snapshots = INT64_MAX;
-    const int status = db_schema_has(in->sql, instance_snapshot_table.schema_step, &known, err);
-    return !known ? status
-                  : sql_get_int(in->sql, &in->next_with_snapshots, err,
-                                "SELECT coalesce(min(instance_id), ?2) FROM instances_snapshots WHERE instance_id >= ?1", "ii", id,
-                                INT64_MAX);
+    return sql_get_int(in->sql, &in->next_with_snapshots, err,
+                       "SELECT coalesce(min(instance_id), ?2) FROM instances_snapshots WHERE instance_id >= ?1", "ii", id,
+                       INT64_MAX);
 }
 
 static int read_snapshots(struct share *in, int64_t id, struct listed *out, struct error *err)

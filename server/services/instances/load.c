@@ -16,12 +16,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-int volume_ids(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 4 }; /* storage/schema/004_volume_copies.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
-
 int instance_load(struct sql *sql, const char *project, const char *name, struct arena *arena, struct instance **out, struct error *err)
 {
     size_t count = 0;

@@ -6,6 +6,7 @@
  * A live move (move/live.h) creates new volumes there too, which share the disks that are raw RBD images. Both
  * machines are paused during the switch.
  * Thread: an operation's. */
+#include "server/core/base/features.h"
 #include "server/services/instances/move/cargo.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/move/live.h"
@@ -99,12 +100,9 @@ static int plan_transfer(struct sql *sql, struct move *move, struct error *err)
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct move *move = ud;
-    bool known = false, remote = false;
-    if (volume_ids(sql, &known, err) != STATUS_OK) {
+    bool remote = false;
+    if (feature_require(sql, FEATURE_VOLUME_IDS, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
     }
     if (load_both(sql, move, err) != STATUS_OK) {
         return (int)err->code;

@@ -2,6 +2,7 @@
  * database: volumes and logs on hosts go by ids, and what a host keeps by name is for one run of the instance. So a
  * rename is one transaction, after the member has given up the former name. Thread: any; may block. */
 #include "handlers.h"
+#include "server/core/base/features.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/run/lifecycle.h"
@@ -22,7 +23,6 @@
 #include "server/services/instances/read/snapshots.h"
 #include "server/core/base/project.h"
 #include "server/cluster/members.h"
-
 
 #include <stdlib.h>
 #include <string.h>
@@ -60,11 +60,7 @@ int rename__check_name(struct sql *sql, const MoveRequest *change, struct error 
 {
     const char *project = !str_empty(change->project) ? change->project : NULL;
     int64_t taken = 0, phase = 0;
-    bool known = false;
-    int status = volume_ids(sql, &known, err);
-    if (status == STATUS_OK && !known) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
-    }
+    int status = feature_require(sql, FEATURE_VOLUME_IDS, err);
     status = status == STATUS_OK
                  ? sql_get_int(sql, &phase, err, "SELECT phase FROM instances WHERE id = ?1", "i", change->instance)
                  : status;

@@ -7,14 +7,13 @@
 #include "rows.h"
 #include "server/core/base/background_task.h"
 #include "server/core/base/cluster_calls.h"
+#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/config/watch.h"
 #include <stdatomic.h>
 #include <string.h>
 
 enum { RETRY_MS = 15000, GAP_MS = 250 };
-
-#define UPGRADE_FIRST "MAAS requires all cluster members to be upgraded first"
 
 static atomic_bool keys_checked; /* an update that this member serves has passed check_keys() */
 
@@ -70,8 +69,8 @@ static int report_machine(struct rpc_call *call, const Covey__Internal__V1__Repo
     if (str_empty(request->name) || !str_plain(request->name)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "name: must be a host name");
     }
-    if (!maas_has_tables()) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, UPGRADE_FIRST);
+    if (!feature_is_usable(FEATURE_MAAS)) {
+        return feature_refuse(FEATURE_MAAS, NULL, err);
     }
     const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_machine, &in, NULL, err);
     if (status != STATUS_OK || in.stored != 0) {
@@ -142,8 +141,8 @@ static int check_keys(const struct settings *values, struct error *err)
     if (url == NULL || api_key == NULL) {
         return STATUS_OK;
     }
-    if (!maas_has_tables()) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, UPGRADE_FIRST);
+    if (!feature_is_usable(FEATURE_MAAS)) {
+        return feature_refuse(FEATURE_MAAS, NULL, err);
     }
     if (check_connection(url, api_key, settings_get(values, "maas.machine"), err) != STATUS_OK) {
         err->code = STATUS_INVALID_ARGUMENT;

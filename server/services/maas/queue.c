@@ -2,6 +2,7 @@
 #include "maas.h"
 
 #include "audit.h"
+#include "server/core/base/features.h"
 #include "server/core/base/table_watch.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
@@ -351,7 +352,7 @@ static bool job_is_due(int64_t elapsed_ms)
     static int64_t audited_s;
     const int64_t now_s = time_unix_ns() / INT64_C(1000000000);
     const uint64_t term = daemon_term(the_daemon);
-    if (!maas_has_tables() || elapsed_ms < PAUSE_MS) {
+    if (!feature_is_usable(FEATURE_MAAS) || elapsed_ms < PAUSE_MS) {
         return false;
     }
     if (term != reviewed_term) {

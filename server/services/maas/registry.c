@@ -106,11 +106,7 @@ static int store_nics(struct sql *sql, enum nic_event event, const struct instan
 static int activate_changed_keys(struct sql *sql, const struct network_change *change, struct arena *arena,
                                  struct error *err)
 {
-    bool has_tables = false;
-    if (db_schema_has(sql, MAAS_SCHEMA, &has_tables, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; has_tables && change->before != NULL && i < MAAS_FAMILIES; i++) {
+    for (size_t i = 0; change->before != NULL && i < MAAS_FAMILIES; i++) {
         const char *key = maas_subnet_keys[i];
         if (!str_eq(settings_get(change->before, key), settings_get(change->after, key)) &&
             sql_exec(sql, err, "DELETE FROM maas_inactive_keys WHERE network_id = ?1 AND key = ?2", "is", change->id,

@@ -3,18 +3,11 @@
 
 #include "client.h"
 #include "server/core/base/daemon.h"
-
-bool maas_has_tables(void)
-{
-    const struct view *view = view_get();
-    const bool has_tables = view->message->schema_applied >= MAAS_SCHEMA;
-    view_unref(view);
-    return has_tables;
-}
+#include "server/core/base/features.h"
 
 bool maas_enabled(void)
 {
-    return maas_has_tables() && maas_configured();
+    return feature_is_usable(FEATURE_MAAS) && maas_configured();
 }
 
 void maas_digest(const char *url, const struct maas_wanted *wanted, char out[MAAS_DIGEST_SIZE])

@@ -4,7 +4,7 @@
 
 #include "storage/sql.h"
 
-enum { MAAS_SCHEMA = 20, MAAS_DIGEST_SIZE = 65 };
+enum { MAAS_DIGEST_SIZE = 65 };
 
 /* What MAAS should have for an instance. */
 struct maas_wanted {
@@ -26,8 +26,7 @@ struct maas_row {
     const char *applied, *refused;
 };
 
-/* These read the view and never block. MAAS is enabled if it is configured and the tables exist. */
-bool maas_has_tables(void);
+/* Reads the view and never blocks. MAAS is enabled if it is configured and the tables exist. */
 bool maas_enabled(void);
 
 void maas_digest(const char *url, const struct maas_wanted *wanted, char out[MAAS_DIGEST_SIZE]);

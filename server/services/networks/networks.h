@@ -52,8 +52,6 @@ bool network_shows_config(const struct caller *caller, const char *owner);
 /* The project whose networks exist on the hosts. Interface names are not separate by project. */
 #define HOST_NETWORKS_PROJECT "default"
 enum { HOST_NETWORKS_PROJECT_ID = 1 };
-/* Finds out whether the schema step that creates a table has been applied. */
-int network_table_exists(struct sql *sql, const char *table, bool *exists, struct error *err);
 /* The keys in the form that server/model takes. */
 const struct device_option *network_options(const struct settings *config);
 const struct network_driver *network_driver_for(int64_t type, const struct settings *config);

@@ -128,14 +128,6 @@ bool network_shows_config(const struct caller *caller, const char *owner)
     return rpc_views_server(caller) || (!str_eq(owner, HOST_NETWORKS_PROJECT) && rpc_sees(caller, owner));
 }
 
-int network_table_exists(struct sql *sql, const char *table, bool *exists, struct error *err)
-{
-    int64_t count = 0;
-    const int status = sql_get_int(sql, &count, err, "SELECT count(*) FROM sqlite_master WHERE type = 'table' AND name = ?1", "s", table);
-    *exists = count > 0;
-    return status;
-}
-
 const struct device_option *network_options(const struct settings *config)
 {
     _Static_assert(sizeof(struct setting) == sizeof(struct device_option), "settings are passed as device options");

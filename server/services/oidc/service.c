@@ -3,13 +3,14 @@
 #include "proto/core/speedup.h"
 #include "proto/rpc/bearer.h"
 #include "server/cluster/noun.h"
+#include "server/core/base/features.h"
 #include "server/core/events/token_watch.h"
 #include "server/services/config/watch.h"
 #include "tokens.h"
 
 #include <string.h>
 
-enum { TICK_MS = 5000, SCHEMA_LOGIN_ACCOUNTS = 31 };
+enum { TICK_MS = 5000 };
 
 static const char *scopes_joined(const struct oidc_settings *settings, const char *separator, struct arena *arena)
 {
@@ -87,13 +88,8 @@ static int check_settings(const struct settings *values, struct error *err)
     const struct oidc_settings settings = {.issuer = settings_get(values, "oidc.issuer"),
                                            .authorities = authorities != NULL ? authorities : "",
                                            .asks_userinfo = str_eq(settings_get(values, "oidc.tokens"), "userinfo")};
-    const struct view *view = view_get();
-    const bool upgraded =
-        view->message->api_extensions >= COVEY_API_IDENTITIES && view->message->schema_applied >= SCHEMA_LOGIN_ACCOUNTS;
-    view_unref(view);
-    if (!upgraded) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "OIDC is unavailable until all members are upgraded");
+    if (!feature_is_usable(FEATURE_OIDC)) {
+        return feature_refuse(FEATURE_OIDC, NULL, err);
     }
     const bool asks = is_changed(values, "oidc.issuer") || is_changed(values, "oidc.ca_cert") ||
                       (settings.asks_userinfo && is_changed(values, "oidc.tokens"));

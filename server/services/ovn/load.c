@@ -6,16 +6,9 @@
 #include "server/model/acl_rules.h"
 #include "server/model/syntax.h"
 
-enum { STEP_OVN = 18, STEP_BALANCERS = 19 }; /* in storage/schema */
-
 int ovn_usage_load(struct sql *sql, struct ovn_usage *out, struct error *err)
 {
-    bool known = false;
     *out = (struct ovn_usage){0};
-    const int status = db_schema_has(sql, STEP_OVN, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *row = sql_query(sql,
                                      "SELECT uuid, EXISTS (SELECT 1 FROM networks WHERE type = ?1),"
                                      " EXISTS (SELECT 1 FROM nodes_ovn) FROM ovn_identity",
@@ -217,7 +210,7 @@ static int load_peers(struct sql *sql, struct logical_network *network, struct e
     return STATUS_OK;
 }
 
-static int load_rest(struct sql *sql, struct logical_network *network, bool has_balancers, struct error *err)
+static int load_rest(struct sql *sql, struct logical_network *network, struct error *err)
 {
     if (load_acl_contents(sql, network, &network->config, err) != STATUS_OK) {
         return (int)err->code;
@@ -233,9 +226,6 @@ static int load_rest(struct sql *sql, struct logical_network *network, bool has_
                       false, network, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!has_balancers) {
-        return STATUS_OK;
-    }
     if (add_listeners(sql_query(sql,
                                 "SELECT listen_address, content FROM networks_load_balancers WHERE network_id = ?1",
                                 "i", network->id),
@@ -248,7 +238,6 @@ static int load_rest(struct sql *sql, struct logical_network *network, bool has_
 int logical_network_load(struct sql *sql, const struct ovn_scope *scope, struct arena *arena,
                          struct logical_network *out, bool *too_narrow, struct error *err)
 {
-    bool has_balancers = false;
     *out = (struct logical_network){.arena = arena, .cluster = scope->cluster};
     *too_narrow = false;
     if (load_head(sql, scope->network, out, err) != STATUS_OK) {
@@ -258,19 +247,17 @@ int logical_network_load(struct sql *sql, const struct ovn_scope *scope, struct 
         *too_narrow = scope->nic_count > 0;
         return STATUS_OK;
     }
-    if (load_ports(sql, scope, out, err) != STATUS_OK || load_acl_names(sql, out, err) != STATUS_OK ||
-        db_schema_has(sql, STEP_BALANCERS, &has_balancers, err) != STATUS_OK) {
+    if (load_ports(sql, scope, out, err) != STATUS_OK || load_acl_names(sql, out, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (scope->nic_count == 0) {
-        return load_rest(sql, out, has_balancers, err);
+        return load_rest(sql, out, err);
     }
     int64_t health_checks = 0; /* They name the ports of their targets. */
-    const int status = !has_balancers ? STATUS_OK
-                                      : sql_get_int(sql, &health_checks, err,
-                                                    "SELECT count(*) FROM networks_load_balancers WHERE network_id = ?1"
-                                                    " AND content LIKE '%\"healthcheck\"%'",
-                                                    "i", out->id);
+    const int status = sql_get_int(sql, &health_checks, err,
+                                   "SELECT count(*) FROM networks_load_balancers WHERE network_id = ?1"
+                                   " AND content LIKE '%\"healthcheck\"%'",
+                                   "i", out->id);
     *too_narrow = health_checks > 0;
     return status;
 }

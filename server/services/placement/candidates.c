@@ -6,6 +6,7 @@
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
 #include "server/cluster/reachability.h"
+#include "server/core/base/features.h"
 #include "server/core/base/levels.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
@@ -116,14 +117,13 @@ int restriction_check_target(struct sql *sql, const struct restriction *limits, 
 
 static int load_members(struct sql *sql, struct placement_query *query, struct arena *arena, struct error *err)
 {
-    enum { COUNTS_STEP = 22 }; /* storage/schema/022_instance_counts.sql */
     static const char stored[] = MEMBERS_QUERY("SELECT instances FROM nodes_instance_counts WHERE node_id = n.id");
     static const char counted[] = MEMBERS_QUERY("SELECT count(*) FROM instances WHERE node_id = n.id");
     bool by_groups = query->limits.restricted && !str_empty(query->limits.groups);
     bool has_counts = false;
     query->members = NULL;
     query->count = 0;
-    if (db_schema_has(sql, COUNTS_STEP, &has_counts, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_INSTANCE_COUNTS, &has_counts, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *s = sql_query(sql, has_counts ? stored : counted, "");
@@ -335,7 +335,7 @@ int placement_load(struct sql *sql, struct placement_query *query, struct arena 
     if (query->type == INSTANCE_TYPE_MACHINE && placement__load_machines(sql, query, err) != STATUS_OK) {
         return (int)err->code;
     }
-    status = placements_kept(sql, &kept, err);
+    status = feature_check(sql, FEATURE_PLACEMENTS, &kept, err);
     if (status != STATUS_OK || !kept) {
         return status;
     }

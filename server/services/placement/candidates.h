@@ -102,8 +102,6 @@ int placement_none(const struct placement_query *query, struct error *err);
 int placement_consult(struct placement_query *query, struct placement_ask *ask, struct arena *arena, struct error *err);
 
 /* ---- decisions.c: stored decisions, inside a transaction ---- */
-/* Whether the schema has the table for them. */
-int placements_kept(struct sql *sql, bool *kept, struct error *err);
 /* Stores the decision. The instance is on the chosen member, or `operation` is moving it there. */
 int placement_record(struct sql *sql, int64_t instance, const char *operation, const struct placement_query *query,
                      struct arena *arena, struct error *err);

@@ -4,15 +4,10 @@
 
 #include "covey/internal/v1/placement.pb-c.h"
 #include "proto/rpc/roles.h"
+#include "server/core/base/features.h"
 #include <string.h>
 
 typedef Covey__Internal__V1__PlacementDecision Decision;
-
-int placements_kept(struct sql *sql, bool *kept, struct error *err)
-{
-    enum { STEP = 6 }; /* storage/schema/006_placements.sql */
-    return db_schema_has(sql, STEP, kept, err);
-}
 
 /* ---- storing ---- */
 
@@ -60,7 +55,7 @@ int placement_record(struct sql *sql, int64_t instance, const char *operation, c
                      struct arena *arena, struct error *err)
 {
     bool kept = false;
-    int status = placements_kept(sql, &kept, err);
+    int status = feature_check(sql, FEATURE_PLACEMENTS, &kept, err);
     if (status != STATUS_OK || !kept) {
         return status;
     }
@@ -85,11 +80,6 @@ int placement_record(struct sql *sql, int64_t instance, const char *operation, c
 
 int placement_arrived(struct sql *sql, int64_t instance, uint64_t member, struct error *err)
 {
-    bool kept = false;
-    int status = placements_kept(sql, &kept, err);
-    if (status != STATUS_OK || !kept) {
-        return status;
-    }
     return sql_exec(sql, err, "DELETE FROM instances_placements WHERE instance_id = ?1 AND node_id <> ?2", "ii",
                     instance, (int64_t)member);
 }
@@ -106,11 +96,6 @@ int placement_target(struct sql *sql, int64_t instance, const char *operation, u
 
 int placement_forget(struct sql *sql, int64_t instance, const char *operation, struct error *err)
 {
-    bool kept = false;
-    int status = placements_kept(sql, &kept, err);
-    if (status != STATUS_OK || !kept) {
-        return status;
-    }
     return sql_exec(sql, err,
                     "DELETE FROM instances_placements WHERE instance_id = ?1 AND operation = ?2"
                     " AND node_id <> (SELECT node_id FROM instances WHERE id = ?1)",
@@ -304,7 +289,7 @@ int placement_kept(struct sql *sql, int64_t instance, struct arena *arena, Covey
 {
     bool kept = false, found = false;
     Decision *decision = NULL;
-    int status = placements_kept(sql, &kept, err);
+    int status = feature_check(sql, FEATURE_PLACEMENTS, &kept, err);
     if (status != STATUS_OK) {
         return status;
     }

@@ -1,10 +1,9 @@
 /* See machines.h. */
 #include "machines.h"
 
+#include "server/core/base/features.h"
 #include "server/core/operations/operations.h"
 #include "server/model/key_rules.h"
-
-enum { POWER_STEP = 24 }; /* storage/schema/024_power.sql; no machine is older */
 
 /* For each machine: its ID, the member that has it or is about to get it, whether it runs or is about to, and its
  * expanded limits.memory. */
@@ -66,7 +65,7 @@ int placement__load_machines(struct sql *sql, struct placement_query *query, str
     bool known = false, stopped = false;
     size_t next = 0;
     take_reports(query);
-    const int status = db_schema_has(sql, POWER_STEP, &known, err);
+    const int status = feature_check(sql, FEATURE_POWER, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }

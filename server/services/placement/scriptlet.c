@@ -305,18 +305,13 @@ struct instance_count {
 /* Adds the instances for which a move to the member has been decided and has not ended. */
 static int add_arrivals(struct sql *sql, struct instance_count *in, int64_t member, struct error *err)
 {
-    bool kept = false;
     int64_t arrivals = 0;
-    int status = placements_kept(sql, &kept, err);
-    if (status != STATUS_OK || !kept) {
-        return status;
-    }
-    status = sql_get_int(sql, &arrivals, err,
-                         "SELECT count(*) FROM instances_placements p JOIN operations o ON o.uuid = p.operation"
-                         " JOIN instances i ON i.id = p.instance_id JOIN projects ON projects.id = i.project_id"
-                         " WHERE p.operation <> '' AND o.status = ?1 AND p.node_id = ?2 AND i.node_id <> ?2"
-                         " AND (?3 = '' OR projects.name = ?3)",
-                         "iis", (int64_t)OP_RUNNING, member, in->project);
+    int status = sql_get_int(sql, &arrivals, err,
+                             "SELECT count(*) FROM instances_placements p JOIN operations o ON o.uuid = p.operation"
+                             " JOIN instances i ON i.id = p.instance_id JOIN projects ON projects.id = i.project_id"
+                             " WHERE p.operation <> '' AND o.status = ?1 AND p.node_id = ?2 AND i.node_id <> ?2"
+                             " AND (?3 = '' OR projects.name = ?3)",
+                             "iis", (int64_t)OP_RUNNING, member, in->project);
     in->count += arrivals;
     return status;
 }

@@ -5,6 +5,7 @@
 #include "proto/core/hint.h"
 #include "server/core/base/daemon.h"
 
+#include "server/core/base/features.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -58,20 +59,11 @@ void pool_spec_tell(Covey__Internal__V1__PoolSpec *pool, const char *key, const 
     pool->config[pool->n_config++] = entry;
 }
 
-static bool all_know_raw_images(void)
-{
-    enum { RAW_IMAGES_API_LEVEL = 7 };
-    const struct view *view = view_get();
-    const bool upgraded = view->message->api_extensions >= RAW_IMAGES_API_LEVEL;
-    view_unref(view);
-    return upgraded;
-}
-
 void pool_spec_tell_member(Covey__Internal__V1__PoolSpec *pool, uint64_t member, struct arena *arena)
 {
     if (pool_driver_remote(pool->driver)) {
         pool_spec_tell(pool, "volatile.ceph.member", arena_printf(arena, "%llu", (unsigned long long)member), arena);
-        if (all_know_raw_images()) {
+        if (feature_is_usable(FEATURE_RAW_IMAGES)) {
             pool_spec_tell(pool, "volatile.ceph.raw", "true", arena);
         }
     }

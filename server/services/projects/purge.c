@@ -17,13 +17,7 @@ struct object_kind {
     bool has_operation;
     const char *fields[PURGE_FIELDS_MAX]; /* the request fields for the columns; the name is first */
     const char *query;                    /* ?1 is the project */
-    int (*known)(struct sql *sql, bool *known, struct error *err); /* whether its table exists; may be NULL */
 };
-
-static int peers_known(struct sql *sql, bool *known, struct error *err)
-{
-    return network_table_exists(sql, "networks_peers", known, err);
-}
 
 /* An object is deleted before the objects that it uses. The default profile is deleted with the project. */
 static const struct object_kind kinds[] = {
@@ -66,15 +60,13 @@ static const struct object_kind kinds[] = {
      "UpdateNetworkAcl",
      false,
      {"name"},
-     "SELECT name FROM networks_acls WHERE project_id = ?1",
-     rules_known},
+     "SELECT name FROM networks_acls WHERE project_id = ?1"},
     {"network peer",
      "covey.v1.NetworkPeers",
      "DeleteNetworkPeer",
      false,
      {"name", "network"},
-     "SELECT p.name, n.name FROM networks_peers p JOIN networks n ON n.id = p.network_id WHERE n.project_id = ?1",
-     peers_known},
+     "SELECT p.name, n.name FROM networks_peers p JOIN networks n ON n.id = p.network_id WHERE n.project_id = ?1"},
     {"network",
      "covey.v1.Networks",
      "DeleteNetwork",
@@ -86,15 +78,13 @@ static const struct object_kind kinds[] = {
      "DeleteNetworkAcl",
      false,
      {"name"},
-     "SELECT name FROM networks_acls WHERE project_id = ?1",
-     rules_known},
+     "SELECT name FROM networks_acls WHERE project_id = ?1"},
     {"network zone",
      "covey.v1.NetworkZones",
      "DeleteNetworkZone",
      false,
      {"name"},
-     "SELECT name FROM networks_zones WHERE project_id = ?1",
-     zones_known},
+     "SELECT name FROM networks_zones WHERE project_id = ?1"},
 };
 
 struct purge {
@@ -187,14 +177,9 @@ static int read_requests(struct sql *sql, void *ud, struct error *err)
 {
     struct purge *purge = ud;
     int64_t project = 0;
-    bool known = true;
     purge->request_count = 0;
-    if (project_id(sql, purge->project, &project, err) != STATUS_OK ||
-        (purge->kind->known != NULL && purge->kind->known(sql, &known, err) != STATUS_OK)) {
+    if (project_id(sql, purge->project, &project, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
     }
     int status = STATUS_OK;
     struct sql_stmt *s = sql_query(sql, purge->kind->query, "i", project);

@@ -37,11 +37,10 @@ static int read_used_by(struct sql *sql, struct arena *arena, int64_t id, Covey_
                                 " JOIN storage_pools p ON p.id = v.storage_pool_id WHERE v.project_id = ?1 AND v.type = 2 ORDER BY url";
     static const char acls[] = "SELECT '/1.0/network-acls/' || name FROM networks_acls WHERE project_id = ?1 ORDER BY 1";
     int64_t count = 0, acl_count = 0;
-    bool known = false;
     struct zone_row *zones = NULL;
     size_t zone_count = 0;
-    if (rules_known(sql, &known, err) != STATUS_OK || zones_load(sql, id, NULL, arena, &zones, &zone_count, err) != STATUS_OK ||
-        (known && sql_get_int(sql, &acl_count, err, "SELECT count(*) FROM networks_acls WHERE project_id = ?1", "i", id) != STATUS_OK) ||
+    if (zones_load(sql, id, NULL, arena, &zones, &zone_count, err) != STATUS_OK ||
+        sql_get_int(sql, &acl_count, err, "SELECT count(*) FROM networks_acls WHERE project_id = ?1", "i", id) != STATUS_OK ||
         sql_get_int(sql, &count, err,
             "SELECT (SELECT count(*) FROM images WHERE project_id = ?1) + (SELECT count(*) FROM instances WHERE project_id = ?1)"
             " + (SELECT count(*) FROM networks WHERE project_id = ?1)"
@@ -55,7 +54,7 @@ static int read_used_by(struct sql *sql, struct arena *arena, int64_t id, Covey_
     while (sql_next(s) && out->n_used_by < (size_t)count) {
         out->used_by[out->n_used_by++] = arena_printf(arena, "%s%s", sql_text(s, 0), suffix);
     }
-    if (sql_done(s, err) != STATUS_OK || !known) {
+    if (sql_done(s, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < zone_count; i++) {

@@ -6,6 +6,7 @@
 #include "proto/core/hint.h"
 #include "proto/rpc/account.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 
 #include <string.h>
@@ -101,7 +102,7 @@ static int read_identity(struct sql *sql, void *ud, struct error *err)
 {
     struct identity_work *work = ud;
     const struct authentication *authentication = NULL;
-    if (roles__require_upgrade(sql, err) != STATUS_OK ||
+    if (feature_require(sql, FEATURE_ROLES, err) != STATUS_OK ||
         find_authentication(work->method, &authentication, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -155,7 +156,7 @@ static int read_identities(struct sql *sql, void *ud, struct error *err)
 {
     struct identity_work *work = ud;
     const struct authentication *only = NULL;
-    if (roles__require_upgrade(sql, err) != STATUS_OK ||
+    if (feature_require(sql, FEATURE_ROLES, err) != STATUS_OK ||
         (*work->method != '\0' && find_authentication(work->method, &only, err) != STATUS_OK)) {
         return (int)err->code;
     }

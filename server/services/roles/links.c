@@ -3,8 +3,7 @@
 
 #include "covey/internal/v1/roles.pb-c.h"
 #include "server/core/base/cluster_calls.h"
-
-enum { SCHEMA_LINKED_IDENTITIES = 37 };
+#include "server/core/base/features.h"
 
 int roles_link_subject(const struct account *account, const char *token_subject, struct error *err)
 {
@@ -26,17 +25,11 @@ int roles_link_subject(const struct account *account, const char *token_subject,
     return status;
 }
 
-int roles__links_stored(struct sql *sql, int64_t *stored, struct error *err)
-{
-    return sql_get_int(sql, stored, err, "SELECT max(version) >= ?1 FROM schema", "i",
-                       (int64_t)SCHEMA_LINKED_IDENTITIES);
-}
-
 int roles__linked_row(struct sql *sql, int64_t row, int64_t *linked, struct error *err)
 {
-    int64_t stored = 0;
+    bool stored = false;
     *linked = 0;
-    const int status = roles__links_stored(sql, &stored, err);
+    const int status = feature_check(sql, FEATURE_LINKED_IDENTITIES, &stored, err);
     if (status != STATUS_OK || !stored) {
         return status;
     }

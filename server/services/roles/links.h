@@ -9,8 +9,6 @@
 /* Stores and links both identities. Blocks until the live members know. */
 int roles_link_subject(const struct account *account, const char *token_subject, struct error *err);
 
-/* Whether the schema has links yet, which roles__link_users() needs. */
-int roles__links_stored(struct sql *sql, int64_t *stored, struct error *err);
 /* Links two stored users, unless one of them is linked already. Each gets the other's groups and block. */
 int roles__link_users(struct sql *sql, const char *issuer, const char *subject, const char *other, struct error *err);
 /* Sets *linked to the row that is linked to `row`, or to 0. */

@@ -28,8 +28,6 @@ struct named_kind {
 };
 extern const struct named_kind roles__group_kind;
 
-/* Fails until every member applies roles. Each transaction of this directory starts with it. */
-int roles__require_upgrade(struct sql *sql, struct error *err);
 /* Appends the first column of all rows to a list that arena_grow() made, and ends the statement. */
 int roles__read_texts(struct sql_stmt *rows, char ***texts, size_t *count, struct arena *arena, struct error *err);
 char *roles__url(const char *prefix, const char *name, struct arena *arena);

@@ -2,6 +2,7 @@
 #include "private.h"
 
 #include "server/core/base/etag.h"
+#include "server/core/base/features.h"
 
 typedef Covey__V1__ProviderGroup provider_group;
 
@@ -44,7 +45,7 @@ static int read_provider_groups(struct sql *sql, void *ud, struct error *err)
     struct provider_work *work = ud;
     int64_t id = 0;
     work->count = 0;
-    if (roles__require_upgrade(sql, err) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_ROLES, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (work->name != NULL) {

@@ -8,6 +8,7 @@
 #include "server/core/base/background_task.h"
 #include "server/core/base/cluster_calls.h"
 
+#include "server/core/base/features.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -152,13 +153,15 @@ int roles__create_user(struct sql *sql, struct rpc_call *call, const Covey__V1__
     record.issuer = request->issuer;
     record.subject = request->id;
     record.label = !str_empty(request->name) ? request->name : request->id;
-    return roles__require_upgrade(sql, err) == STATUS_OK ? write_record(sql, call, &record, err) : (int)err->code;
+    return feature_require(sql, FEATURE_ROLES, err) == STATUS_OK ? write_record(sql, call, &record, err)
+                                                                 : (int)err->code;
 }
 
 static int write_link(struct sql *sql, struct rpc_call *call, const identity_record *record, struct error *err)
 {
-    int64_t stored = 0;
-    const int status = *record->token_subject != '\0' ? roles__links_stored(sql, &stored, err) : STATUS_OK;
+    bool stored = false;
+    const int status =
+        *record->token_subject != '\0' ? feature_check(sql, FEATURE_LINKED_IDENTITIES, &stored, err) : STATUS_OK;
     if (status != STATUS_OK || !stored) {
         return status;
     }

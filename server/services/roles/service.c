@@ -37,12 +37,7 @@ static void add_finding(struct findings *found, struct sql_stmt *row)
 static int read_findings(struct sql *sql, void *ud, struct error *err)
 {
     struct findings *found = ud;
-    bool present = false;
     found->count = 0;
-    const int status = view_roles_stored(sql, &present, err);
-    if (status != STATUS_OK || !present) {
-        return status;
-    }
     struct sql_stmt *rows =
         sql_query(sql,
                   "SELECT p.name, min(g.name), (SELECT value FROM projects_config WHERE project_id = p.id"

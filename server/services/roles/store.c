@@ -3,6 +3,7 @@
 
 #include "proto/core/url.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/base/view_roles.h"
 #include "server/core/events/events.h"
 
@@ -12,22 +13,6 @@
 enum { QUERY_BYTES = 128 };
 
 const struct named_kind roles__group_kind = {"Group", "auth_groups", "/1.0/auth/groups", "auth-group", "/:,"};
-
-int roles__require_upgrade(struct sql *sql, struct error *err)
-{
-    bool present = false;
-    int64_t older = 0;
-    if (view_roles_stored(sql, &present, err) != STATUS_OK ||
-        sql_get_int(sql, &older, err, "SELECT count(*) FROM nodes WHERE state <> ?1 AND api_extensions < ?2", "ii",
-                    (int64_t)MEMBER_PENDING, (int64_t)COVEY_API_IDENTITIES) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!present || older > 0) { /* an older member would let a blocked certificate in */
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Groups and identities are unavailable until all members are upgraded");
-    }
-    return STATUS_OK;
-}
 
 int roles__read_texts(struct sql_stmt *rows, char ***texts, size_t *count, struct arena *arena, struct error *err)
 {
@@ -145,7 +130,8 @@ struct guarded_write {
 static int write_if_upgraded(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct guarded_write *in = ud;
-    return roles__require_upgrade(sql, err) == STATUS_OK ? in->write(sql, in->work, result, err) : (int)err->code;
+    return feature_require(sql, FEATURE_ROLES, err) == STATUS_OK ? in->write(sql, in->work, result, err)
+                                                                 : (int)err->code;
 }
 
 int roles__change(struct rpc_call *call, db_write_fn write, const void *work, size_t size, struct error *err)

@@ -6,11 +6,9 @@
 
 int snapshot_page_read(struct sql *sql, struct snapshot_page *page, struct arena *arena, struct error *err)
 {
-    bool known = false;
-    const int status = db_schema_has(sql, page->table->schema_step, &known, err);
     const char *first_key = list_window_from(page->window, LIST_START);
-    if (!known || first_key == NULL) {
-        return status;
+    if (first_key == NULL) {
+        return STATUS_OK;
     }
     const char *first_name = str_prefix(first_key, page->prefix) ? first_key + strlen(page->prefix) : "";
     const char *query =

@@ -3,14 +3,13 @@
 
 #include "proto/rpc/codec.h"
 #include "server/core/base/daemon.h"
+#include "server/core/base/features.h"
 #include "server/model/syntax.h"
 #include "server/model/volume_source.h"
 #include "storage/db.h"
 #include <string.h>
 
 enum {
-    SCHEMA_STEP = 7,   /* storage/schema/007_snapshots.sql */
-    PENDING_STEP = 38, /* storage/schema/038_deferred_work.sql */
     /* The log has each record before and after its change, and one write is limited to 7 MiB. */
     RECORDS_BYTES_MAX = 3 << 20,
     BATCH_BYTES_MAX = 512 << 10, /* leaves space for pending renames, and for several renames in one write */
@@ -129,10 +128,7 @@ static bool rename_in_record(Covey__V1__InstanceSnapshot *record, const struct r
 int references_are_pending(struct sql *sql, bool *pending, struct error *err)
 {
     int64_t exists = 0;
-    int status = db_schema_has(sql, PENDING_STEP, pending, err);
-    if (status == STATUS_OK && *pending) {
-        status = sql_get_int(sql, &exists, err, "SELECT EXISTS (SELECT 1 FROM snapshot_renames)", "");
-    }
+    const int status = sql_get_int(sql, &exists, err, "SELECT EXISTS (SELECT 1 FROM snapshot_renames)", "");
     *pending = exists != 0;
     return status;
 }
@@ -283,8 +279,8 @@ int references_rename(struct sql *sql, const struct reference_rename *rename, st
     covey_assert((rename->kind == REFERENCE_VOLUME) == (rename->pool != NULL && rename->new_pool != NULL));
     struct cursor cursor = {.row = INT64_MAX};
     bool known = false;
-    if (db_schema_has(sql, SCHEMA_STEP, &known, err) != STATUS_OK ||
-        db_schema_has(sql, PENDING_STEP, &cursor.can_defer, err) != STATUS_OK ||
+    if (feature_check(sql, FEATURE_SNAPSHOTS, &known, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_DEFERRED_WORK, &cursor.can_defer, err) != STATUS_OK ||
         references_are_pending(sql, &cursor.pending, err) != STATUS_OK) {
         return (int)err->code;
     }

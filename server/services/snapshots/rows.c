@@ -2,6 +2,7 @@
 #include "rows.h"
 
 #include "proto/core/hint.h"
+#include "server/core/base/features.h"
 #include "server/services/transfer/copies.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,17 +16,6 @@ int snapshot_not_found(const char *name, struct error *err)
 {
     error_because(err, CAUSE_NO_SNAPSHOT, STATUS_NOT_FOUND, "Snapshot not found");
     return str_empty(name) ? STATUS_NOT_FOUND : error_hint(err, "there is no snapshot named \"%s\"", name);
-}
-
-int snapshot_table_ready(struct sql *sql, const struct snapshot_table *table, struct error *err)
-{
-    bool known = false;
-    if (db_schema_has(sql, table->schema_step, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return known ? STATUS_OK
-                 : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                                 "Wait for other cluster nodes to upgrade their versions");
 }
 
 /* Writes the condition for BIND(). The text depends on which fields are set, because SQLite uses no index for
@@ -61,13 +51,8 @@ int snapshot_rows_load(struct sql *sql, const struct snapshot_table *table, stru
                        struct arena *arena, void **out, size_t *count, struct error *err)
 {
     char condition[CONDITION_BYTES_MAX];
-    bool known = false;
     *out = NULL;
     *count = 0;
-    const int status = db_schema_has(sql, table->schema_step, &known, err);
-    if (!known) {
-        return status;
-    }
     write_condition(table, selection, condition);
     const char *text = arena_printf(arena, "SELECT " COMMON_COLUMNS ", %s FROM %s WHERE %s ORDER BY 2, 3, 1",
                                     table->object_column, table->columns, table->name, condition);
@@ -83,13 +68,6 @@ int snapshot_row_find(struct sql *sql, const struct snapshot_table *table, struc
                       struct arena *arena, struct snapshot_row *out, struct error *err)
 {
     char condition[CONDITION_BYTES_MAX];
-    bool known = false;
-    if (db_schema_has(sql, table->schema_step, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!known) {
-        return snapshot_not_found(selection.name, err);
-    }
     write_condition(table, selection, condition);
     const char *text = arena_printf(arena, "SELECT " COMMON_COLUMNS " FROM %s WHERE %s ORDER BY id DESC LIMIT 1",
                                     table->object_column, table->name, condition);
@@ -112,7 +90,7 @@ int snapshot_rows_drop(struct sql *sql, const struct snapshot_table *table, stru
     if (count != NULL) {
         *count = 0;
     }
-    const int status = db_schema_has(sql, table->schema_step, &known, err);
+    const int status = feature_check(sql, table->feature, &known, err);
     if (!known) {
         return status;
     }

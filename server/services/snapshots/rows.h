@@ -3,13 +3,14 @@
 #ifndef COVEY_SERVER_SNAPSHOTS_ROWS_H
 #define COVEY_SERVER_SNAPSHOTS_ROWS_H
 
+#include "server/core/base/features.h"
 #include "server/core/operations/kinds.h"
 #include "storage/sql.h"
 
 struct snapshot_table {
     const char *name;
     const char *object_column; /* refers to the instance or volume */
-    int schema_step;           /* that creates the table */
+    enum feature feature;      /* that brings the table */
     /* A query of the objects, with what volume_copies records about a snapshot's volume: id, node_id, storage_pool_id,
      * project, name and uuid. */
     const char *objects;
@@ -36,9 +37,6 @@ struct snapshot_selection { /* 0 and NULL match everything */
     const char *operation;         /* that is creating or deleting the row; "" selects complete snapshots */
     enum operation_kind hidden_by; /* also select rows that an operation of this kind holds */
 };
-
-/* FAILED_PRECONDITION until all members know the table. */
-int snapshot_table_ready(struct sql *sql, const struct snapshot_table *table, struct error *err);
 
 struct snapshot_row snapshot_row_read(struct sql_stmt *s, struct arena *arena);
 

@@ -3,6 +3,7 @@
 #include "private.h"
 
 #include "references.h"
+#include "server/core/base/features.h"
 #include "server/core/scheduler/scheduler.h"
 
 enum {
@@ -41,7 +42,7 @@ static int read_sweep(struct sql *sql, void *ud, struct error *err)
     const struct snapshot_table *table = sweep->owner->table;
     sweep->expired = NULL;
     sweep->expired_count = 0;
-    if (snapshot_table_ready(sql, table, ERROR_IGNORED) != STATUS_OK) {
+    if (feature_require(sql, table->feature, ERROR_IGNORED) != STATUS_OK) {
         return STATUS_OK;
     }
     const char *text = arena_printf(

@@ -10,6 +10,7 @@
 #include "covey/internal/v1/agent.pb-c.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/base/names.h"
 #include "server/core/scheduler/reconcile.h"
 #include "server/services/pools/pools.h"
@@ -17,8 +18,6 @@
 #include <string.h>
 
 enum {
-    STEP_COPIES = 4,       /* storage/schema/004_volume_copies.sql */
-    STEP_KINDS = 7,        /* storage/schema/007_snapshots.sql: before it, all rows are roots */
     COPIES_ROUND_MAX = 64, /* rows in one read */
     REMOVE_MS = 600000,
 };
@@ -60,13 +59,13 @@ static int read_removable(struct sql *sql, void *ud, struct error *err)
     int64_t orphan_count = 0;
     bool known = false, kinds = false;
     in->count = 0;
-    if (db_schema_has(sql, STEP_COPIES, &known, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_VOLUME_IDS, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!known) {
         return STATUS_OK;
     }
-    if (db_schema_has(sql, STEP_KINDS, &kinds, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_SNAPSHOTS, &kinds, err) != STATUS_OK) {
         return (int)err->code;
     }
     char *text =
@@ -243,11 +242,6 @@ void copies_remove_in(int64_t pool)
 
 static int find_members(struct sql *sql, struct reconcile_list *owed, struct error *err)
 {
-    bool known = false;
-    const int status = db_schema_has(sql, STEP_COPIES, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT DISTINCT node_id, node_id FROM volume_copies"
                                    " WHERE (operation = '' AND epoch = " COPIES_EPOCH ")"
@@ -301,11 +295,6 @@ int copy_claim(struct sql *sql, const char *volume, const char *operation, struc
 
 int copies_give_up(struct sql *sql, const char *uuid, struct error *err)
 {
-    bool known = false;
-    const int status = db_schema_has(sql, STEP_COPIES, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     return sql_exec(sql, err, "UPDATE volume_copies SET operation = '' WHERE uuid = ?1", "s", uuid);
 }
 

@@ -2,13 +2,13 @@
  * it ran, so its duration predicts the last pass. */
 #include "passes.h"
 
+#include "server/core/base/features.h"
 #include "server/core/base/view.h"
 #include "server/model/volume_disks.h"
 #include "source.h"
 #include <inttypes.h>
 
 enum {
-    DISK_UPDATES_API_LEVEL = 7,
     ROUNDS_MAX = 8,
     SHORT_ROUND_MS = 500,
     CONVERGING_PERCENT = 80, /* of the round before; a slower one shows that the writes keep up with the passes */
@@ -18,10 +18,7 @@ enum pass_kind { PASS_IN_USE, PASS_LAST, PASS_WITHOUT_DISK };
 
 bool transfer_updates_disks(void)
 {
-    const struct view *view = view_get();
-    const bool upgraded = view->message->api_extensions >= DISK_UPDATES_API_LEVEL;
-    view_unref(view);
-    return upgraded;
+    return feature_is_usable(FEATURE_DISK_UPDATES);
 }
 
 /* A live move starts from the newer of the replica and the last snapshot. A current replica lacks only newer ones. */

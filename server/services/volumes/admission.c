@@ -1,6 +1,7 @@
 /* See admission.h. */
 #include "admission.h"
 
+#include "server/core/base/features.h"
 #include "server/services/snapshots/names.h"
 
 #include "server/cluster/members.h"
@@ -314,12 +315,12 @@ static int check_members_share(struct sql *sql, const struct check *check, struc
 {
     const struct settings *config = &check->in->next->config;
     if (check->in->next->iso) {
-        return volume_require_level(sql, COVEY_API_MACHINES, err);
+        return feature_require(sql, FEATURE_MACHINES, err);
     }
     if (!volume_flag(config, VOLUME_SHIFTED) && !volume_flag(config, VOLUME_UNMAPPED)) {
         return STATUS_OK;
     }
-    return volume_require_level(sql, COVEY_API_SHARING, err);
+    return feature_require(sql, FEATURE_SHARED_VOLUMES, err);
 }
 
 /* An older member would ignore these keys too. */
@@ -330,14 +331,14 @@ static int check_initial(struct sql *sql, const struct check *check, struct erro
         if (str_prefix(key, "initial.") && check->in->next->block) {
             return error_invalid(err, "config", "Volume option \"%s\" needs the content type filesystem", key);
         }
-        if (str_prefix(key, "initial.") && volume_require_level(sql, COVEY_API_APPLICATIONS, err) != STATUS_OK) {
+        if (str_prefix(key, "initial.") && feature_require(sql, FEATURE_APPLICATIONS, err) != STATUS_OK) {
             return error_prefix(err, "Cannot set %s yet", key);
         }
         if (words_contain(KEEP_LAST_CONTENTS_KEY " dependent snapshots.expiry.manual", key) &&
-            volume_require_level(sql, COVEY_API_0_4, err) != STATUS_OK) {
+            feature_require(sql, FEATURE_RELEASE_0_4, err) != STATUS_OK) {
             return error_prefix(err, "Cannot set %s yet", key);
         }
-        if (str_prefix(key, "backups.keep.") && volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK) {
+        if (str_prefix(key, "backups.keep.") && feature_require(sql, FEATURE_RELEASE_0_3, err) != STATUS_OK) {
             return error_prefix(err, "Cannot set %s yet", key);
         }
     }
@@ -361,18 +362,6 @@ static int check_all(struct sql *sql, struct check *check, struct error *err)
         return (int)err->code;
     }
     return check_quota(sql, check->in, err);
-}
-
-int volume_require_level(struct sql *sql, int64_t level, struct error *err)
-{
-    int64_t older = 0;
-    if (sql_get_int(sql, &older, err, "SELECT count(*) FROM nodes WHERE state <> ?1 AND api_extensions < ?2", "ii",
-                    (int64_t)MEMBER_PENDING, level) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return older > 0 ? error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                                     "Wait for other cluster nodes to upgrade their versions")
-                     : STATUS_OK;
 }
 
 int volume_admit(struct sql *sql, const struct volume_admission *admission, struct error *err)

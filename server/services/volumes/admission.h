@@ -32,9 +32,6 @@ bool volume_take_changes(bool *waived);
 /* For changes that need no admission. */
 void volume_note_change(void);
 
-/* Fails while a member has a lower API level. */
-int volume_require_level(struct sql *sql, int64_t level, struct error *err);
-
 /* The first step of volume_admit(), for handlers to call before they convert a request or start a transaction. */
 int volume_admit_counts(size_t config_keys, size_t snapshots, struct error *err);
 

@@ -1,12 +1,7 @@
 #include "backup_rows.h"
 
+#include "server/core/base/features.h"
 #include "server/model/consistency.h"
-
-int backups_known(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 9 }; /* storage/schema/009_backups.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
 
 /* The condition for a struct backup_filter. */
 #define CHOSEN                                                                                                         \
@@ -23,13 +18,9 @@ int backups_load(struct sql *sql, const struct backup_filter *filter, struct are
     bool known = false;
     *out = NULL;
     *count = 0;
-    int status = backups_known(sql, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     bool has_facts = false;
-    if (db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &known, err) != STATUS_OK ||
-        db_schema_has(sql, BACKUP_FACTS_SCHEMA_STEP, &has_facts, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_CONSISTENCY, &known, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_BACKUP_FACTS, &has_facts, err) != STATUS_OK) {
         return (int)err->code;
     }
     const char *earlier = known ? LOAD("consistency, 0, ''") : LOAD("'', 0, ''");
@@ -60,8 +51,8 @@ int backups_load(struct sql *sql, const struct backup_filter *filter, struct are
 int backup_store_consistency(struct sql *sql, const struct backup *backup, struct error *err)
 {
     bool has_consistency = false, has_facts = false;
-    if (db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &has_consistency, err) != STATUS_OK ||
-        db_schema_has(sql, BACKUP_FACTS_SCHEMA_STEP, &has_facts, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_CONSISTENCY, &has_consistency, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_BACKUP_FACTS, &has_facts, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (has_facts) {
@@ -86,7 +77,7 @@ int backups_drop(struct sql *sql, const struct backup_filter *filter, struct err
     _Static_assert(VOLUME_BACKUP == 8, "number in `note`");
     const char *const steps[] = {note, drop};
     bool known = false;
-    int status = backups_known(sql, &known, err);
+    int status = feature_check(sql, FEATURE_BACKUPS, &known, err);
     for (size_t i = 0; i < 2 && known && status == STATUS_OK; i++) {
         status = sql_exec(sql, err, steps[i], "iiiss", filter->id, filter->instance, filter->volume, filter->name,
                           filter->operation);

@@ -6,8 +6,6 @@
 #include "server/model/volume_contents.h"
 #include "server/services/transfer/copies.h"
 
-enum { BACKUP_FACTS_SCHEMA_STEP = 45 }; /* storage/schema/045_backup_facts.sql */
-
 struct backup {
     int64_t id, instance, volume, created_ns, expires_ns, size;
     uint64_t member;
@@ -22,8 +20,7 @@ struct backup_filter { /* 0 and NULL = all */
     const char *name, *operation; /* `operation` is creating it; "" = complete backups */
 };
 
-int backups_known(struct sql *sql, bool *known, struct error *err); /* whether all members have the table */
-/* In order of creation. Empty until all members have the table. */
+/* In order of creation. */
 int backups_load(struct sql *sql, const struct backup_filter *filter, struct arena *arena, struct backup **out,
                  size_t *count, struct error *err);
 /* Stores the consistency, the contents and the omissions, each once all members have its column. */

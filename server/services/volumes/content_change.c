@@ -4,24 +4,13 @@
 #include "replica_parts.h"
 #include "replica_rows.h"
 #include "server/core/base/cluster_calls.h"
+#include "server/core/base/features.h"
 #include "volumes.h"
 
 typedef Covey__Internal__V1__RecordChangeRequest RecordChangeRequest;
 
-int content_change_known(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 54 }; /* storage/schema/054_content_changes.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
-
 int content_change_load(struct sql *sql, int64_t instance, int64_t *changed_ns, struct error *err)
 {
-    bool known = false;
-    *changed_ns = 0;
-    const int status = content_change_known(sql, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     return sql_get_int(sql, changed_ns, err,
                        "SELECT coalesce(max(changed_date), 0) FROM instances_content_changes WHERE instance_id = ?1",
                        "i", instance);
@@ -51,7 +40,7 @@ static int needs_mark(struct sql *sql, int64_t instance, enum which_instances wh
         " WHERE p.instance_id = ?1 AND c.key = 'replica.members'))";
     bool known = false;
     int64_t count = 0;
-    if (replica_evidence_known(sql, &known, err) != STATUS_OK ||
+    if (feature_check(sql, FEATURE_REPLICA_EVIDENCE, &known, err) != STATUS_OK ||
         (known &&
          sql_get_int(sql, &count, err, query, "ii", instance, (int64_t)(which == ANY_INSTANCE)) != STATUS_OK)) {
         return (int)err->code;
@@ -64,7 +53,7 @@ static int needs_mark(struct sql *sql, int64_t instance, enum which_instances wh
 static int store_mark(struct sql *sql, int64_t instance, struct error *err)
 {
     bool known = false;
-    if (content_change_known(sql, &known, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_CONTENT_CHANGES, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!known) { /* leaders of version 0.4 understand this too */
@@ -94,9 +83,8 @@ static int mark_instance(struct sql *sql, struct marking *marking, int64_t insta
 /* An instance that has detached the volume may attach it again before its next update. */
 static int mark_copy_holders(struct sql *sql, struct marking *marking, int64_t volume, struct error *err)
 {
-    bool known = false;
-    int status = replica_parts_known(sql, &known, err);
-    for (int64_t instance = 0; known && status == STATUS_OK;) {
+    int status = STATUS_OK;
+    for (int64_t instance = 0; status == STATUS_OK;) {
         status = sql_get_int(sql, &instance, err,
                              "SELECT coalesce(min(instance_id), 0) FROM instances_replicas_parts"
                              " WHERE storage_volume_id = ?1 AND instance_id > ?2",

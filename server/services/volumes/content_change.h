@@ -13,8 +13,6 @@
 
 /* ---- inside a transaction ---- */
 
-/* Whether all members have the table. */
-int content_change_known(struct sql *sql, bool *known, struct error *err);
 /* Sets *changed_ns to the date of the instance's last change, or to 0. It compares with the `taken_ns` of replicas. */
 int content_change_load(struct sql *sql, int64_t instance, int64_t *changed_ns, struct error *err);
 int content_change_mark_instance(struct sql *sql, int64_t instance, struct error *err);

@@ -10,6 +10,7 @@
 #include "proto/core/url.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
@@ -62,7 +63,7 @@ static bool default_applies(struct sql *sql, const struct volume *volume, const 
     }
     return !volume->block && !volume_flag(&volume->config, VOLUME_SHIFTED) &&
            !volume_flag(&volume->config, VOLUME_UNMAPPED) &&
-           volume_require_level(sql, COVEY_API_SHARING, ERROR_IGNORED) == STATUS_OK;
+           feature_require(sql, FEATURE_SHARED_VOLUMES, ERROR_IGNORED) == STATUS_OK;
 }
 
 int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driver, struct arena *arena,
@@ -176,17 +177,12 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
 {
     struct volume_creation *in = ud;
     struct phased_row pool = {0};
-    bool known = false;
     char id[37];
     if (phased_load(sql, &pool_kind, in->request->pool, &pool, in->arena, err) != STATUS_OK ||
         project_using(sql, project_or_default(in->request->project), "features.storage.volumes", &in->volume.project_id,
                       err) != STATUS_OK ||
-        volumes_known(sql, &known, err) != STATUS_OK) {
+        feature_require(sql, FEATURE_CUSTOM_VOLUMES, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Wait for other cluster nodes to upgrade their versions");
     }
     if (pool_takes_custom(&pool, err) != STATUS_OK) {
         return (int)err->code;
@@ -490,7 +486,7 @@ static int read_unfinished(struct sql *sql, void *ud, struct error *err)
     struct sweep *in = ud;
     bool known = false;
     in->count = 0;
-    if (volumes_known(sql, &known, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_CUSTOM_VOLUMES, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!known) {

@@ -2,6 +2,7 @@
 #include "devices.h"
 
 #include "admission.h"
+#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/model/volume_source.h"
 #include "volumes.h"
@@ -69,7 +70,7 @@ static int check_subpath(struct sql *sql, const struct device_settings *device, 
             "type filesystem",
             device->name);
     }
-    return volume_require_level(sql, COVEY_API_APPLICATIONS, err);
+    return feature_require(sql, FEATURE_APPLICATIONS, err);
 }
 
 int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,

@@ -12,6 +12,7 @@
 #include "server/cluster/members.h"
 #include "server/cluster/offline.h"
 #include "server/core/base/cluster_calls.h"
+#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
 #include "server/services/pools/rules.h"
@@ -53,7 +54,7 @@ static int read_accessible(struct sql *sql, void *ud, struct error *err)
 {
     struct volume_lookup *in = ud;
     bool serves = false;
-    if (volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK ||
+    if (feature_require(sql, FEATURE_RELEASE_0_3, err) != STATUS_OK ||
         volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK ||
         check_shared_volume(sql, in, err) != STATUS_OK ||
         volume_serves(sql, in->volume->id, &serves, err) != STATUS_OK) {

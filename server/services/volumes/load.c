@@ -3,6 +3,7 @@
 
 #include "content_change.h"
 #include "proto/core/url.h"
+#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
 #include "server/model/instance_type.h"
@@ -13,12 +14,6 @@
 
 #define FEATURE "features.storage.volumes"
 #define VOLUME_NAME_HIGHEST "\xff" /* sorts after all text in UTF-8 */
-
-int volumes_known(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 8 }; /* storage/schema/008_custom_volumes.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
 
 static int load_config(struct sql *sql, struct volume *volume, struct arena *arena, struct error *err)
 {
@@ -92,7 +87,7 @@ int volumes_load(struct sql *sql, const struct volume_filter *filter, struct are
     *count = 0;
     if (phased_load(sql, &pool_kind, filter->pool, &pool, arena, err) != STATUS_OK ||
         project_using(sql, filter->project, FEATURE, &project, err) != STATUS_OK ||
-        volumes_known(sql, &known, err) != STATUS_OK) {
+        feature_check(sql, FEATURE_CUSTOM_VOLUMES, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!known) {
@@ -113,7 +108,7 @@ int volumes_load_all(struct sql *sql, struct arena *arena, struct volume **out, 
     bool known = false;
     *out = NULL;
     *count = 0;
-    if (volumes_known(sql, &known, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_CUSTOM_VOLUMES, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!known) {
@@ -174,7 +169,8 @@ int volumes_of_instances(struct sql *sql, const struct volume_filter *filter, st
         project_id(sql, filter->project, &project, err) != STATUS_OK) {
         return (int)err->code;
     }
-    bool settings = volume_snapshots_ready(sql, ERROR_IGNORED) == STATUS_OK, remote = pool_driver_remote(pool.type);
+    bool settings = feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) == STATUS_OK,
+         remote = pool_driver_remote(pool.type);
     struct sql_stmt *s =
         sql_query(sql, arena_printf(arena, text, settings ? "i.volume_settings" : "NULL"), "iiisis", pool.id, project,
                   remote ? 0 : (int64_t)filter->member, first_name(filter),

@@ -5,6 +5,7 @@
 #include "files.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/pools.h"
@@ -135,7 +136,7 @@ static int read_leaving(struct sql *sql, void *ud, struct error *err)
     struct leaving *in = ud;
     bool known = false;
     in->count = 0;
-    if (volumes_known(sql, &known, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_CUSTOM_VOLUMES, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!known) {

@@ -1,21 +1,16 @@
 /* See replica_exact.h. */
 #include "replica_exact.h"
 
+#include "server/core/base/features.h"
 #include "server/model/consistency.h"
 #include <inttypes.h>
 #include <string.h>
-
-int replicas_exact_known(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 35 }; /* storage/schema/035_exact_replicas.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
 
 int replica_is_exact(struct sql *sql, const struct replica *root, bool *exact, struct error *err)
 {
     bool known = false;
     int64_t count = 0;
-    if (replicas_exact_known(sql, &known, err) != STATUS_OK ||
+    if (feature_check(sql, FEATURE_EXACT_REPLICAS, &known, err) != STATUS_OK ||
         (known && root != NULL && root->state != REPLICA_DAMAGED &&
          sql_get_int(sql, &count, err, "SELECT count(*) FROM instances_replicas WHERE id = ?1 AND exact", "i",
                      root->id) != STATUS_OK)) {
@@ -35,7 +30,7 @@ bool replica_part_is_empty(const struct replica *root, int64_t of)
 static int store_evidence(struct sql *sql, const struct replica *row, struct error *err)
 {
     bool known = false;
-    const int status = replica_evidence_known(sql, &known, err);
+    const int status = feature_check(sql, FEATURE_REPLICA_EVIDENCE, &known, err);
     if (status != STATUS_OK || !known || row->snapshot != 0) {
         return status;
     }
@@ -55,7 +50,7 @@ int replica_insert(struct sql *sql, const struct replica *row, bool exact, struc
                                 row->taken_ns);
     bool known = false;
     if (status != STATUS_OK || store_evidence(sql, row, err) != STATUS_OK ||
-        db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &known, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_CONSISTENCY, &known, err) != STATUS_OK ||
         (known && !str_empty(row->consistency) &&
          sql_exec(sql, err, "UPDATE instances_replicas SET consistency = ?2 WHERE volume = ?1", "ss", row->volume,
                   row->consistency) != STATUS_OK)) {

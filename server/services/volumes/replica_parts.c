@@ -1,11 +1,7 @@
 /* See replica_parts.h. */
 #include "replica_parts.h"
 
-int replica_parts_known(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 27 }; /* storage/schema/027_replica_parts.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
+#include "server/core/base/features.h"
 
 _Static_assert(PART_VOLUME == 1 && PART_SNAPSHOT == 2 && PART_SOURCE == 3, "numbers in the queries");
 _Static_assert(VOLUME_CUSTOM == 1 && VOLUME_SNAPSHOT == 2, "numbers in the queries");
@@ -33,12 +29,7 @@ _Static_assert(VOLUME_CUSTOM == 1 && VOLUME_SNAPSHOT == 2, "numbers in the queri
 int replica_parts_load(struct sql *sql, int64_t instance, struct arena *arena, struct replica_parts *out,
                        struct error *err)
 {
-    bool known = false;
     *out = (struct replica_parts){0};
-    const int status = replica_parts_known(sql, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT p.id, p.storage_pool_id, p.taken_date, p.kind, p.storage_volume_id,"
                                    " p.snapshot_id, p.node_id, p.volume, coalesce(l.name || '/' || w.name, '')"
@@ -90,12 +81,7 @@ int replica_part_claim(struct sql *sql, const struct replica_part *part, struct 
 
 int replica_parts_orphans(struct sql *sql, int64_t *count, struct error *err)
 {
-    bool known = false;
     *count = 0;
-    const int status = replica_parts_known(sql, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     return sql_get_int(sql, count, err, "SELECT count(*) FROM instances_replicas_parts p WHERE NOT " IN_USE, "");
 }
 
@@ -110,7 +96,7 @@ int replica_parts_drop_orphans(struct sql *sql, int64_t instance, struct error *
         "DELETE FROM instances_replicas_parts AS p WHERE p.instance_id BETWEEN ?1 AND ?2"
         " AND EXISTS (SELECT 1 FROM volume_copies c WHERE c.volume = p.volume)"};
     bool known = false;
-    int status = replica_parts_known(sql, &known, err);
+    int status = feature_check(sql, FEATURE_REPLICA_PARTS, &known, err);
     for (size_t i = 0; i < 2 && known && status == STATUS_OK; i++) {
         status = sql_exec(sql, err, steps[i], "ii", instance, instance != 0 ? instance : INT64_MAX);
     }
@@ -119,21 +105,10 @@ int replica_parts_drop_orphans(struct sql *sql, int64_t instance, struct error *
 
 int replica_parts_drop_of(struct sql *sql, int64_t volume, struct error *err)
 {
-    bool known = false;
     int64_t count = 0;
-    if (replica_parts_known(sql, &known, err) != STATUS_OK ||
-        (known &&
-         sql_get_int(sql, &count, err, "SELECT count(*) FROM instances_replicas_parts WHERE storage_volume_id = ?1",
-                     "i", volume) != STATUS_OK)) {
+    if (sql_get_int(sql, &count, err, "SELECT count(*) FROM instances_replicas_parts WHERE storage_volume_id = ?1", "i",
+                    volume) != STATUS_OK) {
         return (int)err->code;
     }
     return count > 0 ? replica_parts_drop_orphans(sql, 0, err) : STATUS_OK;
-}
-
-const char *replica_parts_union(struct sql *sql)
-{
-    bool known = true; /* after an error, the query fails rather than overlooking the parts */
-    return replica_parts_known(sql, &known, ERROR_IGNORED) != STATUS_OK || known
-               ? " UNION SELECT volume FROM instances_replicas_parts"
-               : "";
 }

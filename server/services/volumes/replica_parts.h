@@ -27,7 +27,6 @@ struct replica_parts {
     size_t count;
 };
 
-int replica_parts_known(struct sql *sql, bool *known, struct error *err);
 /* Loads an instance's parts by name, without orphans. */
 int replica_parts_load(struct sql *sql, int64_t instance, struct arena *arena, struct replica_parts *out,
                        struct error *err);
@@ -43,8 +42,5 @@ int replica_parts_orphans(struct sql *sql, int64_t *count, struct error *err);
 int replica_parts_drop_orphans(struct sql *sql, int64_t instance, struct error *err);
 /* The same after the row of a custom volume was deleted, so that its pool can be deleted at once. */
 int replica_parts_drop_of(struct sql *sql, int64_t volume, struct error *err);
-
-/* For a query of the volumes that rows name: returns " UNION SELECT …" for the parts, or "". */
-const char *replica_parts_union(struct sql *sql);
 
 #endif

@@ -2,34 +2,8 @@
 
 #include "proto/core/cleanup.h"
 #include "replica_parts.h"
+#include "server/core/base/features.h"
 #include "server/model/consistency.h"
-
-int replicas_known(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 13 }; /* storage/schema/013_replicas.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
-
-int replica_states_known(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 36 }; /* storage/schema/036_replica_states.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
-
-int replica_states_require(struct sql *sql, struct error *err)
-{
-    bool known = false;
-    const int status = replica_states_known(sql, &known, err);
-    return status != STATUS_OK || known ? status
-                                        : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                                                        "Wait for other cluster nodes to upgrade their versions");
-}
-
-int replica_evidence_known(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 46 }; /* storage/schema/046_replica_evidence.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
 
 /* The condition for a struct replica_filter. The range lets SQLite use the index. */
 #define CHOSEN                                                                                                         \
@@ -52,14 +26,10 @@ int replicas_load(struct sql *sql, const struct replica_filter *filter, struct a
     bool known = false;
     *out = NULL;
     *count = 0;
-    int status = replicas_known(sql, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     bool has_consistency = false, has_evidence = false;
-    if (replica_evidence_known(sql, &has_evidence, err) != STATUS_OK ||
-        replica_states_known(sql, &known, err) != STATUS_OK ||
-        db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &has_consistency, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_REPLICA_EVIDENCE, &has_evidence, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_REPLICA_STATES, &known, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_CONSISTENCY, &has_consistency, err) != STATUS_OK) {
         return (int)err->code;
     }
     const char *text = has_evidence ? LOAD("r.state, r.consistency, r.ahead, r.rest_mark, r.fingerprint, r.empty_parts")
@@ -100,7 +70,7 @@ int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct e
 {
     static const char *const steps[] = {NOTE CHOSEN, DROP CHOSEN};
     bool known = false;
-    int status = replicas_known(sql, &known, err);
+    int status = feature_check(sql, FEATURE_REPLICAS, &known, err);
     for (size_t i = 0; i < 2 && known && status == STATUS_OK; i++) {
         status = sql_exec(sql, err, steps[i], "iii", filter->id, filter->instance, (int64_t)filter->member);
     }
@@ -166,7 +136,7 @@ int replicas_drop_in_pool(struct sql *sql, int64_t pool, uint64_t member, struct
 int replicas_mark(struct sql *sql, const struct replica_filter *filter, enum replica_state state, struct error *err)
 {
     bool known = false;
-    const int status = replica_states_known(sql, &known, err);
+    const int status = feature_check(sql, FEATURE_REPLICA_STATES, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }

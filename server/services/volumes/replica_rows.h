@@ -19,7 +19,7 @@ struct replica {
     const char *volume, *location; /* location: the member's name */
     const char *consistency;       /* of a root (server/model/consistency.h); NULL counts as "" */
 
-    /* Of a root, once replica_evidence_known(). `taken_ns` orders an instance's replicas, so it grows even if the clock
+    /* Of a root, with FEATURE_REPLICA_EVIDENCE. `taken_ns` orders an instance's replicas, so it grows even if the clock
      * is set back. `ahead_ns` is its lead over the clock of that moment. */
     int64_t ahead_ns;
     int64_t rest_mark;       /* see server/services/instances/policy/rest_mark.h */
@@ -37,11 +37,6 @@ struct replica_filter { /* 0 = all */
     uint64_t member;
 };
 
-int replicas_known(struct sql *sql, bool *known, struct error *err); /* whether all members have the table */
-/* The same for states, digests and shutdowns. The second fails with FAILED_PRECONDITION instead. */
-int replica_states_known(struct sql *sql, bool *known, struct error *err);
-int replica_states_require(struct sql *sql, struct error *err);
-int replica_evidence_known(struct sql *sql, bool *known, struct error *err);
 /* Newest first, then by member. Empty until all members have the table. */
 int replicas_load(struct sql *sql, const struct replica_filter *filter, struct arena *arena, struct replica **out,
                   size_t *count, struct error *err);

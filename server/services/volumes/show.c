@@ -7,6 +7,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
@@ -79,7 +80,6 @@ static void add_of_instance(struct listing *in, const struct volume *volume, con
 
 static int list_of_instances(struct sql *sql, struct listing *in, struct error *err)
 {
-    enum { STEP_SNAPSHOTS = 7 };
     static const char snapshots[] = "SELECT i.name, s.name, n.name, s.creation_date, %s FROM instances_snapshots s"
                                     " JOIN instances i ON i.id = s.instance_id JOIN nodes n ON n.id = i.node_id"
                                     " WHERE i.storage_pool_id = ?1 AND i.project_id = ?2 AND (?3 = 0 OR i.node_id = ?3)"
@@ -87,10 +87,10 @@ static int list_of_instances(struct sql *sql, struct listing *in, struct error *
                                     "ORDER BY 1, s.creation_date, s.id";
     struct volume *roots = NULL;
     size_t count = 0, next = 0;
-    bool known = false, settings = volume_snapshots_ready(sql, ERROR_IGNORED) == STATUS_OK;
+    bool known = false, settings = feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) == STATUS_OK;
     in->filter.type = in->type;
     if (volumes_of_instances(sql, &in->filter, in->arena, &roots, &count, err) != STATUS_OK ||
-        db_schema_has(sql, STEP_SNAPSHOTS, &known, err) != STATUS_OK) {
+        feature_check(sql, FEATURE_SNAPSHOTS, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (count == 0 || !known || in->filter.name != NULL) {

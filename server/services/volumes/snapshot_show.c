@@ -1,4 +1,5 @@
 /* Lists and shows the snapshots of custom volumes and of instances' root volumes. */
+#include "server/core/base/features.h"
 #include "snapshots.h"
 #include "volumes.h"
 
@@ -42,7 +43,7 @@ static int add_custom(struct sql *sql, struct snapshot_query *in, const char *na
 
 static int add_of_instance(struct sql *sql, struct snapshot_query *in, const char *name, struct error *err)
 {
-    if (volume_snapshots_ready(sql, ERROR_IGNORED) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) != STATUS_OK) {
         return STATUS_OK;
     }
     const char *query = name != NULL ? SELECT_OF_INSTANCE("name = ?2") : SELECT_OF_INSTANCE("?2 IS NULL");
@@ -70,8 +71,7 @@ static int add_snapshots(struct sql *sql, struct snapshot_query *in, const char 
 
 static int add_page(struct sql *sql, struct snapshot_query *in, struct error *err)
 {
-    static const struct snapshot_table of_instances = {
-        .name = "instances_snapshots", .object_column = "instance_id", .schema_step = 7};
+    static const struct snapshot_table of_instances = {.name = "instances_snapshots", .object_column = "instance_id"};
     struct snapshot_page page = {.table = is_custom(in) ? &volume_snapshot_table : &of_instances,
                                  .object = in->volume->id,
                                  .prefix = arena_printf(in->arena, "%s/", in->volume->name),

@@ -1,6 +1,7 @@
 /* The rows of custom volumes' snapshots, and the form in which rows store a volume's settings. */
 #include "snapshots.h"
 
+#include "server/core/base/features.h"
 #include "server/model/consistency.h"
 #include "volumes.h"
 
@@ -85,7 +86,7 @@ static void read_snapshot(struct sql_stmt *s, struct arena *arena, void *out)
 const struct snapshot_table volume_snapshot_table = {
     .name = "storage_volumes_snapshots",
     .object_column = "storage_volume_id",
-    .schema_step = 11,
+    .feature = FEATURE_VOLUME_SNAPSHOTS,
     .objects = "SELECT id, node_id, storage_pool_id, '' AS project, '' AS name, volume AS uuid FROM storage_volumes",
     .abandoned = "TRUE",
     .columns = "description, settings",
@@ -100,11 +101,6 @@ static struct snapshot_selection selection_of(const struct volume_snapshot_filte
                                        .name = filter->name,
                                        .operation = filter->operation,
                                        .hidden_by = filter->leaving ? KIND_VOLUME_SNAPSHOT_DELETE : 0};
-}
-
-int volume_snapshots_ready(struct sql *sql, struct error *err)
-{
-    return snapshot_table_ready(sql, &volume_snapshot_table, err);
 }
 
 int volume_snapshots_load(struct sql *sql, const struct volume_snapshot_filter *filter, struct arena *arena,

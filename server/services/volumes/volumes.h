@@ -40,8 +40,6 @@ struct volume_filter { /* 0 and NULL = all */
 };
 /* Loads a volume by its row ID. */
 int volume_load(struct sql *sql, int64_t id, struct arena *arena, struct volume **out, struct error *err);
-/* Whether all members support custom volumes. */
-int volumes_known(struct sql *sql, bool *known, struct error *err);
 /* Lists complete volumes by name, then by member. The filter needs a pool and a project; NOT_FOUND if one is unknown.
  * The project is the request's, and may use the volumes of the default project. */
 int volumes_load(struct sql *sql, const struct volume_filter *filter, struct arena *arena, struct volume **out,
@@ -123,8 +121,6 @@ int volume_snapshot_add(struct sql *sql, struct volume_snapshot *snapshot, const
 /* Deletes the rows, and marks their volumes for copies_remove() with the volume's ID. `count` may be NULL. */
 int volume_snapshots_drop(struct sql *sql, const struct volume_snapshot_filter *filter, int64_t *count,
                           struct error *err);
-/* FAILED_PRECONDITION until all members support these snapshots. */
-int volume_snapshots_ready(struct sql *sql, struct error *err);
 /* Describes the snapshot for the host that has the volume `of`. */
 Covey__Internal__V1__VolumeSpec *volume_snapshot_spec(const struct volume_snapshot *snapshot,
                                                       const Covey__Internal__V1__VolumeSpec *of, struct arena *arena);

@@ -7,6 +7,7 @@
 #include "server/core/base/change.h"
 #include "server/core/base/conceal.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
@@ -217,16 +218,11 @@ static int check_restrictions(struct sql *sql, const struct zone_work *work, int
 
 static int admit_zone(struct sql *sql, const struct zone_work *work, int64_t *owner, struct error *err)
 {
-    bool known = false;
     bool visible = false;
     int64_t count = 0;
-    if (zones_known(sql, &known, err) != STATUS_OK ||
+    if (feature_require(sql, FEATURE_ZONES, err) != STATUS_OK ||
         zones_owner(sql, work->project, work->caller, work->arena, owner, &visible, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Network zones require all cluster members to be upgraded first");
     }
     if (!visible) {
         return error_set(err, STATUS_PERMISSION_DENIED,

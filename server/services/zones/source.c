@@ -67,12 +67,7 @@ static void add_peer_key(PublishedZone *zone, const char *key, const char *value
 static int read_listing(struct sql *sql, void *ud, struct error *err)
 {
     const struct listing *listing = ud;
-    bool known = false;
     covey__internal__v1__published_zones__init(listing->out);
-    const int status = zones_known(sql, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *rows =
         sql_query(sql,
                   "SELECT lower(z.name), z.serial, z.digest, c.key, c.value FROM networks_zones AS z"

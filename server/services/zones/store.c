@@ -7,12 +7,6 @@
 
 #include <string.h>
 
-int zones_known(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 21 }; /* storage/schema/021_network_zones.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
-
 static bool has_feature(struct sql *sql, int64_t project, const char *key, struct arena *arena)
 {
     return key_bool(&project_keys, key, project_own_setting(sql, project, key, arena));
@@ -37,13 +31,8 @@ int zones_owner(struct sql *sql, const char *project, const struct caller *calle
 int zones_load(struct sql *sql, int64_t project, const char *name, struct arena *arena, struct zone_row **out,
                size_t *count, struct error *err)
 {
-    bool known = false;
     *out = NULL;
     *count = 0;
-    const int status = zones_known(sql, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *rows = name != NULL ? sql_query(sql, SELECT_ZONES " AND z.name = ?2", "is", project, name)
                                          : sql_query(sql, SELECT_ZONES " ORDER BY z.name", "i", project);
     while (sql_next(rows)) {

@@ -16,8 +16,6 @@ struct zone_row {
     const char *name, *project, *description, *digest;
 };
 
-/* The tables exist once all members are upgraded. */
-int zones_known(struct sql *sql, bool *known, struct error *err);
 /* Finds the project that holds the zones which `project` uses. *visible is false if the caller may not see it. */
 int zones_owner(struct sql *sql, const char *project, const struct caller *caller, struct arena *arena, int64_t *id,
                 bool *visible, struct error *err);

@@ -6,6 +6,7 @@
 #include "location_leases.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/cluster_calls.h"
+#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/services/instances/instance.h"
 
@@ -49,13 +50,9 @@ static int locate_instance(struct rpc_call *call, const Covey__Internal__V1__Loc
 /* Whether the member's version has the method, and serves it as a holder. */
 static bool serves_holder_call(uint64_t member, const ProtobufCMessage *request)
 {
-    const int level =
-        request->descriptor == &covey__v1__run_command_request__descriptor ? COVEY_API_0_4 : COVEY_API_HOLDER;
-    const struct view *view = view_get();
-    const Covey__Internal__V1__ViewMember *known = view_member_by_id(view, member);
-    bool takes = member == daemon_id(the_daemon) || known == NULL || known->api_extensions >= level;
-    view_unref(view);
-    return takes;
+    const enum feature feature =
+        request->descriptor == &covey__v1__run_command_request__descriptor ? FEATURE_RELEASE_0_4 : FEATURE_HOLDER_CALLS;
+    return member == daemon_id(the_daemon) || feature_is_on_member(feature, member);
 }
 
 static int request_location(struct rpc_call *call, const char *project, const char *name, bool lease,

@@ -3,11 +3,11 @@
 #include "location_leases.h"
 
 #include "server/cluster/cluster.h"
+#include "server/core/base/features.h"
 #include <pthread.h>
 #include <unistd.h>
 
 enum {
-    LEASE_API_LEVEL = 4, /* a leader below this level would not wait for its predecessor's leases */
     LEASE_WAIT_MS = LOCATION_LEASE_MS + LOCATION_LEASE_MS / 10, /* allows for clock drift and rounding */
     GRANTED_SLOTS = 1024, /* instances that share a slot also wait for each other's leases */
     KEPT_MAX = 16,
@@ -22,18 +22,10 @@ static struct {
     int64_t inherited_until_ms; /* the end of the leases that may have been granted before `term` */
 } granted = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-static bool all_members_know_leases(void)
-{
-    const struct view *view = view_get();
-    const bool known = view->message->api_extensions >= LEASE_API_LEVEL;
-    view_unref(view);
-    return known;
-}
-
 bool location_lease_grant(const struct instance *instance)
 {
     /* Stopping an ephemeral instance deletes it, and stops do not wait. */
-    if (instance->phase != PHASE_CREATED || instance->ephemeral || !all_members_know_leases()) {
+    if (instance->phase != PHASE_CREATED || instance->ephemeral || !feature_is_usable(FEATURE_LOCATION_LEASES)) {
         return false;
     }
     AUTO(job_end) struct job *job = job_try(JOB_LEASE, instance->id);

@@ -6,6 +6,7 @@
 #include "by_type.h"
 #include "newer_settings.h"
 #include "nics.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/model/spelling.h"
@@ -179,13 +180,13 @@ static int check_type(struct sql *sql, const struct check *check, struct error *
 {
     const struct admission *admission = check->admission;
     if (admission->now == NULL && admission->next->type == INSTANCE_TYPE_MACHINE &&
-        volume_require_level(sql, COVEY_API_MACHINES, err) != STATUS_OK) {
+        feature_require(sql, FEATURE_MACHINES, err) != STATUS_OK) {
         return error_prefix(err, "Cannot create virtual machines yet");
     }
     if (admission->next->type == INSTANCE_TYPE_MACHINE &&
         settings_get(&admission->next->own.config, "security.nesting") != NULL &&
         settings_get(&check->own->config, "security.nesting") == NULL &&
-        volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK) {
+        feature_require(sql, FEATURE_RELEASE_0_3, err) != STATUS_OK) {
         return error_prefix(err, "Cannot set security.nesting of a virtual machine yet");
     }
     const struct spec accepted = {.config = check->accepted->config, .devices = check->expanded->devices};

@@ -2,6 +2,7 @@
 #include "newer_settings.h"
 
 #include "server/core/base/daemon.h"
+#include "server/core/base/features.h"
 #include "server/model/ovf_environment.h"
 #include "server/model/volume_contents.h"
 #include "server/services/volumes/admission.h"
@@ -10,7 +11,7 @@
 
 struct newer_setting {
     const char *name; /* a final dot stands for all names that begin so */
-    int64_t level;
+    enum feature feature;
     bool (*is_new)(const char *value); /* NULL if every value is */
 };
 
@@ -31,42 +32,42 @@ static bool is_new_source(const char *value)
 }
 
 static const struct newer_setting keys[] = {
-    {"backups.keep.daily", COVEY_API_0_3},
-    {"backups.keep.monthly", COVEY_API_0_3},
-    {"backups.keep.weekly", COVEY_API_0_3},
-    {"backups.rehearsal.", COVEY_API_0_3},
-    {"backups.target", COVEY_API_BUCKETS},
-    {"boot.autorestart.", COVEY_API_APPLICATIONS},
-    {"boot.autostart", COVEY_API_0_4, is_no_boolean},
-    {"hardware.cd_bus", COVEY_API_0_3},
-    {"hardware.clock", COVEY_API_0_3},
-    {"hardware.hyperv", COVEY_API_0_3},
-    {"healthcheck.", COVEY_API_APPLICATIONS},
-    {"limits.memory.swap", COVEY_API_0_4, is_no_boolean},
-    {"oci.", COVEY_API_APPLICATIONS},
-    {"oci.environment", COVEY_API_0_3},
-    {"oci.streams", COVEY_API_0_3},
-    {"placement.group", COVEY_API_0_4},
-    {KEEP_LAST_CONTENTS_KEY, COVEY_API_0_4},
-    {"security.csm", COVEY_API_MACHINES},
-    {"security.protection.start", COVEY_API_0_4},
-    {"security.protection.state", COVEY_API_0_3},
-    {"snapshots.expiry.manual", COVEY_API_0_4},
-    {VOLUMES_FOLLOW, COVEY_API_BUCKETS},
+    {"backups.keep.daily", FEATURE_RELEASE_0_3},
+    {"backups.keep.monthly", FEATURE_RELEASE_0_3},
+    {"backups.keep.weekly", FEATURE_RELEASE_0_3},
+    {"backups.rehearsal.", FEATURE_RELEASE_0_3},
+    {"backups.target", FEATURE_BUCKETS},
+    {"boot.autorestart.", FEATURE_APPLICATIONS},
+    {"boot.autostart", FEATURE_RELEASE_0_4, is_no_boolean},
+    {"hardware.cd_bus", FEATURE_RELEASE_0_3},
+    {"hardware.clock", FEATURE_RELEASE_0_3},
+    {"hardware.hyperv", FEATURE_RELEASE_0_3},
+    {"healthcheck.", FEATURE_APPLICATIONS},
+    {"limits.memory.swap", FEATURE_RELEASE_0_4, is_no_boolean},
+    {"oci.", FEATURE_APPLICATIONS},
+    {"oci.environment", FEATURE_RELEASE_0_3},
+    {"oci.streams", FEATURE_RELEASE_0_3},
+    {"placement.group", FEATURE_RELEASE_0_4},
+    {KEEP_LAST_CONTENTS_KEY, FEATURE_RELEASE_0_4},
+    {"security.csm", FEATURE_MACHINES},
+    {"security.protection.start", FEATURE_RELEASE_0_4},
+    {"security.protection.state", FEATURE_RELEASE_0_3},
+    {"snapshots.expiry.manual", FEATURE_RELEASE_0_4},
+    {VOLUMES_FOLLOW, FEATURE_BUCKETS},
 };
 
 static const struct newer_setting options[] = {
-    {"attached", COVEY_API_0_4},
-    {"connected", COVEY_API_0_4},
-    {"dependent", COVEY_API_0_4},
-    {"initial.", COVEY_API_0_3},
-    {"io.bus", COVEY_API_0_3, is_new_bus},
-    {"io.sector_size", COVEY_API_0_3},
-    {"model", COVEY_API_0_3},
-    {"source", COVEY_API_0_4, is_new_source},
+    {"attached", FEATURE_RELEASE_0_4},
+    {"connected", FEATURE_RELEASE_0_4},
+    {"dependent", FEATURE_RELEASE_0_4},
+    {"initial.", FEATURE_RELEASE_0_3},
+    {"io.bus", FEATURE_RELEASE_0_3, is_new_bus},
+    {"io.sector_size", FEATURE_RELEASE_0_3},
+    {"model", FEATURE_RELEASE_0_3},
+    {"source", FEATURE_RELEASE_0_4, is_new_source},
 };
 
-static bool needs_level(const struct newer_setting *row, const char *name, const char *value)
+static bool needs_feature(const struct newer_setting *row, const char *name, const char *value)
 {
     const bool is_prefix = row->name[strlen(row->name) - 1] == '.';
     return value != NULL && (is_prefix ? str_prefix(name, row->name) : str_eq(name, row->name)) &&
@@ -79,9 +80,9 @@ static int check_settings(struct sql *sql, const struct newer_setting *rows, siz
     for (size_t i = 0; i < after->count; i++) {
         const struct setting *one = &after->items[i];
         for (size_t k = 0; k < count; k++) {
-            if (needs_level(&rows[k], one->key, one->value) &&
-                !needs_level(&rows[k], one->key, settings_get(before, one->key)) &&
-                volume_require_level(sql, rows[k].level, err) != STATUS_OK) {
+            if (needs_feature(&rows[k], one->key, one->value) &&
+                !needs_feature(&rows[k], one->key, settings_get(before, one->key)) &&
+                feature_require(sql, rows[k].feature, err) != STATUS_OK) {
                 return error_prefix(err, "Cannot set %s yet", one->key);
             }
         }

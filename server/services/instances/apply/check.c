@@ -5,6 +5,7 @@
 #include "host_spec.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/services/instances/read/ovn_nics.h"
 #include "server/services/volumes/backup_rows.h"
 #include "server/services/volumes/devices.h"
@@ -37,11 +38,8 @@ struct check {
 int change_check_shrink(struct sql *sql, const struct instance *instance, struct error *err)
 {
     int64_t running = 0;
-    bool known = false;
-    if (backups_known(sql, &known, err) != STATUS_OK ||
-        (known &&
-         sql_get_int(sql, &running, err, "SELECT count(*) FROM backups WHERE instance_id = ?1 AND operation <> ''", "i",
-                     instance->id) != STATUS_OK)) {
+    if (sql_get_int(sql, &running, err, "SELECT count(*) FROM backups WHERE instance_id = ?1 AND operation <> ''", "i",
+                    instance->id) != STATUS_OK) {
         return (int)err->code;
     }
     if (running > 0) {
@@ -76,7 +74,7 @@ static int describe_change(struct sql *sql, struct subject *one, struct arena *a
     const struct device_settings *root = root_device(all);
     const unsigned parts = change_parts_when_stopped(&instance->expanded, one->expanded);
     struct device_set devices = devices_changed(&instance->expanded.devices, all, arena);
-    if (root != NULL && host_api_level(instance->member) < COVEY_API_0_3) {
+    if (root != NULL && !feature_is_on_member(FEATURE_RELEASE_0_3, instance->member)) {
         devices_remove(&devices, root->name);
     }
     Covey__Internal__V1__InstanceSpec *spec = host_spec_create(instance, &one->expanded->config, &devices, arena);
@@ -128,7 +126,7 @@ static int check_on_earlier_version(const struct subject *subjects, size_t count
 static int check_on_member(struct subject *subjects, size_t count, struct arena *arena, struct error *err)
 {
     const uint64_t member = subjects->instance->member;
-    const bool is_earlier = host_api_level(member) < COVEY_API_0_4;
+    const bool is_earlier = !feature_is_on_member(FEATURE_CHANGE_AGENT, member);
     CheckedChange *changes[CHECK_BATCH];
     Covey__Internal__V1__CheckChangesRequest request = COVEY__INTERNAL__V1__CHECK_CHANGES_REQUEST__INIT;
     request.changes = changes;

@@ -5,6 +5,7 @@
 #include "host_spec.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/services/volumes/attach.h"
 #include "time_limits.h"
 
@@ -144,8 +145,9 @@ static int send_parts(struct delivery *delivery, unsigned parts, struct error *e
     if (parts == 0) {
         return STATUS_OK;
     }
-    return host_api_level(delivery->instance->member) < COVEY_API_0_4 ? send_to_earlier_version(delivery, parts, err)
-                                                                      : send_to_current_version(delivery, parts, err);
+    return feature_is_on_member(FEATURE_CHANGE_AGENT, delivery->instance->member)
+               ? send_to_current_version(delivery, parts, err)
+               : send_to_earlier_version(delivery, parts, err);
 }
 
 int delivery__send(struct delivery *delivery, struct error *err)

@@ -109,12 +109,3 @@ Covey__Internal__V1__InstanceSpec *host_spec_create(const struct instance *insta
                                    &spec->n_devices, arena);
     return spec;
 }
-
-int64_t host_api_level(uint64_t member)
-{
-    const struct view *view = view_get();
-    const Covey__Internal__V1__ViewMember *found = view_member_by_id(view, member);
-    const int64_t level = found != NULL ? found->api_extensions : COVEY_API_0_4;
-    view_unref(view);
-    return level;
-}

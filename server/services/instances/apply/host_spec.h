@@ -20,7 +20,5 @@ bool change_affects_id_map(const struct spec *before, const struct spec *after);
  * request for many instances too long. It has no pools. */
 Covey__Internal__V1__InstanceSpec *host_spec_create(const struct instance *instance, const struct settings *config,
                                                     const struct device_set *devices, struct arena *arena);
-/* The member's API level, which is COVEY_API_0_4 or higher if it has the service ChangeAgent. */
-int64_t host_api_level(uint64_t member);
 
 #endif

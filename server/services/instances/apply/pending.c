@@ -1,13 +1,14 @@
 /* See pending.h. Without the table, the generation is the row ID of PENDING_MARK_KEY, which never repeats. */
 #include "pending.h"
 
+#include "server/core/base/features.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include <stdlib.h>
 
 int pending_read(struct sql *sql, int64_t instance, struct arena *arena, struct pending *out, struct error *err)
 {
     *out = (struct pending){.instance = instance, .known_devices = "", .error = ""};
-    if (pending_has_table(sql, &out->has_table, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_PENDING_CHANGES, &out->has_table, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *row = sql_query(
@@ -99,7 +100,7 @@ int pending_add(struct sql *sql, int64_t instance, unsigned parts, const struct 
 int pending_add_all_limits(struct sql *sql, struct error *err)
 {
     bool has_table = false;
-    if (pending_has_table(sql, &has_table, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_PENDING_CHANGES, &has_table, err) != STATUS_OK) {
         return (int)err->code;
     }
     return has_table ? sql_exec(sql, err, PENDING_ADD_ALL_LIMITS, "") : STATUS_OK;

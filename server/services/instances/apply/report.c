@@ -5,6 +5,7 @@
 #include "proto/core/speedup.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -54,7 +55,7 @@ int apply__find_and_report(struct sql *sql, struct reconcile_list *owed, struct 
     struct condition *conditions = NULL;
     size_t count = 0, reported = 0;
     bool has_table = false;
-    if (pending_has_table(sql, &has_table, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_PENDING_CHANGES, &has_table, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *rows = pending_query_all(sql, has_table);

@@ -1,6 +1,7 @@
 /* Deletes an instance: its member removes the volume, and then the row is deleted. A new leader may repeat the run. */
 #include "proto/core/hint.h"
 #include "server/cluster/agents.h"
+#include "server/core/base/features.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/create/create.h"
@@ -130,8 +131,7 @@ static int remove_later(const struct instance *instance, const Covey__Internal__
     struct deferral in = {{instance}, spec->pool != NULL ? spec->volume : NULL, is_in_doubt};
     if (in.volume != NULL &&
         in.volume[0] == '\0') { /* until the schema gives volumes their IDs, only the row can wait */
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Wait for other cluster nodes to upgrade their versions");
+        return feature_refuse(FEATURE_VOLUME_IDS, NULL, err);
     }
     if (instance_step(op, "defer", write_deferred, &in, instance->id, err) != STATUS_OK) {
         return (int)err->code;

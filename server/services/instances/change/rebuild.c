@@ -1,6 +1,7 @@
 /* Rebuilds a stopped instance. It gets a new root volume, from an image or empty, and keeps its name, settings and
  * devices. One transaction switches it over, so a crash leaves either the former root or the new one. On the leader. */
 #include "rebuild_options.h"
+#include "server/core/base/features.h"
 #include "server/model/image_requirements.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/admission.h"
@@ -37,13 +38,8 @@ struct rebuild {
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct rebuild *in = ud;
-    bool known = false;
-    if (volume_ids(sql, &known, err) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_VOLUME_IDS, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Wait for other cluster nodes to upgrade their versions");
     }
     return transfer_record(sql, &in->transfer, err);
 }

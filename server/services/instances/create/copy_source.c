@@ -3,6 +3,7 @@
 #include "copy_source.h"
 
 #include "create.h"
+#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/model/machine_hardware.h"
 #include "server/services/instances/apply/disk_size.h"
@@ -10,8 +11,6 @@
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/snapshots/references.h"
 #include <string.h>
-
-enum { VOLUME_SETTINGS_STEP = 11 }; /* storage/schema/011_volume_snapshots.sql */
 
 int copy_source_load(struct sql *sql, const char *project, const Covey__V1__InstanceSource *source, struct arena *arena,
                      struct copy_source *out, struct error *err)
@@ -108,7 +107,7 @@ const char *copy_source_settings(const struct spec *source, struct spec *own, st
 int copy_source_volume_settings(struct sql *sql, const struct copy_source *from, int64_t instance, struct error *err)
 {
     bool known = false;
-    const int status = db_schema_has(sql, VOLUME_SETTINGS_STEP, &known, err);
+    const int status = feature_check(sql, FEATURE_VOLUME_SNAPSHOTS, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }
@@ -169,7 +168,7 @@ static int insert_snapshots(struct sql *sql, struct creation *creation, int64_t 
                             struct error *err)
 {
     const struct copy_source *from = &creation->original;
-    if (snapshots_ready(sql, err) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_SNAPSHOTS, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < from->other_count; i++) {

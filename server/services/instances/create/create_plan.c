@@ -4,6 +4,7 @@
 #include "creation_epoch.h"
 #include "import_overrides.h"
 #include "server/cluster/cluster.h"
+#include "server/core/base/features.h"
 #include "server/core/base/instance_sizes.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/levels.h"
@@ -235,7 +236,7 @@ static int apply_request(struct sql *sql, struct creation *work, struct error *e
 static int complete_hardware(struct sql *sql, struct creation *work, struct error *err)
 {
     struct spec expanded = {0};
-    if (work->type != INSTANCE_TYPE_MACHINE || volume_require_level(sql, COVEY_API_0_3, ERROR_IGNORED) != STATUS_OK) {
+    if (work->type != INSTANCE_TYPE_MACHINE || feature_require(sql, FEATURE_RELEASE_0_3, ERROR_IGNORED) != STATUS_OK) {
         return STATUS_OK;
     }
     if (instance_expand(sql, work->profile_ids, work->profile_count, &work->own, &expanded, work->arena, err) !=

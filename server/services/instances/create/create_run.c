@@ -2,6 +2,7 @@
  * failure, volumes and row are removed. A new leader may repeat every step. */
 #include "create.h"
 #include "server/cluster/cluster.h"
+#include "server/core/base/features.h"
 #include "server/model/oci_rules.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/move/root_transfer.h"
@@ -35,7 +36,7 @@ int creation_load_snapshots(struct op *op, const struct instance *instance, stru
 int creation_keep_snapshots(struct sql *sql, const struct instance *instance, struct error *err)
 {
     const int status = copies_give_up(sql, instance_uuid(instance), err);
-    if (status != STATUS_OK || snapshots_ready(sql, ERROR_IGNORED) != STATUS_OK) {
+    if (status != STATUS_OK || feature_require(sql, FEATURE_SNAPSHOTS, ERROR_IGNORED) != STATUS_OK) {
         return status;
     }
     return sql_exec(sql, err, "UPDATE instances_snapshots SET operation = '', source_id = 0 WHERE instance_id = ?1",
@@ -53,7 +54,7 @@ struct filling {
 static int choose_streams(struct sql *sql, const struct filling *in, struct error *err)
 {
     const bool sets = in->from_image && settings_get(&in->instance->expanded.config, "oci.streams") == NULL &&
-                      volume_require_level(sql, COVEY_API_0_3, ERROR_IGNORED) == STATUS_OK;
+                      feature_require(sql, FEATURE_RELEASE_0_3, ERROR_IGNORED) == STATUS_OK;
     return sets ? config_put(sql, in->instance->id, "oci.streams", "unattended", err) : STATUS_OK;
 }
 

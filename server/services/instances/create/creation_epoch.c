@@ -3,14 +3,13 @@
 
 #include "proto/core/cleanup.h"
 #include "server/cluster/backup_identity.h"
+#include "server/core/base/features.h"
 #include "server/services/transfer/copies.h"
-
-enum { STEP_CREATION_EPOCH = 51 /* storage/schema/051_creation_epoch.sql */ };
 
 int creation_epoch_record(struct sql *sql, int64_t instance, struct error *err)
 {
     bool known = false;
-    const int status = db_schema_has(sql, STEP_CREATION_EPOCH, &known, err);
+    const int status = feature_check(sql, FEATURE_CREATION_EPOCH, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }
@@ -25,7 +24,7 @@ int creation_epoch_is_past(struct sql *sql, int64_t instance, bool *is_past, str
     bool known = false;
     arena_init(&arena);
     if (backup_identity_read(sql, &arena, &identity, err) != STATUS_OK ||
-        db_schema_has(sql, STEP_CREATION_EPOCH, &known, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_CREATION_EPOCH, &known, err) != STATUS_OK ||
         (known && sql_get_int(sql, &epoch, err, "SELECT creation_epoch FROM instances WHERE id = ?1", "i", instance) !=
                       STATUS_OK)) {
         return (int)err->code;

@@ -5,6 +5,7 @@
  * Thread: an operation's. */
 #include "refresh.h"
 #include "server/cluster/agents.h"
+#include "server/core/base/features.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/source.h"
 
@@ -252,15 +253,10 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
 {
     struct refresh_request *in = ud;
     struct copy_source from;
-    bool known = false;
-    if (volume_ids(sql, &known, err) != STATUS_OK ||
+    if (feature_require(sql, FEATURE_VOLUME_IDS, err) != STATUS_OK ||
         instance_load(sql, in->project, in->request->name, in->arena, &in->target, err) != STATUS_OK ||
         instance_agent_spec(sql, in->target, in->arena, &in->spec, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Wait for other cluster nodes to upgrade their versions");
     }
     if (in->target->phase != PHASE_CREATED) {
         return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,

@@ -4,6 +4,7 @@
 #include "server/agent/runtimes.h"
 #include "server/cluster/group_config.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/base/restrictions.h"
 #include "server/model/cluster_group_keys.h"
 #include "server/model/key_rules.h"
@@ -79,14 +80,11 @@ static void add_cpu(const struct question *in, Covey__Internal__V1__InstanceSpec
 static int read_common(struct sql *sql, void *ud, struct error *err)
 {
     struct question *in = ud;
-    int64_t older = 0;
-    if (sql_get_int(sql, &older, err, "SELECT count(*) FROM nodes WHERE state <> ?1 AND api_extensions < ?2", "ii",
-                    (int64_t)MEMBER_PENDING, (int64_t)COVEY_API_0_3) != STATUS_OK ||
+    if (feature_check(sql, FEATURE_RELEASE_0_3, &in->is_upgraded, err) != STATUS_OK ||
         project_blocks(sql, in->instance->project_id, "restricted.virtual-machines.nesting", &in->blocks_nesting,
                        err) != STATUS_OK) {
         return (int)err->code;
     }
-    in->is_upgraded = older == 0;
     if (!may_move(in->instance)) {
         return STATUS_OK;
     }

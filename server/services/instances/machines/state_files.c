@@ -10,9 +10,8 @@
 #include "server/services/instances/read/pass_instance.h"
 
 enum {
-    STEP_SAVED_STATES = 33, /* storage/schema/033_machine_state.sql */
-    FIND_MS = 10000,        /* a volume in a shared pool is mounted first */
-    DISCARD_MS = 300000,    /* a file system may take long to free a large file */
+    FIND_MS = 10000,     /* a volume in a shared pool is mounted first */
+    DISCARD_MS = 300000, /* a file system may take long to free a large file */
 };
 
 /* ---- the records follow the files ---- */
@@ -66,11 +65,6 @@ void state_files_check(struct instance *instance, const Covey__Internal__V1__Ins
 
 static int find_unconfirmed(struct sql *sql, struct reconcile_list *owed, struct error *err)
 {
-    bool known = false;
-    const int status = db_schema_has(sql, STEP_SAVED_STATES, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     return reconcile_list_add_rows(
         owed, sql_query(sql, "SELECT i.id, i.node_id" UNCONFIRMED, "i", (int64_t)PHASE_CREATED), err);
 }

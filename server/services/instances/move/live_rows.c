@@ -5,17 +5,17 @@
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/services/networks/delivery/catch_up.h"
 #include <pthread.h>
 #include <stdatomic.h>
 
 enum {
-    STEP_LIVE_MOVES = 32, /* storage/schema/032_live_moves.sql */
-    SETTLE_MS = 30000,    /* for one call; killing a large machine takes seconds */
-    RETRY_MS = 500,       /* while a machine may be paused */
-    CLEAN_UP_MS = 5000,   /* while only an obsolete copy remains */
-    CHECK_MS = 60000,     /* for a row whose write timed out, and was committed later */
+    SETTLE_MS = 30000,  /* for one call; killing a large machine takes seconds */
+    RETRY_MS = 500,     /* while a machine may be paused */
+    CLEAN_UP_MS = 5000, /* while only an obsolete copy remains */
+    CHECK_MS = 60000,   /* for a row whose write timed out, and was committed later */
 };
 enum live_state { LIVE_COPYING = 0, LIVE_SWITCHED = 1, LIVE_ABORTED = 2 };
 
@@ -64,13 +64,8 @@ static bool is_registered(const char *id)
 int live_row_add(struct sql *sql, const char *id, const struct instance *instance, const char *source_volume,
                  uint64_t target, struct error *err)
 {
-    bool known = false;
-    if (db_schema_has(sql, STEP_LIVE_MOVES, &known, err) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_LIVE_MOVES, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Wait for other cluster nodes to upgrade their versions");
     }
     return sql_exec(sql, err,
                     "INSERT INTO live_moves (id, instance_id, project, name, source_id, target_id, source_volume,"
@@ -97,12 +92,10 @@ int live_row_arrives(struct sql *sql, uint64_t member, const char *project, cons
                      struct error *err)
 {
     int64_t count = 0;
-    bool known = false;
-    if (db_schema_has(sql, STEP_LIVE_MOVES, &known, err) != STATUS_OK ||
-        (known && sql_get_int(sql, &count, err,
-                              "SELECT count(*) FROM live_moves WHERE target_id = ?1 AND project = ?2 AND name = ?3"
-                              " AND state = ?4",
-                              "issi", (int64_t)member, project, name, (int64_t)LIVE_COPYING) != STATUS_OK)) {
+    if (sql_get_int(sql, &count, err,
+                    "SELECT count(*) FROM live_moves WHERE target_id = ?1 AND project = ?2 AND name = ?3"
+                    " AND state = ?4",
+                    "issi", (int64_t)member, project, name, (int64_t)LIVE_COPYING) != STATUS_OK) {
         return (int)err->code;
     }
     *arrives = count > 0;
@@ -340,14 +333,7 @@ struct listing {
 static int read_unowned(struct sql *sql, void *ud, struct error *err)
 {
     struct listing *in = ud;
-    bool known = false;
     in->count = 0;
-    if (db_schema_has(sql, STEP_LIVE_MOVES, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
-    }
     struct sql_stmt *s = sql_query(sql, "SELECT id FROM live_moves WHERE ?1 IN (0, instance_id)", "i", in->instance);
     while (sql_next(s)) {
         if (!is_registered(sql_text(s, 0))) {

@@ -2,6 +2,7 @@
 #include "replica_swap.h"
 
 #include "covey/internal/v1/replica_copies.call.h"
+#include "server/core/base/features.h"
 #include "server/model/volume_contents.h"
 #include "server/services/instances/policy/rest_mark.h"
 #include "server/services/transfer/route.h"
@@ -51,7 +52,7 @@ static int find_other_replica(struct sql *sql, struct replica_swap *swap, const 
     struct replica *rows = NULL;
     size_t count = 0;
     /* Until every member is upgraded, no update keeps last contents. */
-    if (replica_evidence_known(sql, &swap->is_only_replica, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_REPLICA_EVIDENCE, &swap->is_only_replica, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = replicas_load(sql, &(struct replica_filter){.instance = swap->instance}, op_arena(root->op),
@@ -73,7 +74,7 @@ int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const str
     size_t count = 0;
     bool known = false;
     *swap = (struct replica_swap){.instance = now->id, .rest_mark = rest_mark(&now->power)};
-    if (replicas_exact_known(sql, &known, err) != STATUS_OK ||
+    if (feature_check(sql, FEATURE_EXACT_REPLICAS, &known, err) != STATUS_OK ||
         replicas_load(sql, &filter, arena, &rows, &count, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -5,11 +5,6 @@
 
 enum { STEP_PENDING_CHANGES = 50 }; /* storage/schema/050_pending_changes.sql */
 
-int pending_has_table(struct sql *sql, bool *has, struct error *err)
-{
-    return db_schema_has(sql, STEP_PENDING_CHANGES, has, err);
-}
-
 unsigned pending_mark_parts(const char *value)
 {
     json_auto_t *mark = json_loads(value, JSON_DECODE_ANY, NULL);

@@ -10,8 +10,6 @@
  * the name "" has that number. Earlier versions write "true" or the devices alone. */
 #define PENDING_MARK_KEY "volatile.devices.follow"
 
-/* Inside a transaction. */
-int pending_has_table(struct sql *sql, bool *has, struct error *err);
 unsigned pending_mark_parts(const char *value);
 
 enum { PENDING_NAMES_MAX = 3 };

@@ -3,6 +3,7 @@
 #include "scan.h"
 
 #include "pending_mark.h"
+#include "server/core/base/features.h"
 #include "server/model/oci_rules.h"
 
 #include <stdlib.h>
@@ -442,8 +443,8 @@ static int run_scan(struct sql *sql, const struct instance_scan *scan, struct in
                     struct arena *kept, struct arena *each, struct error *err)
 {
     bool has_changes = false, has_volumes = true; /* the volumes' schema step is the earlier one */
-    if (pending_has_table(sql, &has_changes, err) != STATUS_OK ||
-        (!has_changes && volume_ids(sql, &has_volumes, err) != STATUS_OK)) {
+    if (feature_check(sql, FEATURE_PENDING_CHANGES, &has_changes, err) != STATUS_OK ||
+        (!has_changes && feature_check(sql, FEATURE_VOLUME_IDS, &has_volumes, err) != STATUS_OK)) {
         return (int)err->code;
     }
     struct reading in = {.sql = sql, .arena = each, .profiles = {.sql = sql, .arena = kept, .filter = &scan->filter}};

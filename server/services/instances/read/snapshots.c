@@ -3,6 +3,7 @@
 
 #include "proto/core/url.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/machine_state_keys.h"
@@ -43,7 +44,7 @@ static void read_snapshot(struct sql_stmt *s, struct arena *arena, void *out)
 const struct snapshot_table instance_snapshot_table = {
     .name = "instances_snapshots",
     .object_column = "instance_id",
-    .schema_step = 7,
+    .feature = FEATURE_SNAPSHOTS,
     .objects = "SELECT i.id, i.node_id, i.storage_pool_id, i.name,"
                " (SELECT name FROM projects WHERE id = i.project_id) AS project,"
                " coalesce((SELECT value FROM instances_config WHERE instance_id = i.id AND key = 'volatile.uuid'), '')"
@@ -59,11 +60,6 @@ static struct snapshot_selection selection_of(const struct snapshot_filter *filt
 {
     return (struct snapshot_selection){
         .id = filter->id, .object = filter->instance, .name = filter->name, .operation = filter->operation};
-}
-
-int snapshots_ready(struct sql *sql, struct error *err)
-{
-    return snapshot_table_ready(sql, &instance_snapshot_table, err);
 }
 
 /* Copies and imports keep the description of a snapshot, but not its state. Before the schema has the table, the query

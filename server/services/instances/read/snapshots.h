@@ -35,8 +35,6 @@ int snapshot_insert(struct sql *sql, const struct snapshot *snapshot, const char
 int snapshots_adopt_profiles(struct sql *sql, int64_t instance, struct arena *arena, struct error *err);
 /* Deletes the rows and records their volumes for copies_remove(). `count` may be NULL. */
 int snapshots_drop(struct sql *sql, const struct snapshot_filter *filter, int64_t *count, struct error *err);
-/* FAILED_PRECONDITION until all members support snapshots of instances. */
-int snapshots_ready(struct sql *sql, struct error *err);
 
 /* ---- snapshots.c: messages ---- */
 /* Returns the run under which the state of a stateful snapshot was saved, or NULL. */

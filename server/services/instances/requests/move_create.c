@@ -3,6 +3,7 @@
 
 #include "server/agent/runtimes.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
@@ -59,16 +60,10 @@ static int check_neighbours(struct sql *sql, const struct move_plan *plan, uint6
 static int place(struct sql *sql, struct move_plan *plan, const char *uuid, struct error *err)
 {
     struct placement_query *query = &plan->choice.query;
-    bool kept = false;
-    int status = placements_kept(sql, &kept, err);
-    if (status != STATUS_OK) {
-        return status;
+    if (query->group != NULL && feature_require(sql, FEATURE_PLACEMENTS, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (!kept && query->group != NULL) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Wait for other cluster nodes to upgrade their versions");
-    }
-    status = target_choice_decide(sql, &plan->choice, uuid, err);
+    int status = target_choice_decide(sql, &plan->choice, uuid, err);
     if (status == STATUS_OK && !plan->request.placed) {
         status = restriction_check_target(sql, &query->limits, query->group, plan->admin, err);
     }
@@ -158,7 +153,7 @@ static int read_need_of_placement(struct sql *sql, void *ud, struct error *err)
         has_others = has_others || query.members[i].project_may;
     }
     plan->request.placed = plan->there.project_id != plan->from && here != NULL && !here->project_may && has_others &&
-                           volume_require_level(sql, COVEY_API_0_4, ERROR_IGNORED) == STATUS_OK;
+                           feature_require(sql, FEATURE_RELEASE_0_4, ERROR_IGNORED) == STATUS_OK;
     return STATUS_OK;
 }
 

@@ -5,6 +5,7 @@
 #include "power.h"
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
+#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/services/instances/policy/start_protection.h"
 #include <inttypes.h>
@@ -252,7 +253,7 @@ static int read_states(struct sql *sql, void *ud, struct error *err)
     Covey__Internal__V1__ListPowerStatesResponse *out = in->out;
     bool stored = false;
     covey__internal__v1__list_power_states_response__init(out);
-    const int status = power_is_stored(sql, &stored, err);
+    const int status = feature_check(sql, FEATURE_POWER, &stored, err);
     if (status != STATUS_OK || !stored) {
         return status;
     }

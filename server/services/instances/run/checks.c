@@ -10,6 +10,7 @@
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
 #include "server/cluster/status_changes.h"
+#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/project_name.h"
 #include "server/services/instances/instance.h"
@@ -57,7 +58,7 @@ static int read_active(struct sql *sql, void *ud, struct error *err)
     bool stored = false;
     round->count = 0;
     round->list = NULL;
-    const int status = power_is_stored(sql, &stored, err);
+    const int status = feature_check(sql, FEATURE_POWER, &stored, err);
     if (status != STATUS_OK || !stored) {
         return status;
     }

@@ -1,17 +1,14 @@
 /* See due_start.h. */
 #include "due_start.h"
 
-enum { DUE_START_STEP = 43 /* storage/schema/043_due_starts.sql */ };
+#include "server/core/base/features.h"
 
-int due_start_is_stored(struct sql *sql, bool *stored, struct error *err)
-{
-    return db_schema_has(sql, DUE_START_STEP, stored, err);
-}
+enum { DUE_START_STEP = 43 /* storage/schema/043_due_starts.sql */ };
 
 int due_start_put(struct sql *sql, int64_t instance, const char *operation, struct error *err)
 {
     bool stored = false;
-    const int status = due_start_is_stored(sql, &stored, err);
+    const int status = feature_check(sql, FEATURE_DUE_STARTS, &stored, err);
     if (status != STATUS_OK || !stored) {
         return status;
     }
@@ -23,11 +20,9 @@ int due_start_put(struct sql *sql, int64_t instance, const char *operation, stru
 
 int due_start_exists(struct sql *sql, int64_t instance, bool *exists, struct error *err)
 {
-    bool stored = false;
     int64_t count = 0;
-    if (due_start_is_stored(sql, &stored, err) != STATUS_OK ||
-        (stored && sql_get_int(sql, &count, err, "SELECT count(*) FROM instances_due_starts WHERE instance_id = ?1",
-                               "i", instance) != STATUS_OK)) {
+    if (sql_get_int(sql, &count, err, "SELECT count(*) FROM instances_due_starts WHERE instance_id = ?1", "i",
+                    instance) != STATUS_OK) {
         return (int)err->code;
     }
     *exists = count > 0;
@@ -36,18 +31,13 @@ int due_start_exists(struct sql *sql, int64_t instance, bool *exists, struct err
 
 int due_start_delete(struct sql *sql, int64_t instance, struct error *err)
 {
-    bool stored = false;
-    const int status = due_start_is_stored(sql, &stored, err);
-    if (status != STATUS_OK || !stored) {
-        return status;
-    }
     return sql_exec(sql, err, "DELETE FROM instances_due_starts WHERE instance_id = ?1", "i", instance);
 }
 
 int due_start_delete_on_member(struct sql *sql, uint64_t member, struct error *err)
 {
     bool stored = false;
-    const int status = due_start_is_stored(sql, &stored, err);
+    const int status = feature_check(sql, FEATURE_DUE_STARTS, &stored, err);
     if (status != STATUS_OK || !stored) {
         return status;
     }

@@ -8,7 +8,6 @@
 
 /* ---- inside a transaction ---- */
 
-int due_start_is_stored(struct sql *sql, bool *stored, struct error *err);
 /* Records nothing for an instance that is at rest. */
 int due_start_put(struct sql *sql, int64_t instance, const char *operation, struct error *err);
 int due_start_exists(struct sql *sql, int64_t instance, bool *exists, struct error *err);

@@ -6,6 +6,7 @@
 #include "power.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/services/instances/read/pass_instance.h"
 
 enum {
@@ -37,7 +38,7 @@ struct due {
 static int find_due_starts(struct sql *sql, struct reconcile_list *owed, struct error *err)
 {
     bool stored = false;
-    const int status = due_start_is_stored(sql, &stored, err);
+    const int status = feature_check(sql, FEATURE_DUE_STARTS, &stored, err);
     if (status != STATUS_OK || !stored) {
         return status;
     }

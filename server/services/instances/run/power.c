@@ -4,6 +4,7 @@
 #include "due_start.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/policy/rest_mark.h"
 #include "server/services/networks/addresses/backends.h"
@@ -14,11 +15,6 @@
 #include <inttypes.h>
 
 enum { POWER_STEP = 24 /* storage/schema/024_power.sql */ };
-
-int power_is_stored(struct sql *sql, bool *stored, struct error *err)
-{
-    return db_schema_has(sql, POWER_STEP, stored, err);
-}
 
 static int read_derived(struct sql *sql, int64_t instance, struct power *out, struct error *err)
 {
@@ -40,7 +36,7 @@ static int read_derived(struct sql *sql, int64_t instance, struct power *out, st
 int power_read(struct sql *sql, int64_t instance, struct arena *arena, struct power *out, struct error *err)
 {
     bool stored = false;
-    if (power_is_stored(sql, &stored, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_POWER, &stored, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!stored) {
@@ -73,7 +69,7 @@ static int carry_rest_mark(struct sql *sql, int64_t instance, int64_t before, in
     if (before == 0 || after == 0 || before == after) {
         return STATUS_OK;
     }
-    const int status = replica_evidence_known(sql, &known, err);
+    const int status = feature_check(sql, FEATURE_REPLICA_EVIDENCE, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }
@@ -129,7 +125,8 @@ int power_import(struct sql *sql, int64_t instance, struct error *err)
 {
     bool stored = false;
     struct power derived;
-    if (power_is_stored(sql, &stored, err) != STATUS_OK || read_derived(sql, instance, &derived, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_POWER, &stored, err) != STATUS_OK ||
+        read_derived(sql, instance, &derived, err) != STATUS_OK) {
         return (int)err->code;
     }
     return stored ? sql_exec(sql, err, "UPDATE instances SET power = ?2 WHERE id = ?1", "is", instance,

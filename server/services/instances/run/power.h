@@ -15,8 +15,6 @@ struct op;
 
 /* ---- inside a transaction ---- */
 
-/* Whether the rows have the columns of the power state. */
-int power_is_stored(struct sql *sql, bool *stored, struct error *err);
 /* NOT_FOUND if there is no such instance. The texts live in `arena`. instance_load() sets `instance->power` too. */
 int power_read(struct sql *sql, int64_t instance, struct arena *arena, struct power *out, struct error *err);
 

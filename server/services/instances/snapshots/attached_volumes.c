@@ -2,6 +2,7 @@
 #include "attached_volumes.h"
 
 #include "proto/core/hint.h"
+#include "server/core/base/features.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/snapshots.h"
@@ -16,7 +17,7 @@ static struct instance *instance_of(const struct snapshot_target *target)
 /* An older member would leave the volumes out, and an older leader could not resume the operation. */
 static int check_level(struct sql *sql, void *ud, struct error *err)
 {
-    return volume_require_level(sql, COVEY_API_0_3, err);
+    return feature_require(sql, FEATURE_RELEASE_0_3, err);
 }
 
 int attached_volumes_read_mode(const char *field, const char *mode, bool *included, struct error *err)

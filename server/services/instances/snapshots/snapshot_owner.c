@@ -1,5 +1,6 @@
 /* Instances as owners of snapshots (server/services/snapshots): the hooks, and the handlers that change snapshots. */
 #include "attached_volumes.h"
+#include "server/core/base/features.h"
 #include "server/core/scheduler/results.h"
 #include "server/services/instances/export/migration.h"
 #include "server/services/instances/machines/mobility.h"
@@ -171,7 +172,7 @@ static int insert_snapshot(struct sql *sql, const struct snapshot_request *reque
         (request->stateful && reserve_state(sql, target, request->state_bytes, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    if (volume_snapshots_ready(sql, ERROR_IGNORED) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) != STATUS_OK) {
         return STATUS_OK; /* root volumes have no settings before that step of the schema */
     }
     return sql_exec(sql, err,

@@ -3,6 +3,7 @@
 #include "snapshot_restore.h"
 
 #include "attached_volumes.h"
+#include "server/core/base/features.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/mobility.h"
@@ -539,7 +540,7 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
     if (!str_empty(in->if_match) && etag_check(in->if_match, instance_etag(in->found, in->arena), err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (in->disk_only && volume_require_level(sql, COVEY_API_0_4, err) != STATUS_OK) { /* for the next leader */
+    if (in->disk_only && feature_require(sql, FEATURE_RELEASE_0_4, err) != STATUS_OK) { /* for the next leader */
         return error_prefix(err, "Cannot restore only the disk yet");
     }
     const Covey__V1__InstanceSnapshot *was = choose_settings(in->found, in->found_snapshot, in->disk_only, in->arena);

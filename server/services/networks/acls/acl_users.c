@@ -2,6 +2,7 @@
 #include "acl_users.h"
 
 #include "proto/core/url.h"
+#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/model/syntax.h"
 #include "server/services/networks/read/ovn_networks.h"
@@ -148,7 +149,7 @@ static int add_users(struct search *search, const struct user_kind *kind, struct
 static int add_all_users(struct search *search, struct error *err)
 {
     bool has_ovn = false;
-    if (ovn_known(search->sql, &has_ovn, err) != STATUS_OK) {
+    if (feature_check(search->sql, FEATURE_OVN, &has_ovn, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < sizeof user_kinds / sizeof *user_kinds; i++) {
@@ -240,7 +241,7 @@ int acls_check(struct sql *sql, const struct stored_network *network, const char
     char name[NETWORK_VALUE_BYTES_MAX + 1];
     while (config__next_item(&list, name, sizeof name)) {
         char *content = NULL;
-        if (rules_need(sql, err) != STATUS_OK) {
+        if (feature_require(sql, FEATURE_NETWORK_RULES, err) != STATUS_OK) {
             return (int)err->code;
         }
         int status =
@@ -282,8 +283,7 @@ static int check_subject(const struct acl_subject *subject, void *ud, struct err
                          "it must be an address, a subnet or a range, or the name of an existing ACL");
     }
     if (!check->has_ovn) { /* An older member would refuse all rules. */
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Named subjects require all cluster members to be upgraded first");
+        return feature_refuse(FEATURE_NAMED_SUBJECTS, NULL, err);
     }
     return check->on_bridge ? refuse_on_bridge(subject, NULL, err) : STATUS_OK;
 }
@@ -297,7 +297,7 @@ int acl_check_subjects(struct sql *sql, int64_t project, const char *name, const
     if (acl_each_named_subject(acl, refuse_on_bridge, NULL, ERROR_IGNORED) == STATUS_OK) {
         return STATUS_OK; /* It has none. */
     }
-    if (ovn_known(sql, &check.has_ovn, err) != STATUS_OK || add_all_users(&search, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_OVN, &check.has_ovn, err) != STATUS_OK || add_all_users(&search, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < users.count; i++) {

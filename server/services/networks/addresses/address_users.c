@@ -49,9 +49,7 @@ int address_has_listener(struct sql *sql, int64_t network, const struct subnet *
     int64_t count = 0;
     subnet_text(address, false, text);
     for (size_t i = 0; i < sizeof tables / sizeof *tables && count == 0; i++) {
-        bool exists = false;
-        if (network_table_exists(sql, tables[i][0], &exists, err) != STATUS_OK ||
-            (exists && sql_get_int(sql, &count, err, tables[i][1], "is", network, text) != STATUS_OK)) {
+        if (sql_get_int(sql, &count, err, tables[i][1], "is", network, text) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -128,13 +126,11 @@ static int check_host_balancers(struct sql *sql, const struct subnet *address, s
 {
     char text[SUBNET_TEXT_MAX];
     int64_t count = 0;
-    bool exists = false;
     subnet_text(address, false, text);
-    if (network_table_exists(sql, "networks_load_balancers", &exists, err) != STATUS_OK ||
-        (exists && sql_get_int(sql, &count, err,
-                               "SELECT count(*) FROM networks_load_balancers CROSS JOIN networks"
-                               " ON networks.id = network_id WHERE listen_address = ?1 AND type <> ?2",
-                               "si", text, (int64_t)NETWORK_OVN) != STATUS_OK)) {
+    if (sql_get_int(sql, &count, err,
+                    "SELECT count(*) FROM networks_load_balancers CROSS JOIN networks"
+                    " ON networks.id = network_id WHERE listen_address = ?1 AND type <> ?2",
+                    "si", text, (int64_t)NETWORK_OVN) != STATUS_OK) {
         return (int)err->code;
     }
     return count > 0 ? refuse("Listen address", address, "is used by a load balancer", err) : STATUS_OK;
@@ -359,11 +355,6 @@ static int check_foreign_listeners(struct sql *sql, const struct listener_table 
     char prefix[SUBNET_TEXT_MAX];
     struct subnet listen;
     bool found = false;
-    bool exists = false;
-    const int status = network_table_exists(sql, table->name, &exists, err);
-    if (status != STATUS_OK || !exists) {
-        return status;
-    }
     common_prefix(subnet, prefix);
     struct sql_stmt *rows = sql_query(sql, table->query, "sii", prefix, network, (int64_t)NETWORK_OVN);
     while (!found && sql_next(rows)) {

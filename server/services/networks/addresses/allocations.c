@@ -75,13 +75,6 @@ static int add_listen_addresses(struct sql *sql, const struct listing *listing, 
     } kinds[] = {{"networks_forwards", "network-forward", "forwards"},
                  {"networks_load_balancers", "network-load-balancer", "load-balancers"}};
     for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
-        bool exists = false;
-        if (network_table_exists(sql, kinds[i].table, &exists, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (!exists) {
-            continue;
-        }
         const char *query = arena_printf(
             listing->arena, "SELECT listen_address FROM %s WHERE network_id = ?1 ORDER BY 1", kinds[i].table);
         struct sql_stmt *rows = sql_query(sql, query, "i", network->stored.row.id);

@@ -96,11 +96,6 @@ static void add_missing_targets(struct check *check, struct sql_stmt *row)
 static int read_listeners(struct sql *sql, void *ud, struct error *err)
 {
     struct check *check = ud;
-    bool known = false;
-    const int status = network_table_exists(sql, "networks_load_balancers", &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     static const char forwards[] = SELECT_MISSING("'forward', 'forward'", "networks_forwards");
     static const char balancers[] = SELECT_MISSING("'load balancer', 'load-balancer'", "networks_load_balancers");
     const char *const queries[] = {forwards, balancers};

@@ -20,11 +20,6 @@ static bool leads_to(const struct placed_balancer *placed, const char *address)
 static int read_uses(struct sql *sql, void *ud, struct error *err)
 {
     struct backend_uses *uses = ud;
-    bool known = false;
-    const int status = network_table_exists(sql, "networks_load_balancers", &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *rows = sql_query(
         sql,
         "SELECT " PLACED_BALANCER_COLUMNS ", iif(instr(b.listen_address, ':'), a.ipv6, " SQL_NIC_IPV4 ") AS address,"

@@ -13,6 +13,7 @@
 #include "proxy_ports.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
@@ -53,17 +54,6 @@ static struct balancer_work work_for(struct rpc_call *call, const char *project,
 
 /* ---- rows ---- */
 
-int balancers_need_schema(struct sql *sql, struct error *err)
-{
-    bool known = false;
-    if (network_table_exists(sql, "networks_load_balancers", &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return known ? STATUS_OK
-                 : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_UNAVAILABLE,
-                                 "Network load balancers and peers require all cluster members to be upgraded first");
-}
-
 static char *content_of(const Balancer *balancer, struct arena *arena)
 {
     return rules_content(&balancer->base, (const char *const[]){"description", "config", "backends", "ports", NULL},
@@ -74,12 +64,7 @@ static char *content_of(const Balancer *balancer, struct arena *arena)
 static int load_rows(struct sql *sql, int64_t network_id, const char *address, struct list_window *window,
                      enum target_form form, struct balancer_list *out, struct arena *arena, struct error *err)
 {
-    bool known = false;
     *out = (struct balancer_list){0};
-    const int status = network_table_exists(sql, "networks_load_balancers", &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *rows = sql_query(sql,
                                       "SELECT listen_address, content FROM networks_load_balancers"
                                       " WHERE network_id = ?1 AND (?2 IS NULL OR listen_address = ?2)"
@@ -233,11 +218,11 @@ static int begin_write(struct sql *sql, struct balancer_work *work, struct buf *
 {
     if (network_load_for_write(sql, work->caller, work->project, work->network_name, &work->network, work->arena,
                                err) != STATUS_OK ||
-        find_balancers(sql, work, err) != STATUS_OK || balancers_need_schema(sql, err) != STATUS_OK) {
+        find_balancers(sql, work, err) != STATUS_OK || feature_require(sql, FEATURE_BALANCERS, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!work->network.driver->logical) {
-        return rules_need_upgrade("Load balancers on overlays", err);
+        return rules_require_named_targets("Load balancers on overlays", err);
     }
     ovn_network_changed(work->network.row.id);
     network_remember_id(result, work->network.row.id);
@@ -266,7 +251,7 @@ static const char *complete_content(struct sql *sql, const struct balancer_work 
     char *content = content_of(balancer, work->arena);
     for (size_t i = 0; i < balancer->n_config && work->network.driver->logical; i++) {
         if (str_eq(balancer->config[i]->key, "drain.timeout") &&
-            rules_need_upgrade("Load balancers with drain.timeout", err) != STATUS_OK) {
+            rules_require_named_targets("Load balancers with drain.timeout", err) != STATUS_OK) {
             return NULL;
         }
     }

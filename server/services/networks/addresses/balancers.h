@@ -8,9 +8,6 @@
 
 enum { BALANCERS_MAX = 10000 }; /* of the cluster */
 
-/* UNAVAILABLE until the schema has the tables of load balancers and peers. */
-int balancers_need_schema(struct sql *sql, struct error *err);
-
 struct balancer_list {
     Covey__V1__NetworkLoadBalancer **items; /* ordered by listen address, which is canonical */
     size_t count;

@@ -3,6 +3,7 @@
 
 #include "address_users.h"
 #include "external_subnets.h"
+#include "server/core/base/features.h"
 #include "server/model/device_options.h"
 #include "server/model/interface_names.h"
 #include "server/model/peer_keys.h"
@@ -193,7 +194,7 @@ static int check_host_acls(struct sql *sql, int64_t project, const struct device
         return error_set(err, STATUS_INVALID_ARGUMENT, "Option \"%s\" cannot be used with nictype \"%s\"", key,
                          nic_type != NULL ? nic_type : "");
     }
-    if (volume_require_level(sql, COVEY_API_0_4, err) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_RELEASE_0_4, err) != STATUS_OK) {
         return error_prefix(err, "Cannot set %s on a bridged NIC yet", key);
     }
     if (network_project_by_id(sql, project, &own_networks, err) != STATUS_OK ||

@@ -134,15 +134,10 @@ static int search_exposures(struct sql *sql, void *ud, struct error *err)
 {
     struct search *search = ud;
     int64_t project = 0;
-    bool known = false;
     search->found = NULL;
     search->found_count = 0;
-    if ((search->project != NULL && project_id(sql, search->project, &project, err) != STATUS_OK) ||
-        network_table_exists(sql, "networks_load_balancers", &known, err) != STATUS_OK) {
+    if (search->project != NULL && project_id(sql, search->project, &project, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
     }
     struct sql_stmt *rows =
         sql_query(sql,

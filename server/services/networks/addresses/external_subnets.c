@@ -138,7 +138,6 @@ static int add_nic_routes(struct sql *sql, struct external_subnets *all, struct 
 /* `out` has its uplink and its routers, at least one. */
 static int load_items(struct sql *sql, struct external_subnets *out, struct error *err)
 {
-    bool has_balancers = false;
     covey_assert(out->router_count > 0);
     for (size_t family = 0; family < FAMILY_COUNT; family++) {
         add(out, (struct external_subnet){out->uplink.gateway[family], USE_ROUTER, out->uplink.id});
@@ -148,10 +147,8 @@ static int load_items(struct sql *sql, struct external_subnets *out, struct erro
     }
     if (add_listen_addresses(sql, out, "SELECT network_id, listen_address FROM networks_forwards", USE_FORWARD, err) !=
             STATUS_OK ||
-        network_table_exists(sql, "networks_load_balancers", &has_balancers, err) != STATUS_OK ||
-        (has_balancers &&
-         add_listen_addresses(sql, out, "SELECT network_id, listen_address FROM networks_load_balancers", USE_BALANCER,
-                              err) != STATUS_OK)) {
+        add_listen_addresses(sql, out, "SELECT network_id, listen_address FROM networks_load_balancers", USE_BALANCER,
+                             err) != STATUS_OK) {
         return (int)err->code;
     }
     return add_nic_routes(sql, out, err);

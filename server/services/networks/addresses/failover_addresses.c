@@ -5,13 +5,13 @@
 #include "server/agent/network/failover.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/model/acl_rules.h"
 
 #include <jansson.h>
 #include <string.h>
 #include <sys/socket.h>
 
-enum { API_LEVEL = 5 }; /* from this level on a member knows the key */
 enum { PROBE_TIMEOUT_MS = 5000, DRAIN_TIMEOUT_MS = 20000 };
 
 static bool content_is_on(const char *content)
@@ -31,13 +31,8 @@ static bool content_is_on(const char *content)
 int failover_addresses_load(struct sql *sql, struct arena *arena, struct stored_failover_address **out, size_t *count,
                             struct error *err)
 {
-    bool known = false;
     *out = NULL;
     *count = 0;
-    const int status = network_table_exists(sql, "networks_load_balancers", &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     static const char forwards[] = SELECT_LISTENERS("networks_forwards", "forward");
     static const char balancers[] = SELECT_LISTENERS("networks_load_balancers", "load-balancer");
     struct sql_stmt *rows = sql_query(sql, arena_printf(arena, "%s UNION ALL %s ORDER BY 1", forwards, balancers), "");
@@ -57,14 +52,11 @@ int failover_addresses_load(struct sql *sql, struct arena *arena, struct stored_
 /* An older member refuses all rules if one has a key that it does not know. */
 static int check_members_know_key(struct sql *sql, struct error *err)
 {
-    int64_t older = 0;
-    if (sql_get_int(sql, &older, err, "SELECT count(*) FROM nodes WHERE state <> ?1 AND api_extensions < ?2", "ii",
-                    (int64_t)MEMBER_PENDING, (int64_t)API_LEVEL) != STATUS_OK) {
+    bool usable = false;
+    if (feature_check(sql, FEATURE_FAILOVER_ADDRESSES, &usable, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return older > 0 ? error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                                     "The key \"" FAILOVER_KEY "\" requires all cluster members to be upgraded first")
-                     : STATUS_OK;
+    return usable ? STATUS_OK : feature_refuse(FEATURE_FAILOVER_ADDRESSES, FAILOVER_KEY, err);
 }
 
 /* Does not name the key, which `covey expose` sets without the user typing it. */

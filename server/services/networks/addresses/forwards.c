@@ -8,6 +8,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
@@ -66,14 +67,10 @@ static int find_network(struct sql *sql, struct forward_work *work, struct error
 static int read_forwards(struct sql *sql, void *ud, struct error *err)
 {
     struct forward_work *work = ud;
-    bool known = false;
     work->count = 0;
     work->forwards = NULL;
-    if (find_network(sql, work, err) != STATUS_OK || rules_known(sql, &known, err) != STATUS_OK) {
+    if (find_network(sql, work, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
     }
     struct sql_stmt *s =
         sql_query(sql,
@@ -274,7 +271,7 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
     struct forward_work *work = ud;
     const struct stored_network *network = &work->stored;
     int64_t count = 0;
-    if (rules_need(sql, err) != STATUS_OK || find_network(sql, work, err) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_NETWORK_RULES, err) != STATUS_OK || find_network(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
     const uint64_t member = network->driver->logical ? 0 : work->target;
@@ -339,7 +336,7 @@ static int create_forward(struct rpc_call *call, const Covey__V1__CreateNetworkF
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct forward_work *work = ud;
-    if (rules_need(sql, err) != STATUS_OK || read_forwards(sql, work, err) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_NETWORK_RULES, err) != STATUS_OK || read_forwards(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (work->count == 0) {
@@ -420,7 +417,7 @@ static int update_forward(struct rpc_call *call, const Covey__V1__UpdateNetworkF
 static int delete_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct forward_work *work = ud;
-    if (rules_need(sql, err) != STATUS_OK || read_forwards(sql, work, err) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_NETWORK_RULES, err) != STATUS_OK || read_forwards(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
     note_change(work, result);

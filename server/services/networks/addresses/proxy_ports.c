@@ -194,11 +194,6 @@ static const struct listener_kind listener_kinds[] = {
 static int load_taken(struct sql *sql, const struct listener_kind *kind, const char *address, uint64_t member,
                       struct port_set *out, struct arena *arena, struct error *err)
 {
-    bool exists = false;
-    const int status = network_table_exists(sql, kind->table, &exists, err);
-    if (status != STATUS_OK || !exists) {
-        return status;
-    }
     struct sql_stmt *rows = sql_query(sql, kind->query, "si", address, (int64_t)member);
     while (sql_next(rows)) {
         const ProtobufCMessage *content = rules_read_content(kind->descriptor, sql_text(rows, 0), arena, err);

@@ -2,6 +2,7 @@
 #include "targets.h"
 
 #include "proto/core/hint.h"
+#include "server/core/base/features.h"
 #include "server/model/named_targets.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/ovn/ovn.h"
@@ -137,7 +138,7 @@ static int bind_names(struct sql *sql, const struct stored_network *network, con
                   first_name);
         return error_hint(err, "use its address, which \"covey list\" shows");
     }
-    if (rules_need_upgrade("Targets that name an instance", err) != STATUS_OK ||
+    if (rules_require_named_targets("Targets that name an instance", err) != STATUS_OK ||
         refresh(sql, listener, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -221,11 +222,10 @@ static int follow_listener(struct sql *sql, int64_t network, const struct stored
 
 int targets_follow(struct sql *sql, int64_t network, int64_t instance, struct error *err)
 {
-    enum { STEP_BALANCERS = 19 }; /* in storage/schema; no target has a name before it */
     struct stored_listener *affected = NULL;
     size_t count = 0;
     bool known = false;
-    int status = db_schema_has(sql, STEP_BALANCERS, &known, err);
+    int status = feature_check(sql, FEATURE_BALANCERS, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }

@@ -6,37 +6,16 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
+#include "server/core/base/features.h"
 #include "server/model/failover_rules.h"
 #include "server/model/named_targets.h"
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
-int rules_known(struct sql *sql, bool *known, struct error *err)
+int rules_require_named_targets(const char *what, struct error *err)
 {
-    enum { STEP = 14 }; /* storage/schema/014_network_rules.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
-
-int rules_need(struct sql *sql, struct error *err)
-{
-    bool known = false;
-    int status = rules_known(sql, &known, err);
-    return status != STATUS_OK || known
-               ? status
-               : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_UNAVAILABLE,
-                               "Network ACLs and forwards require all cluster members to be upgraded first");
-}
-
-int rules_need_upgrade(const char *what, struct error *err)
-{
-    enum { API_LEVEL = 5 };
-    const struct view *view = view_get();
-    const bool upgraded = view->message->api_extensions >= API_LEVEL;
-    view_unref(view);
-    return upgraded ? STATUS_OK
-                    : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_UNAVAILABLE,
-                                    "%s require all cluster members to be upgraded first", what);
+    return feature_is_usable(FEATURE_NAMED_TARGETS) ? STATUS_OK : feature_refuse(FEATURE_NAMED_TARGETS, what, err);
 }
 
 /* ---- content ---- */
@@ -235,12 +214,10 @@ static int read_listeners(struct sql *sql, struct rule_set *in, bool balancers, 
 
 static int read_forwards(struct sql *sql, struct rule_set *in, const Selector *only, struct error *err)
 {
-    bool has_balancers = false;
-    if (read_listeners(sql, in, false, only, err) != STATUS_OK ||
-        network_table_exists(sql, "networks_load_balancers", &has_balancers, err) != STATUS_OK) {
+    if (read_listeners(sql, in, false, only, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return has_balancers ? read_listeners(sql, in, true, only, err) : STATUS_OK;
+    return read_listeners(sql, in, true, only, err);
 }
 
 static int read_rules(struct sql *sql, void *ud, struct error *err)
@@ -248,7 +225,7 @@ static int read_rules(struct sql *sql, void *ud, struct error *err)
     struct rule_set *in = ud;
     const Change *selection = in->selection;
     covey__internal__v1__network_rules__init(&in->rules);
-    int status = rules_known(sql, &in->known, err);
+    int status = feature_check(sql, FEATURE_NETWORK_RULES, &in->known, err);
     if (status != STATUS_OK || !in->known) {
         return status;
     }

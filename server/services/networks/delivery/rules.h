@@ -9,11 +9,6 @@
 
 enum { ACLS_MAX = 10000, FORWARDS_MAX = 10000 };
 
-/* The tables exist once all members are upgraded. Until then, rules_need() returns UNAVAILABLE. */
-int rules_known(struct sql *sql, bool *known, struct error *err);
-int rules_need(struct sql *sql, struct error *err);
-/* UNAVAILABLE until all members know load balancers on overlays, and targets that name instances. `what` is plural. */
-int rules_need_upgrade(const char *what, struct error *err);
 /* Convert between a message and the content of its row, which lacks the name. The results are in `arena`. `fields` ends
  * with NULL. */
 char *rules_content(const ProtobufCMessage *message, const char *const *fields, struct arena *arena);
@@ -52,5 +47,8 @@ int rules_send_to_member(uint64_t member, struct arena *arena, struct error *err
 
 void acls_bind(void);
 void forwards_bind(void);
+
+/* Refuses `what`, in the plural, until all members have FEATURE_NAMED_TARGETS. */
+int rules_require_named_targets(const char *what, struct error *err);
 
 #endif

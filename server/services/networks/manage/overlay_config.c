@@ -1,12 +1,13 @@
 /* The configuration and the members of overlays, validated against the database; see overlay.h. */
 #include "server/services/networks/delivery/overlay.h"
 
+#include "server/core/base/features.h"
 #include "server/services/networks/addresses/addresses.h"
 
 #include <string.h>
 #include <sys/socket.h>
 
-enum { SCHEMA_STEP = 16, VNI_MAX = (1 << 24) - 1, PORT_DEFAULT = 4789 };
+enum { VNI_MAX = (1 << 24) - 1, PORT_DEFAULT = 4789 };
 
 const char *overlay_get(const struct overlay *overlay, const char *key)
 {
@@ -153,13 +154,8 @@ static int choose_port(struct sql *sql, struct settings *config, struct arena *a
 
 int overlay_complete_config(struct sql *sql, struct settings *config, struct arena *arena, struct error *err)
 {
-    bool upgraded = false;
-    if (db_schema_has(sql, SCHEMA_STEP, &upgraded, err) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_OVERLAYS, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!upgraded) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "bridge.mode=overlay requires all cluster members to be upgraded first");
     }
     if (settings_get(config, "overlay.id") == NULL && choose_vni(sql, config, arena, err) != STATUS_OK) {
         return (int)err->code;

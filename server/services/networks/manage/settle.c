@@ -1,4 +1,5 @@
 /* The checks and allocations that follow every creation and update of a network, in its transaction. */
+#include "server/core/base/features.h"
 #include "server/services/networks/addresses/address_users.h"
 #include "server/services/networks/delivery/overlay.h"
 #include "server/services/networks/delivery/rules.h"
@@ -50,7 +51,7 @@ static int check_overlay_without_maas(const struct network_change *change, struc
 static int check_members_know_keys(struct sql *sql, const struct network_change *change, struct error *err)
 {
     bool upgraded = false;
-    int status = ovn_known(sql, &upgraded, err);
+    int status = feature_check(sql, FEATURE_OVN_KEYS, &upgraded, err);
     if (status != STATUS_OK || upgraded) {
         return status;
     }
@@ -63,8 +64,7 @@ static int check_members_know_keys(struct sql *sql, const struct network_change 
     if (!sql_next(row)) {
         return sql_done(row, err);
     }
-    status = error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                           "Config key \"%s\" requires all cluster members to be upgraded first", sql_text(row, 0));
+    status = feature_refuse(FEATURE_OVN_KEYS, sql_text(row, 0), err);
     sql_done(row, ERROR_IGNORED);
     return status;
 }
@@ -77,7 +77,7 @@ static int check_members_know_0_4(struct sql *sql, const struct network_change *
                                      " AND (key = 'ipv4.dhcp.routes' OR (?2 AND key = 'dns.nameservers')"
                                      " OR (key = 'bridge.external_interfaces' AND instr(value, '/')))",
                                      "ii", change->id, (int64_t)(change->type == NETWORK_BRIDGE));
-    if (sql_next(row) && volume_require_level(sql, COVEY_API_0_4, err) != STATUS_OK) {
+    if (sql_next(row) && feature_require(sql, FEATURE_RELEASE_0_4, err) != STATUS_OK) {
         const int status = error_prefix(err, "Cannot set %s yet", sql_text(row, 0));
         sql_done(row, ERROR_IGNORED);
         return status;

@@ -82,7 +82,6 @@ static int add_devices(struct sql *sql, struct users *users, struct error *err)
 static int add_networks(struct sql *sql, struct users *users, struct error *err)
 {
     const struct phased_row *row = &users->network->row;
-    bool has_peers = false;
     struct sql_stmt *rows = NULL;
     if (row->type_id != NETWORK_OVN) {
         rows = sql_query(sql,
@@ -91,10 +90,6 @@ static int add_networks(struct sql *sql, struct users *users, struct error *err)
                                          " AND value = ?1) ORDER BY 2, 1",
                          "si", row->name, (int64_t)NETWORK_OVN);
     } else {
-        const int status = network_table_exists(sql, "networks_peers", &has_peers, err);
-        if (status != STATUS_OK || !has_peers) {
-            return status;
-        }
         rows = sql_query(sql,
                          SELECT_NETWORKS " WHERE n.id IN (SELECT target_network_id FROM networks_peers"
                                          " WHERE network_id = ?1) ORDER BY 2, 1",

@@ -3,6 +3,7 @@
 #include "server/services/networks/read/ovn_networks.h"
 
 #include "server/agent/network/ip_addresses.h"
+#include "server/core/base/features.h"
 #include "server/core/base/restrictions.h"
 #include "server/model/ovn_names.h"
 #include "server/services/chassis/chassis.h"
@@ -14,8 +15,6 @@
 
 #include <stdlib.h>
 #include <string.h>
-
-enum { STEP_ADDRESS_USERS = 26 }; /* in storage/schema */
 
 /* ---- the uplink ---- */
 
@@ -315,7 +314,7 @@ static int check_members_know_values(struct sql *sql, const struct settings *con
     static const char *const keys[] = {"ipv4.dhcp.ranges", "dns.nameservers"};
     bool upgraded = false;
     bool none = false;
-    if (db_schema_has(sql, STEP_ADDRESS_USERS, &upgraded, err) != STATUS_OK ||
+    if (feature_check(sql, FEATURE_OVN_VALUES, &upgraded, err) != STATUS_OK ||
         ovn_uplink_is_none(sql, settings_get(config, "network"), &none, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -324,8 +323,7 @@ static int check_members_know_values(struct sql *sql, const struct settings *con
         unknown = settings_get(config, keys[i]) != NULL ? keys[i] : unknown;
     }
     if (!upgraded && unknown != NULL) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "Config key \"%s\" requires all cluster members to be upgraded first", unknown);
+        return feature_refuse(FEATURE_OVN_VALUES, unknown, err);
     }
     return STATUS_OK;
 }

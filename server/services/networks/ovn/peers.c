@@ -6,6 +6,7 @@
 #include "proto/core/url.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/features.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
@@ -72,10 +73,8 @@ static int check_subnets(struct sql *sql, int64_t id, const struct settings *con
 
 static int check_network(struct sql *sql, const struct network_change *change, struct arena *arena, struct error *err)
 {
-    bool known = false;
-    const int status = network_table_exists(sql, "networks_peers", &known, err);
-    if (status != STATUS_OK || !known || change->before == NULL) {
-        return status;
+    if (change->before == NULL) {
+        return STATUS_OK;
     }
     return check_subnets(sql, change->id, change->after, err);
 }
@@ -167,15 +166,13 @@ static int fill_used_by(struct sql *sql, struct peer_work *work, struct error *e
 /* Fills work->found from work->network. */
 static int find_peers(struct sql *sql, struct peer_work *work, struct error *err)
 {
-    bool known = false;
     work->found = NULL;
     work->count = 0;
     if (!work->network.driver->logical) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Network driver \"%s\" does not support peering",
                          network_type_name(work->network.row.type_id));
     }
-    if (network_table_exists(sql, "networks_peers", &known, err) != STATUS_OK ||
-        (known && load_rows(sql, work, err) != STATUS_OK)) {
+    if (load_rows(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
     return work->count > 0 ? fill_used_by(sql, work, err) : STATUS_OK;
@@ -251,7 +248,7 @@ static int begin_write(struct sql *sql, struct peer_work *work, struct buf *resu
 {
     if (network_load_for_write(sql, work->caller, work->project, work->network_name, &work->network, work->arena,
                                err) != STATUS_OK ||
-        find_peers(sql, work, err) != STATUS_OK || balancers_need_schema(sql, err) != STATUS_OK) {
+        find_peers(sql, work, err) != STATUS_OK || feature_require(sql, FEATURE_BALANCERS, err) != STATUS_OK) {
         return (int)err->code;
     }
     network_remember_id(result, work->network.row.id);

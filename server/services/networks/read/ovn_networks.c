@@ -5,12 +5,6 @@
 
 #include <stdlib.h>
 
-int ovn_known(struct sql *sql, bool *known, struct error *err)
-{
-    enum { STEP = 18 }; /* storage/schema/018_ovn_networks.sql */
-    return db_schema_has(sql, STEP, known, err);
-}
-
 /* ---- networks ---- */
 
 int ovn_uplink_is_none(struct sql *sql, const char *name, bool *out, struct error *err)

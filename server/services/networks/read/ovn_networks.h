@@ -12,9 +12,6 @@
 
 /* ---- ovn_networks.c ---- */
 
-/* Finds out whether all members are upgraded far enough for OVN networks. */
-int ovn_known(struct sql *sql, bool *known, struct error *err);
-
 /* The value of the key `network` for a network without an uplink. */
 #define OVN_NO_UPLINK "none"
 /* Finds out whether a value of that key means no uplink. A host network of that name takes precedence. */

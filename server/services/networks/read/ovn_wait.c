@@ -2,6 +2,7 @@
 #include "ovn_wait.h"
 
 #include "ovn_networks.h"
+#include "server/core/base/features.h"
 #include "server/services/ovn/ovn.h"
 
 struct selection {
@@ -25,7 +26,7 @@ static int read_networks(struct sql *sql, void *ud, struct error *err)
 {
     struct selection *selection = ud;
     bool known = false;
-    const int status = ovn_known(sql, &known, err);
+    const int status = feature_check(sql, FEATURE_OVN, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
     }
