@@ -1,6 +1,6 @@
 /* Prints docs/guide/configuration.md from the key tables in server/model. `tests/lint fix` writes the page, and
  * `tests/lint docs` checks that it is current. */
-#include "server/model/key_catalog.h"
+#include "server/model/keys/key_catalog.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* Prints docs/reference/metrics.md. */
-#include "server/model/metrics.h"
+#include "server/model/instances/metrics.h"
 #include "server/services/metrics/cluster_families.h"
 
 #include <stdio.h>

@@ -4,7 +4,7 @@
 #define COVEY_SERVER_AGENT_RUNTIMES_H
 
 #include "server/agent/runtime/abilities.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 
 /* Ends with NULL; the first runs containers. */
 extern const struct runtime *const runtimes[];

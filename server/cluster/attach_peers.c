@@ -8,7 +8,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/phase.h"
 #include "server/core/base/state.h"
-#include "server/model/machine_support.h"
+#include "server/model/machines/machine_support.h"
 #include "status_changes.h"
 #include <inttypes.h>
 #include <stdlib.h>

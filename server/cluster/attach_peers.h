@@ -4,7 +4,7 @@
 
 #include "attach.h"
 #include "server/core/warnings/warnings.h"
-#include "server/model/machine_support.h"
+#include "server/model/machines/machine_support.h"
 #include "upgrade.h"
 #include <stdatomic.h>
 #include <uthash.h>

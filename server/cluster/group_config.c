@@ -2,7 +2,7 @@
 #include "group_config.h"
 
 #include "server/core/base/features.h"
-#include "server/model/cluster_group_keys.h"
+#include "server/model/keys/cluster_group_keys.h"
 #include "storage/db.h"
 
 #define GROUP_ID "(SELECT id FROM cluster_groups WHERE name = ?1)"

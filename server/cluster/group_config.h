@@ -1,4 +1,4 @@
-/* The stored configuration of cluster groups; server/model/cluster_group_keys.c has the keys. All functions run inside
+/* The stored configuration of cluster groups; model/keys/cluster_group_keys.c has the keys. All functions run inside
  * a transaction. */
 #ifndef COVEY_SERVER_CLUSTER_GROUP_CONFIG_H
 #define COVEY_SERVER_CLUSTER_GROUP_CONFIG_H

@@ -10,7 +10,7 @@
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/events/events.h"
-#include "server/model/cluster_group_keys.h"
+#include "server/model/keys/cluster_group_keys.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -12,7 +12,7 @@
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
 #include "server/core/base/features.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include "covey/v1/cluster.rpc.h"
 
 #include "server/core/base/identity.h"

@@ -1,7 +1,7 @@
 /* UpdateMember: the user's part of a member's record (spec/cluster.md 9.2). One transaction on the leader. PATCH is a true merge: absent fields stay. */
 #include "cluster.h"
 #include "proto/core/hint.h"
-#include "server/model/server_keys.h"
+#include "server/model/keys/server_keys.h"
 
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"

@@ -5,7 +5,7 @@
 #include "proto/rpc/call_request.h"
 #include "server/core/base/daemon.h"
 #include "server/core/base/features.h"
-#include "server/model/mask_paths.h"
+#include "server/model/keys/mask_paths.h"
 
 #include <string.h>
 

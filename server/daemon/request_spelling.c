@@ -7,12 +7,12 @@
 #include "proto/rpc/call_request.h"
 #include "proto/rpc/response_warnings.h"
 #include "server/core/base/settings.h"
-#include "server/model/balancer_rules.h"
-#include "server/model/cluster_group_keys.h"
-#include "server/model/device_options.h"
+#include "server/model/devices/device_options.h"
+#include "server/model/keys/cluster_group_keys.h"
+#include "server/model/keys/spelling.h"
+#include "server/model/networks/balancer_rules.h"
+#include "server/model/networks/zone_keys.h"
 #include "server/model/schedule.h"
-#include "server/model/spelling.h"
-#include "server/model/zone_keys.h"
 
 /* The entries of all maps with the same types have the same layout. */
 typedef Covey__V1__Device__OptionsEntry TextEntry;

@@ -1,4 +1,4 @@
-/* Rewrites the `config` and `devices` of a request to their stored spelling (server/model/spelling.h), and warns
+/* Rewrites the `config` and `devices` of a request to their stored spelling (server/model/keys/spelling.h), and warns
  * about schedules that never fire. */
 #ifndef COVEY_SERVER_DAEMON_REQUEST_SPELLING_H
 #define COVEY_SERVER_DAEMON_REQUEST_SPELLING_H

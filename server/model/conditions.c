@@ -1,8 +1,8 @@
 /* See conditions.h. */
 #include "conditions.h"
 
-#include "project_name.h"
 #include "proto/core/url.h"
+#include "server/model/keys/project_name.h"
 #include <string.h>
 
 static const struct condition_kind kinds[WARNING_KIND_END] = {

@@ -1,11 +1,11 @@
 /* Rules of devices (see device_rules.h): what a device and a set of them must have, beyond its options one by one (device_options.h), and what this
  * agent can start. Pure. */
 #include "device_rules.h"
-#include "ovf_environment.h"
-#include "device_options.h"
-#include "peer_keys.h"
+#include "server/model/machines/ovf_environment.h"
+#include "server/model/devices/device_options.h"
+#include "server/model/keys/peer_keys.h"
 #include "proto/core/core.h"
-#include "proxy_rules.h"
+#include "server/model/devices/proxy_rules.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

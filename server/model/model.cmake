@@ -1,5 +1,5 @@
 # covey_model: the pure rules, for the daemon and the command line.
-file(GLOB model_sources CONFIGURE_DEPENDS "${CMAKE_CURRENT_LIST_DIR}/*.c")
+file(GLOB_RECURSE model_sources CONFIGURE_DEPENDS "${CMAKE_CURRENT_LIST_DIR}/*.c")
 add_library(covey_model STATIC ${model_sources})
 target_link_libraries(covey_model PUBLIC covey_flags covey_core covey_proto_gen PkgConfig::JANSSON)
 

@@ -3,7 +3,7 @@
 #define COVEY_SERVER_NETWORK_RULES_H
 
 #include "device_rules.h"
-#include "key_table.h"
+#include "server/model/keys/key_table.h"
 
 enum network_type { NETWORK_BRIDGE = 0, NETWORK_MACVLAN = 1, NETWORK_SRIOV = 2, NETWORK_OVN = 3, NETWORK_PHYSICAL = 4 }; /* stored */
 enum { NETWORK_NAME_MAX = 15, NETWORK_VALUE_BYTES_MAX = 4096, NETWORK_KEYS_MAX = 256, NETWORK_LIST_MAX = 64, SUBNET_TEXT_MAX = 64 };

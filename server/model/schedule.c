@@ -2,8 +2,8 @@
  * of week>". Each field is "*", or has numbers, ranges and steps ("1-5", "0-59/15", "0,30"). */
 #include "schedule.h"
 
-#include "key_table.h"
 #include "proto/core/core.h"
+#include "server/model/keys/key_table.h"
 #include "timezone.h"
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,8 +1,8 @@
 /* A text as the value of every type of configuration key and device option, and in the parsers that apply values. */
 #include "fuzz.h"
 #include "server/model/expiry.h"
-#include "server/model/id_ranges.h"
-#include "server/model/key_catalog.h"
+#include "server/model/instances/id_ranges.h"
+#include "server/model/keys/key_catalog.h"
 #include "server/model/schedule.h"
 
 enum { TYPES_MAX = 512, NOW_S = 1800000000 };

@@ -15,7 +15,7 @@
 #include "server/agent/system/resources.h"
 #include "server/agent/system/subids.h"
 #include "server/agent/system/sysfs.h"
-#include "server/model/metrics.h"
+#include "server/model/instances/metrics.h"
 #include "server/services/guest/guest.h"
 
 // NOLINTBEGIN(bugprone-suspicious-include): the parsers are private

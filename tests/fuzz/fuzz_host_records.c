@@ -5,7 +5,7 @@
 #include "server/core/events/events_private.h"
 #include "server/core/listener/proxy_header.h"
 #include "server/daemon/pragmas.h"
-#include "server/model/instance_sizes.h"
+#include "server/model/instances/instance_sizes.h"
 #include "storage/sql.h"
 
 // NOLINTNEXTLINE(bugprone-suspicious-include): the parser is private

@@ -3,7 +3,7 @@
 #include "proto/rpc/codec.h"
 #include "server/lib/migration/index.h"
 #include "server/lib/migration/offer.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 
 int LLVMFuzzerInitialize(int *argc, char ***argv)
 {

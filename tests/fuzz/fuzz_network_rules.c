@@ -2,8 +2,8 @@
  * normalizes them, and its result must be valid again. */
 #include "fuzz.h"
 #include "proto/rpc/codec.h"
-#include "server/model/acl_rules.h"
-#include "server/model/balancer_rules.h"
+#include "server/model/networks/acl_rules.h"
+#include "server/model/networks/balancer_rules.h"
 
 #define IPV4 "10.0.0.1/24"
 #define IPV6 "fd00::1/64"

@@ -3,7 +3,8 @@
 The order is in the pictures of docs/design/architecture.md ("Layers of server/" and so on). A line names layers, a line
 that is indented further names the layers inside the last one, and a description follows after two spaces. A layer is a
 directory, a file, a name that stands for its .c and .h file, or `*.c` or `*.h` for a directory's other files of that
-kind. A file may include only its own layer and those that come later. From `agent` on, nothing may include storage/.
+kind. `DIRECTORY/**` includes the subdirectories. A file may include only its own layer and those that come later. From
+`agent` on, nothing may include storage/.
 """
 import re
 import sys
@@ -37,7 +38,7 @@ def read_order(tree):
 
 def layer_of(path, order):
     module = [path.with_suffix("")] if not (ROOT / path.with_suffix("")).is_dir() else []
-    candidates = map(str, [path, *module, path.with_name(f"*{path.suffix}")])
+    candidates = map(str, [path, *module, path.with_name(f"*{path.suffix}"), *(one / "**" for one in path.parents)])
     return next((name for name in candidates if name in order), str(path.parent))
 
 

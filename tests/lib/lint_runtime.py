@@ -24,7 +24,7 @@ RULES = [
     (r"\[lxc monitor\]", "depends on a process title", ("server/helpers/instance/container/monitor.c",)),
     # The log files are named by the API, and instance_keys.c has the syntax of the key raw.lxc.
     (r'"/?lxc\.(?!log"|log\.old"|conf"|log and )', "uses a key or a cgroup name of liblxc",
-     (*RUNTIME, "server/model/instance_keys.c")),
+     (*RUNTIME, "server/model/instances/instance_keys.c")),
     (r'/containers[/"][^;]*state_dir|state_dir, "/?containers"', "does not use runtime_directory()",
      ("server/agent/runtime/",)),
 ]

@@ -2,7 +2,7 @@
 #include "preseed_groups.h"
 
 #include "client/cli/core/remote.h"
-#include "server/model/cluster_group_keys.h"
+#include "server/model/keys/cluster_group_keys.h"
 #include <stdlib.h>
 
 enum { ATTEMPTS_MAX = 100 }; /* an attempt fails only if another host, which joins at the same time, has succeeded */

@@ -9,7 +9,7 @@
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
 #include "proto/core/hint.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 #include "client/cli/core/terminal.h"
 #include <stdlib.h>
 #include <string.h>

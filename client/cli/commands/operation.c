@@ -8,7 +8,7 @@
 #include "covey/v1/event.pb-c.h"
 #include "covey/version.h"
 #include "covey/v1/event.pb-c.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 #include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
 #include <stdlib.h>

@@ -9,7 +9,7 @@
 #include "client/cli/core/terminal.h"
 #include "client/cli/core/yaml_json.h"
 #include "covey/v1/image.pb-c.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 #include "proto/rpc/omitted.h"
 #include <ctype.h>
 #include <errno.h>

@@ -3,7 +3,7 @@
 #include "client/cli/core/complete.h"
 #include "client/cli/core/complete_keys.h"
 #include "client/cli/core/remote.h"
-#include "server/model/device_options.h"
+#include "server/model/devices/device_options.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,9 +1,9 @@
 /* See complete_keys.h. */
 #include "complete_keys.h"
 
-#include "server/model/balancer_rules.h"
-#include "server/model/cluster_group_keys.h"
-#include "server/model/zone_keys.h"
+#include "server/model/keys/cluster_group_keys.h"
+#include "server/model/networks/balancer_rules.h"
+#include "server/model/networks/zone_keys.h"
 #include <stdlib.h>
 #include <string.h>
 

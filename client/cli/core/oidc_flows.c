@@ -2,7 +2,7 @@
 #include "client/cli/core/oidc_flows.h"
 
 #include "server/helpers/download/download.h"
-#include "server/model/oidc_rules.h"
+#include "server/model/keys/oidc_rules.h"
 
 #include <pthread.h>
 #include <stdlib.h>

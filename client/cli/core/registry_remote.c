@@ -1,7 +1,7 @@
 /* See registry_remote.h. */
 #include "registry_remote.h"
 
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 
 #include <string.h>
 

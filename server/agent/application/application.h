@@ -4,7 +4,7 @@
 #define COVEY_SERVER_AGENT_APPLICATION_APPLICATION_H
 
 #include "server/agent/runtime/runtime.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 
 /* ---- image.c ---- */
 

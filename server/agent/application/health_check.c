@@ -4,8 +4,8 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/step.h"
 #include "server/helpers/init/plan.h"
-#include "server/model/key_table.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
+#include "server/model/keys/key_table.h"
 
 #include <errno.h>
 #include <fcntl.h>

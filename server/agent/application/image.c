@@ -4,7 +4,7 @@
 
 #include "server/agent/storage/volumes.h"
 #include "server/helpers/init/plan.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 #include "start.h"
 
 #include <errno.h>

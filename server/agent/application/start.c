@@ -10,7 +10,7 @@
 #include "server/helpers/common/console_index.h"
 #include "server/helpers/init/plan.h"
 #include "server/model/device_rules.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -2,7 +2,7 @@
  * nothing is imported from peers. */
 #include "bird_config.h"
 
-#include "server/model/bgp_rules.h"
+#include "server/model/networks/bgp_rules.h"
 
 #include <inttypes.h>
 #include <sys/socket.h>

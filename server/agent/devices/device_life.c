@@ -4,7 +4,7 @@
 #include "devices.h"
 #include "server/agent/registry/registry.h"
 #include "server/helpers/init/plan.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>

@@ -6,9 +6,9 @@
 #include "device_retry.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
-#include "server/model/device_options.h"
 #include "server/model/device_rules.h"
-#include "server/model/id_ranges.h"
+#include "server/model/devices/device_options.h"
+#include "server/model/instances/id_ranges.h"
 #include <stdlib.h>
 #include <string.h>
 

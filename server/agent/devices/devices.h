@@ -7,7 +7,7 @@
 #define COVEY_SERVER_AGENT_DEVICES_DEVICES_H
 
 #include "server/agent/runtime/runtime.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 #include <jansson.h>
 
 /* ---- parts: JSON objects with at least "device" and "kind"; equal objects are the same part ---- */

@@ -7,7 +7,7 @@
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volumes.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 
 /* ---- one machine ---- */
 

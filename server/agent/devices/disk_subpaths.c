@@ -2,7 +2,7 @@
 #include "disk_subpaths.h"
 
 #include "server/model/device_rules.h"
-#include "server/model/volume_source.h"
+#include "server/model/devices/volume_source.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -10,9 +10,9 @@
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
 #include "server/model/device_rules.h"
-#include "server/model/instance_type.h"
-#include "server/model/storage_keys.h"
-#include "server/model/volume_source.h"
+#include "server/model/devices/volume_source.h"
+#include "server/model/instances/instance_type.h"
+#include "server/model/storage/storage_keys.h"
 #include <errno.h>
 #include <limits.h>
 #include <linux/mount.h>

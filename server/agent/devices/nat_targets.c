@@ -2,7 +2,7 @@
 #include "nat_targets.h"
 
 #include "server/agent/network/network_subnets.h"
-#include "server/model/proxy_rules.h"
+#include "server/model/devices/proxy_rules.h"
 
 const char *const nat_targets__flags[2] = {"nat_ipv4", "nat_ipv6"};
 

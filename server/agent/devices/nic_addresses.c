@@ -8,7 +8,7 @@
 #include "server/agent/system/tools.h"
 #include "server/helpers/init/plan.h"
 #include "server/model/device_rules.h"
-#include "server/model/dhcp_routes.h"
+#include "server/model/networks/dhcp_routes.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -9,8 +9,8 @@
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/sysfs.h"
 #include "server/agent/system/tools.h"
-#include "server/model/device_options.h"
 #include "server/model/device_rules.h"
+#include "server/model/devices/device_options.h"
 #include <net/if.h>
 #include <stdio.h>
 #include <stdlib.h>

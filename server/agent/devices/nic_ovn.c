@@ -5,7 +5,7 @@
 #include "server/agent/network/networks.h"
 #include "server/agent/network/ovn.h"
 #include "server/model/device_rules.h"
-#include "server/model/ovn_names.h"
+#include "server/model/networks/ovn_names.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -5,9 +5,9 @@
 #include "node_search.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/step.h"
-#include "server/model/device_options.h"
 #include "server/model/device_rules.h"
-#include "server/model/id_ranges.h"
+#include "server/model/devices/device_options.h"
+#include "server/model/instances/id_ranges.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

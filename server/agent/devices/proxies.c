@@ -12,7 +12,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/link.h"
 #include "server/model/device_rules.h"
-#include "server/model/proxy_rules.h"
+#include "server/model/devices/proxy_rules.h"
 #include "server/model/syntax.h"
 #include <stdio.h>
 #include <stdlib.h>

@@ -10,7 +10,7 @@
 #include "server/agent/system/step.h"
 #include "server/agent/system/tools.h"
 #include "server/model/device_rules.h"
-#include "server/model/machine_state_keys.h"
+#include "server/model/machines/machine_state_keys.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -1,7 +1,7 @@
 /* Reports the progress of an image that a helper is publishing or downloading. */
 #include "images.h"
 #include "server/agent/system/limits.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include <errno.h>
 #include <poll.h>
 #include <unistd.h>

@@ -4,7 +4,7 @@
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/worker.h"
-#include "server/model/compression.h"
+#include "server/model/storage/compression.h"
 #include <stdlib.h>
 #include <unistd.h>
 

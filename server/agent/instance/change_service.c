@@ -8,7 +8,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/root_check.h"
-#include "server/model/change_parts.h"
+#include "server/model/instances/change_parts.h"
 
 typedef Covey__Internal__V1__ApplyChangeRequest ApplyChangeRequest;
 typedef Covey__Internal__V1__ApplyChangeResponse ApplyChangeResponse;

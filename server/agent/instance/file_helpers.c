@@ -8,7 +8,7 @@
 #include "server/agent/system/step.h"
 #include "server/agent/system/threads.h"
 #include "server/agent/system/tools.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 #include <errno.h>
 #include <poll.h>
 #include <signal.h>

@@ -5,8 +5,8 @@
 #include "covey/internal/v1/saved_state.rpc.h"
 #include "saved_state.h"
 #include "server/agent/runtime/abilities.h"
-#include "server/model/instance_type.h"
-#include "server/model/machine_cpu.h"
+#include "server/model/instances/instance_type.h"
+#include "server/model/machines/machine_cpu.h"
 
 static int describe_host(struct rpc_call *call, const Covey__V1__Empty *request,
                          Covey__Internal__V1__MachineHost **response, struct error *err, void *ud)

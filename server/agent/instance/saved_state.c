@@ -9,7 +9,7 @@
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/storage/quiesce.h"
 #include "server/agent/storage/volume_access.h"
-#include "server/model/machine_state_keys.h"
+#include "server/model/machines/machine_state_keys.h"
 #include <stdlib.h>
 
 /* ---- the files ---- */

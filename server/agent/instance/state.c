@@ -6,7 +6,7 @@
 #include "server/agent/storage/volumes.h"
 #include "server/agent/application/application.h"
 #include "server/agent/qemu/mobility.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include <string.h>
 #include <time.h>
 #include <unistd.h>

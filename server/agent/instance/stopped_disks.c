@@ -8,8 +8,8 @@
 #include "server/agent/storage/volume_visits.h"
 #include "server/agent/system/host_context.h"
 #include "server/model/device_rules.h"
+#include "server/model/devices/volume_source.h"
 #include "server/model/syntax.h"
-#include "server/model/volume_source.h"
 #include <errno.h>
 #include <string.h>
 #include <sys/stat.h>

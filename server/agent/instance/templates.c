@@ -10,8 +10,8 @@
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
 #include "server/helpers/machine/guest_commands.h"
-#include "server/model/instance_type.h"
-#include "server/model/mask_paths.h"
+#include "server/model/instances/instance_type.h"
+#include "server/model/keys/mask_paths.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>

@@ -3,7 +3,7 @@
 #define COVEY_SERVER_AGENT_LXC_CONFIG_H
 
 #include "server/agent/system/specs.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 
 struct device_view;
 struct application_start;

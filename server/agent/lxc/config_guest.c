@@ -4,7 +4,7 @@
 #include "config.h"
 #include "config_build.h"
 #include "server/agent/system/host_context.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 
 bool config__has_guest_socket(const InstanceSpec *spec)
 {

@@ -2,7 +2,7 @@
 #include "config_build.h"
 
 #include "server/agent/system/kernel_modules.h"
-#include "server/model/key_rules.h"
+#include "server/model/instances/key_rules.h"
 #include <string.h>
 
 int config__raw_lines(struct config_builder *b, const char *text, struct error *err)

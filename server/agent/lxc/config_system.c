@@ -6,7 +6,7 @@
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/lxcfs.h"
 #include "server/agent/system/tools.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include <glob.h>
 #include <stdio.h>
 #include <string.h>

@@ -5,7 +5,7 @@
 #include "server/agent/system/counters.h"
 #include "server/agent/system/mounts.h"
 #include "server/helpers/common/own_groups.h"
-#include "server/model/metrics.h"
+#include "server/model/instances/metrics.h"
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>

@@ -3,7 +3,7 @@
 #include "seccomp.h"
 
 #include "server/agent/system/host_context.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include <dirent.h>
 #include <linux/seccomp.h>
 #include <stdlib.h>

@@ -5,7 +5,7 @@
 #include "firewall_advice.h"
 #include "overlay.h"
 #include "server/agent/system/sysfs.h"
-#include "server/model/port_lists.h"
+#include "server/model/networks/port_lists.h"
 
 #include <errno.h>
 #include <netinet/in.h>

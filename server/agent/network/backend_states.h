@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_AGENT_NETWORK_BACKEND_STATES_H
 #define COVEY_SERVER_AGENT_NETWORK_BACKEND_STATES_H
 
-#include "server/model/balancer_rules.h"
+#include "server/model/networks/balancer_rules.h"
 
 #include <jansson.h>
 #include <uthash.h>

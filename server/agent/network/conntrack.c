@@ -2,8 +2,8 @@
 #include "conntrack.h"
 
 #include "server/agent/system/netlink.h"
-#include "server/model/acl_rules.h"
-#include "server/model/port_lists.h"
+#include "server/model/networks/acl_rules.h"
+#include "server/model/networks/port_lists.h"
 
 #include <netinet/in.h>
 #include <stdlib.h>

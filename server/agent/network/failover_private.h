@@ -5,7 +5,7 @@
 #include "failover.h"
 #include "failover_election.h"
 #include "failover_link.h"
-#include "server/model/failover_rules.h"
+#include "server/model/networks/failover_rules.h"
 
 #include <pthread.h>
 

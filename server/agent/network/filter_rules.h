@@ -4,7 +4,7 @@
 
 #include "backend_states.h"
 #include "server/agent/system/nftables.h"
-#include "server/model/acl_rules.h"
+#include "server/model/networks/acl_rules.h"
 
 #include <jansson.h>
 

@@ -3,8 +3,8 @@
 
 #include "ovn_private.h"
 #include "server/agent/system/sysfs.h"
-#include "server/model/bridge_ports.h"
-#include "server/model/interface_names.h"
+#include "server/model/networks/bridge_ports.h"
+#include "server/model/networks/interface_names.h"
 
 #include <stdatomic.h>
 #include <string.h>

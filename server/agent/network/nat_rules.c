@@ -1,6 +1,6 @@
 /* See nat_rules.h. */
 #include "nat_rules.h"
-#include "server/model/port_lists.h"
+#include "server/model/networks/port_lists.h"
 
 #include <netinet/in.h>
 #include <stdlib.h>

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_AGENT_NETWORK_NAT_RULES_H
 #define COVEY_SERVER_AGENT_NETWORK_NAT_RULES_H
 
-#include "server/model/acl_rules.h"
+#include "server/model/networks/acl_rules.h"
 
 struct nat_mapping {
     const char *listen, *target; /* valid addresses of one family */

@@ -5,7 +5,7 @@
 #include "proto/core/program.h"
 #include "server/agent/system/detached.h"
 #include "network_subnets.h"
-#include "server/model/dhcp_routes.h"
+#include "server/model/networks/dhcp_routes.h"
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>

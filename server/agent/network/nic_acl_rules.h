@@ -6,7 +6,7 @@
 #ifndef COVEY_SERVER_AGENT_NETWORK_NIC_ACL_RULES_H
 #define COVEY_SERVER_AGENT_NETWORK_NIC_ACL_RULES_H
 
-#include "server/model/acl_rules.h"
+#include "server/model/networks/acl_rules.h"
 
 /* The table of an interface is "netdev covey_" with this prefix and the interface's name, which has no slash. */
 #define NIC_ACL_TABLE_PREFIX "acl/"

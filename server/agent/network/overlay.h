@@ -5,7 +5,7 @@
 
 #include "covey/internal/v1/overlay.rpc.h"
 #include "firewall.h"
-#include "server/model/device_options.h"
+#include "server/model/devices/device_options.h"
 
 #include <net/if.h>
 #include <sys/socket.h>

@@ -3,7 +3,7 @@
 #include "rule_store.h"
 
 #include "proto/rpc/codec.h"
-#include "server/model/balancer_rules.h"
+#include "server/model/networks/balancer_rules.h"
 
 #include <fcntl.h>
 #include <stdlib.h>

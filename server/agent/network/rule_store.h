@@ -4,7 +4,7 @@
 #define COVEY_SERVER_AGENT_NETWORK_RULE_STORE_H
 
 #include "covey/internal/v1/network_rules.pb-c.h"
-#include "server/model/acl_rules.h"
+#include "server/model/networks/acl_rules.h"
 
 #include <jansson.h>
 #include <uthash.h>

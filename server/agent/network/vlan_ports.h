@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_AGENT_NETWORK_VLAN_PORTS_H
 #define COVEY_SERVER_AGENT_NETWORK_VLAN_PORTS_H
 
-#include "server/model/bridge_ports.h"
+#include "server/model/networks/bridge_ports.h"
 
 /* Creates the interface, or checks that the existing one is this VLAN. Both do nothing for a port without a VLAN. */
 int vlan_ports__create(const char *network, const struct bridge_port *port, struct error *err);

@@ -1,7 +1,7 @@
 /* The hardware that every machine has. raw.qemu.conf names its sections, also as LXD does (raw_keys.c). */
 #include "machine.h"
 #include "server/helpers/machine/description.h"
-#include "server/model/raw_qemu.h"
+#include "server/model/machines/raw_qemu.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -2,7 +2,7 @@
 #include "proto/core/program.h"
 #include "qemu.h"
 #include "server/agent/system/step.h"
-#include "server/model/machine_time.h"
+#include "server/model/machines/machine_time.h"
 #include <stdlib.h>
 
 int qemu__call(const struct host *host, const char *key, json_t *request, int fd, int64_t timeout_ms, json_t **out,

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_AGENT_QEMU_CAPABILITY_H
 #define COVEY_SERVER_AGENT_QEMU_CAPABILITY_H
 
-#include "server/model/machine_support.h"
+#include "server/model/machines/machine_support.h"
 
 void qemu_find_support(struct machine_support *out);
 

@@ -7,7 +7,7 @@
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/step.h"
 #include "server/helpers/machine/guest_commands.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include "state_stream.h"
 #include <errno.h>
 #include <stdlib.h>

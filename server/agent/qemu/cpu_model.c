@@ -7,7 +7,7 @@
 #include "server/agent/devices/devices.h"
 #include "server/agent/system/acceleration.h"
 #include "server/agent/system/step.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,8 +1,8 @@
-/* The CPU and the machine versions that this host's QEMU can provide (server/model/machine_cpu.h). Any thread. */
+/* The CPU and the machine versions that this host's QEMU can provide (model/machines/machine_cpu.h). Any thread. */
 #ifndef COVEY_SERVER_AGENT_QEMU_CPU_MODEL_H
 #define COVEY_SERVER_AGENT_QEMU_CPU_MODEL_H
 
-#include "server/model/machine_cpu.h"
+#include "server/model/machines/machine_cpu.h"
 #include <jansson.h>
 
 struct runtime_start;

@@ -4,7 +4,7 @@
 #include "drive_ids.h"
 #include "drives.h"
 #include "machine.h"
-#include "server/model/machine_hardware.h"
+#include "server/model/machines/machine_hardware.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>

@@ -2,8 +2,8 @@
 #include "drive_ids.h"
 
 #include "hardware_parts.h"
-#include "server/model/key_table.h"
-#include "server/model/machine_hardware.h"
+#include "server/model/keys/key_table.h"
+#include "server/model/machines/machine_hardware.h"
 #include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -6,7 +6,7 @@
 #include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/system/sysfs.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/magic.h>

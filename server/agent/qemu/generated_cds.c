@@ -5,8 +5,8 @@
 #include "ovf_cd.h"
 #include "proto/core/passing.h"
 #include "server/agent/storage/machine_volume.h"
-#include "server/model/machine_state_keys.h"
-#include "server/model/ovf_environment.h"
+#include "server/model/machines/machine_state_keys.h"
+#include "server/model/machines/ovf_environment.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -6,7 +6,7 @@
 #include "server/agent/devices/devices.h"
 #include "server/agent/system/host_context.h"
 #include "server/helpers/machine/guest_commands.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

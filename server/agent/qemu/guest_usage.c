@@ -6,7 +6,7 @@
 #include "qemu_runtime.h"
 #include "server/agent/registry/registry.h"
 #include "server/helpers/machine/guest_commands.h"
-#include "server/model/metrics.h"
+#include "server/model/instances/metrics.h"
 #include <stdlib.h>
 
 enum { METRICS_MS_MAX = 2000, LABELS_MAX = 3, COLUMNS_MAX = 8 };

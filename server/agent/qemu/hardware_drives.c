@@ -9,9 +9,9 @@
 #include "hardware_parts.h"
 #include "proto/core/hint.h"
 #include "server/agent/storage/volumes.h"
-#include "server/model/key_table.h"
-#include "server/model/machine_hardware.h"
-#include "server/model/type_rules.h"
+#include "server/model/instances/type_rules.h"
+#include "server/model/keys/key_table.h"
+#include "server/model/machines/machine_hardware.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /* Chooses the addresses and names of a machine's devices, and their boot order. See hardware_parts.h. */
 #include "hardware_parts.h"
 #include "machine.h"
-#include "server/model/machine_hardware.h"
+#include "server/model/machines/machine_hardware.h"
 #include <stdio.h>
 #include <string.h>
 

@@ -8,8 +8,8 @@
 #include "nic_features.h"
 #include "server/agent/system/acceleration.h"
 #include "server/agent/system/tools.h"
-#include "server/model/key_table.h"
-#include "server/model/machine_hardware.h"
+#include "server/model/keys/key_table.h"
+#include "server/model/machines/machine_hardware.h"
 #include <sys/stat.h>
 
 enum { PORTS_MAX = 24, CPUS_MAX = 255, MODULES_MAX = 16 };

@@ -73,7 +73,7 @@ struct board {
     const char *generation;
     bool has_qemu_agent_port;
 };
-/* Returns the hardware that every machine has, as sections of QEMU's configuration file (server/model/raw_qemu.h). */
+/* Returns the hardware that every machine has, as sections of QEMU's configuration file (model/machines/raw_qemu.h). */
 json_t *board__describe(const struct board *board);
 /* Call this before QEMU writes the state of a machine. Blocks. */
 int board__order_state(const struct host *host, const char *key, struct error *err);

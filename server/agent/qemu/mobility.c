@@ -5,9 +5,9 @@
 #include "machine.h"
 #include "server/agent/system/step.h"
 #include "server/helpers/machine/config_share.h"
-#include "server/model/key_table.h"
-#include "server/model/machine_cpu.h"
-#include "server/model/type_rules.h"
+#include "server/model/instances/type_rules.h"
+#include "server/model/keys/key_table.h"
+#include "server/model/machines/machine_cpu.h"
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>

@@ -3,7 +3,7 @@
 
 #include "iso.h"
 #include "proto/core/passing.h"
-#include "server/model/ovf_environment.h"
+#include "server/model/machines/ovf_environment.h"
 
 static int write_document(const struct device_view *view, const char *path, struct error *err)
 {

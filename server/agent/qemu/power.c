@@ -4,7 +4,7 @@
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/step.h"
-#include "server/model/machine_time.h"
+#include "server/model/machines/machine_time.h"
 #include "state_file.h"
 #include <signal.h>
 #include <stdlib.h>

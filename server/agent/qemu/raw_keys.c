@@ -4,7 +4,7 @@
 #include "layout.h"
 #include "proto/core/hint.h"
 #include "server/agent/devices/devices.h"
-#include "server/model/raw_qemu.h"
+#include "server/model/machines/raw_qemu.h"
 #include <string.h>
 
 #define ID_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"

@@ -8,8 +8,8 @@
 #include "server/agent/system/sysfs.h"
 #include "server/helpers/machine/description.h"
 #include "server/model/device_rules.h"
-#include "server/model/instance_type.h"
-#include "server/model/key_rules.h"
+#include "server/model/instances/instance_type.h"
+#include "server/model/instances/key_rules.h"
 #include <dirent.h>
 #include <errno.h>
 #include <poll.h>

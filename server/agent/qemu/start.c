@@ -15,8 +15,8 @@
 #include "server/agent/system/limits.h"
 #include "server/agent/system/tools.h"
 #include "server/helpers/machine/description.h"
-#include "server/model/key_table.h"
-#include "server/model/raw_qemu.h"
+#include "server/model/keys/key_table.h"
+#include "server/model/machines/raw_qemu.h"
 #include "state_file.h"
 #include <errno.h>
 #include <stdio.h>

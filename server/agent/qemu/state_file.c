@@ -6,7 +6,7 @@
 #include "machine_state.h"
 #include "proto/core/passing.h"
 #include "server/agent/storage/machine_volume.h"
-#include "server/model/machine_state_keys.h"
+#include "server/model/machines/machine_state_keys.h"
 #include "state_volumes.h"
 #include <errno.h>
 #include <fcntl.h>

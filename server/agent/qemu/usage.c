@@ -4,7 +4,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/counters.h"
 #include "server/helpers/machine/cgroups.h"
-#include "server/model/metrics.h"
+#include "server/model/instances/metrics.h"
 #include <stdlib.h>
 
 enum { FILE_BYTES_MAX = 64 << 10, NS_PER_US = 1000 };

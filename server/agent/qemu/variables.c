@@ -3,7 +3,7 @@
  * every length in it is checked. */
 #include "machine.h"
 #include "server/agent/storage/machine_volume.h"
-#include "server/model/uefi_store.h"
+#include "server/model/machines/uefi_store.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>

@@ -3,7 +3,7 @@
 #include "exit_reason.h"
 #include "registry.h"
 #include "registry_state.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 #include "server/model/syntax.h"
 #include <dirent.h>
 #include <errno.h>

@@ -9,7 +9,7 @@
 #define COVEY_SERVER_AGENT_RESTIC_RECORDS_H
 
 #include "runs.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 #include "server/model/unchanged.h"
 
 /* ---- saving.c ---- */
@@ -75,7 +75,7 @@ struct restic_filling {
     const struct id_ranges *ids;
     bool block;        /* a block volume, which takes only the disk of a machine */
     bool privileged;   /* the files may get the metadata that only the host's root can set */
-    unsigned *omitted; /* collects the metadata that was not restored (server/model/omissions.h) */
+    unsigned *omitted; /* collects the metadata that was not restored (server/model/storage/omissions.h) */
 };
 int restic_fill(struct host *host, const struct restic_filling *filling, struct error *err);
 

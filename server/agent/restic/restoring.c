@@ -3,7 +3,7 @@
 
 #include "server/agent/system/host_context.h"
 #include "server/helpers/common/file_locks.h"
-#include "server/model/compression.h"
+#include "server/model/storage/compression.h"
 #include <stdlib.h>
 
 #define GONE "This member does not have the backup's record any more"

@@ -2,7 +2,7 @@
  * so one of the two drops a base that arrives during a removal. Startup drops those that a crash has left. */
 #include "bases.h"
 
-#include "server/model/volume_kinds.h"
+#include "server/model/storage/volume_kinds.h"
 #include "volumes.h"
 #include <errno.h>
 #include <stdio.h>

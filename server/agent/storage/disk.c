@@ -3,7 +3,7 @@
 
 #include "machine_volume.h"
 #include "proto/core/core.h"
-#include "server/model/raw_image_usage.h"
+#include "server/model/storage/raw_image_usage.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>

@@ -3,7 +3,7 @@
 #include "emptiness.h"
 
 #include "proto/core/core.h"
-#include "server/model/machine_files.h"
+#include "server/model/machines/machine_files.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_AGENT_STORAGE_EMPTINESS_H
 #define COVEY_SERVER_AGENT_STORAGE_EMPTINESS_H
 
-#include "server/model/volume_contents.h"
+#include "server/model/storage/volume_contents.h"
 #include <stdbool.h>
 
 /* `folder` is the directory of a root, a custom volume or a snapshot. `has_disk` is true for machines and block volumes

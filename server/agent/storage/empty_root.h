@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_AGENT_STORAGE_EMPTY_ROOT_H
 #define COVEY_SERVER_AGENT_STORAGE_EMPTY_ROOT_H
 
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 #include <sys/types.h>
 
 /* Creates the directory `rootfs` with `mode` in the unfinished volume `folder`, gives both to the root user of `ids`,

@@ -4,7 +4,7 @@
 #include "idmaps.h"
 
 #include "server/agent/registry/registry.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include "storage_state.h"
 #include "volumes.h"
 #include <errno.h>

@@ -3,7 +3,7 @@
 #define COVEY_SERVER_AGENT_STORAGE_IDMAPS_H
 
 #include "server/agent/system/specs.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 #include <jansson.h>
 
 /* Checks that this host can provide the IDs that the configuration requests. */

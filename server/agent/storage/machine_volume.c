@@ -5,8 +5,8 @@
 #include "partition_table.h"
 #include "proto/core/cleanup.h"
 #include "server/agent/storage/drivers/raw_images.h"
-#include "server/model/file_flags.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
+#include "server/model/storage/file_flags.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/magic.h>

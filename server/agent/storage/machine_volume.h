@@ -1,12 +1,12 @@
 /* The root volumes and snapshots of virtual machines. The directory `rootfs` holds the disk, the firmware's variables
- * and the state of TPMs (server/model/machine_files.h), so every copy of the volume has them. All of these belong to
+ * and the state of TPMs (model/machines/machine_files.h), so every copy of the volume has them. All of these belong to
  * the owner of that directory, as whom the helpers read them. `volume` is a volume's directory. Any thread; blocks on
  * the disk. */
 #ifndef COVEY_SERVER_AGENT_STORAGE_MACHINE_VOLUME_H
 #define COVEY_SERVER_AGENT_STORAGE_MACHINE_VOLUME_H
 
 #include "server/agent/storage/drivers/drivers.h"
-#include "server/model/machine_files.h"
+#include "server/model/machines/machine_files.h"
 
 /* The caller of these three closes *fd, which is -1 after a failure. */
 

@@ -2,9 +2,9 @@
 #include "metadata_scan.h"
 
 #include "server/helpers/common/file_locks.h"
-#include "server/model/file_attributes.h"
-#include "server/model/file_flags.h"
-#include "server/model/omissions.h"
+#include "server/model/storage/file_attributes.h"
+#include "server/model/storage/file_flags.h"
+#include "server/model/storage/omissions.h"
 #include <fcntl.h>
 #include <linux/limits.h>
 #include <stdio.h>

@@ -4,7 +4,7 @@
 #include "machine_volume.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/limits.h"
-#include "server/model/disk_signature.h"
+#include "server/model/machines/disk_signature.h"
 #include <unistd.h>
 
 int partition_table__follow_growth(struct host *host, const char *volume, struct error *err)

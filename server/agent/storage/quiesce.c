@@ -10,7 +10,7 @@
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/step.h"
 #include "server/helpers/common/markers.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>

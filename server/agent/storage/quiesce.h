@@ -19,7 +19,7 @@ struct quiesce {
     const struct runtime_capture *capture; /* NULL unless it is a machine that runs */
     bool copies, holds;
     struct runtime_hold hold;
-    const char *consistency; /* of what was read until quiesce__resume() (server/model/consistency.h) */
+    const char *consistency; /* of what was read until quiesce__resume() (server/model/backups/consistency.h) */
 };
 
 /* Begins a HOST_JOB_COPY or HOST_JOB_PAUSE, which lasts until quiesce__end(). */

@@ -4,7 +4,7 @@
 #include "machine_volume.h"
 #include "pools.h"
 #include "proto/core/cleanup.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include "volumes.h"
 #include <unistd.h>
 

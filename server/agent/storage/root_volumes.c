@@ -7,7 +7,7 @@
 #include "partition_table.h"
 #include "server/agent/registry/registry.h"
 #include "server/model/device_rules.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

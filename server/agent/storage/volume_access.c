@@ -7,7 +7,7 @@
 #include "idmaps.h"
 #include "quiesce.h"
 #include "server/agent/registry/registry.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include "shared_uses.h"
 #include "volume_ids.h"
 #include <errno.h>

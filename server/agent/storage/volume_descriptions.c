@@ -3,7 +3,7 @@
 
 #include "bases.h"
 #include "server/agent/system/worker.h"
-#include "server/model/volume_kinds.h"
+#include "server/model/storage/volume_kinds.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -4,7 +4,7 @@
 #define COVEY_SERVER_AGENT_STORAGE_VOLUME_IDS_H
 
 #include "covey/internal/v1/volume.pb-c.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 
 struct host;
 

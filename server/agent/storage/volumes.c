@@ -11,7 +11,7 @@
 #include "server/agent/storage/drivers/path_lock.h"
 #include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/system/files.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -7,8 +7,8 @@
 
 #include "pools.h"
 #include "server/agent/storage/drivers/layout.h"
-#include "server/model/copy_scope.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
+#include "server/model/storage/copy_scope.h"
 
 #define VOLUME_OWNER_MARK "instance.uuid" /* in a root volume: the UUID of its instance */
 

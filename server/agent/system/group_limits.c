@@ -2,9 +2,9 @@
 #include "group_limits.h"
 
 #include "server/model/device_rules.h"
-#include "server/model/key_rules.h"
-#include "server/model/key_table.h"
-#include "server/model/swap_limit.h"
+#include "server/model/instances/key_rules.h"
+#include "server/model/instances/swap_limit.h"
+#include "server/model/keys/key_table.h"
 #include "sysfs.h"
 #include <glob.h>
 #include <sched.h>

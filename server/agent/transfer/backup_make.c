@@ -8,9 +8,9 @@
 #include "server/agent/system/files.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/threads.h"
-#include "server/model/compression.h"
-#include "server/model/consistency.h"
-#include "server/model/volume_disks.h"
+#include "server/model/backups/consistency.h"
+#include "server/model/storage/compression.h"
+#include "server/model/storage/volume_disks.h"
 #include "transfers_state.h"
 #include <errno.h>
 #include <stdio.h>

@@ -11,7 +11,7 @@
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
 #include "server/helpers/common/file_locks.h"
-#include "server/model/omissions.h"
+#include "server/model/storage/omissions.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

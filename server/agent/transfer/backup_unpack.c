@@ -19,7 +19,7 @@
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/worker.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include <stdlib.h>
 #include <unistd.h>
 

@@ -19,7 +19,7 @@ struct unpacking { /* one volume of a backup */
     struct backup_pass *pass; /* shared by snapshots that are unpacked together; NULL reads the file separately */
     const char *base;         /* the path of the volume whose clone is being updated; NULL if the target is empty */
     const char *base_id;
-    unsigned *omitted; /* collects the metadata that was not restored (server/model/omissions.h) */
+    unsigned *omitted; /* collects the metadata that was not restored (server/model/storage/omissions.h) */
 };
 
 /* ---- backups.c ---- */
@@ -59,7 +59,7 @@ struct backup_streams {
     json_t *header; /* for the archive */
     int *files;     /* the descriptors that the volumes' "stream" fields refer to */
     size_t count;
-    unsigned omitted; /* see server/model/omissions.h */
+    unsigned omitted; /* see server/model/storage/omissions.h */
 };
 /* Writes the streams, and completes the index and the list of volumes. Free *out after writing the archive, and after a
  * failure. */

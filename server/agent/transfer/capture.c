@@ -8,7 +8,7 @@
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volume_scan.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>

@@ -42,7 +42,7 @@ struct capture {
     const char *run;
     bool is_paused; /* the caller has paused the instance, so all parts must be clones */
 
-    const char *consistency; /* the result of capture__run() (server/model/consistency.h) */
+    const char *consistency; /* the result of capture__run() (server/model/backups/consistency.h) */
 
     /* Private. */
     struct quiesce quiesce; /* the instance that uses the first source, unless that is a file system volume */

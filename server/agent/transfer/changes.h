@@ -6,8 +6,8 @@
 
 #include "proto/rpc/rpc.h"
 #include "server/agent/system/specs.h"
-#include "server/model/copy_scope.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
+#include "server/model/storage/copy_scope.h"
 
 #define CHANGES_MANIFEST VOLUME_MARKS "manifest" /* in a volume that expects another pass */
 /* In the metadata of a call: its target can set the trusted.* attributes of an unprivileged container's files. A member

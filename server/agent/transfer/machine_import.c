@@ -8,7 +8,7 @@
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/host_context.h"
-#include "server/model/disk_signature.h"
+#include "server/model/machines/disk_signature.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

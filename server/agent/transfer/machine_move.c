@@ -5,7 +5,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/step.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include "transfers_state.h"
 #include <errno.h>
 #include <stdio.h>

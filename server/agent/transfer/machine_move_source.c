@@ -7,7 +7,7 @@
 #include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/step.h"
-#include "server/model/move_pace.h"
+#include "server/model/machines/move_pace.h"
 #include "tunnel.h"
 #include <stdatomic.h>
 #include <stdlib.h>

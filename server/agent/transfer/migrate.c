@@ -23,8 +23,8 @@
 #include "server/lib/migration/index.h"
 #include "server/lib/migration/offer.h"
 #include "server/lib/migration/watch.h"
-#include "server/model/instance_type.h"
-#include "server/model/omissions.h"
+#include "server/model/instances/instance_type.h"
+#include "server/model/storage/omissions.h"
 #include "transfers_state.h"
 #include "volume_copies.h"
 #include <malloc.h>

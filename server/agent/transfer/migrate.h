@@ -6,7 +6,7 @@
 #include "server/lib/migration/stream.h"
 
 /* These implement the methods in agent.proto, and block. */
-/* Sets *omitted to the metadata that LXD's protocol cannot carry (server/model/omissions.h). */
+/* Sets *omitted to the metadata that LXD's protocol cannot carry (server/model/storage/omissions.h). */
 int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, unsigned *omitted,
                   struct error *err);
 int migrate__open(struct host *host, const Covey__Internal__V1__MigrationSession *request, struct arena *arena,

@@ -17,7 +17,7 @@
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
-#include "server/model/volume_disks.h"
+#include "server/model/storage/volume_disks.h"
 #include "streams.h"
 #include "transfer.h"
 #include "volume_requests.h"

@@ -4,7 +4,7 @@
 #define COVEY_SERVER_AGENT_TRANSFER_RECEIVED_OWNERS_H
 
 #include "server/agent/system/specs.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 
 /* LXD lists the range of a raw.idmap line "both" twice, and the kernel refuses such a map. */
 void received_owners__drop_duplicates(struct id_ranges *ids);

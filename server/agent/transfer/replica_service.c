@@ -13,7 +13,7 @@
 #include "server/agent/storage/volume_scan.h"
 #include "server/agent/storage/volume_visits.h"
 #include "server/agent/system/host_context.h"
-#include "server/model/volume_disks.h"
+#include "server/model/storage/volume_disks.h"
 #include "volume_copies.h"
 #include <dirent.h>
 #include <stdlib.h>

@@ -5,7 +5,7 @@
 
 #include "hard_links.h"
 #include "server/agent/system/specs.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 
 /* The connection to the peer's rsync. Both functions block, and each is called by one thread. */
 struct rsync_lane {

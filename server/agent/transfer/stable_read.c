@@ -5,7 +5,7 @@
 #include "disk_users.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/volume_scan.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 #include <stdlib.h>
 
 struct stable_read {

@@ -25,7 +25,7 @@ struct backup_read {
     bool without_freeze; /* the writers of a file system volume must not be paused */
 
     /* The result. */
-    const char *consistency; /* see server/model/consistency.h */
+    const char *consistency; /* see server/model/backups/consistency.h */
     bool in_use;
     bool in_place;                      /* the directory is the volume's own, and not a snapshot or a copy */
     bool shares_inodes;                 /* a snapshot in the pool has the inodes and times of its volume */

@@ -29,7 +29,7 @@
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/shared_commits.h"
-#include "server/model/volume_disks.h"
+#include "server/model/storage/volume_disks.h"
 #include "stream_cache.h"
 #include "stream_data.h"
 #include "transfers_state.h"

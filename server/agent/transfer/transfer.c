@@ -19,8 +19,8 @@
 #include "server/agent/storage/volume_ids.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/worker.h"
-#include "server/model/instance_type.h"
-#include "server/model/volume_disks.h"
+#include "server/model/instances/instance_type.h"
+#include "server/model/storage/volume_disks.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <malloc.h>

@@ -10,7 +10,7 @@
 #include "server/agent/storage/volume_ids.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/limits.h"
-#include "server/model/disk_signature.h"
+#include "server/model/machines/disk_signature.h"
 #include <stdlib.h>
 #include <unistd.h>
 

@@ -7,7 +7,7 @@
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/volume_descriptions.h"
 #include "server/agent/storage/volume_ids.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 #include <stdlib.h>
 #include <unistd.h>
 

@@ -5,7 +5,7 @@
 #include "proto/rpc/rpc.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/quiesce.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -38,7 +38,7 @@ int writers__hold_own(struct writers *writers, const InstanceSpec *spec, struct 
 int writers__hold(struct writers *writers, struct error *err);
 /* The read begins. Pauses the writers that are marked as busy. */
 void writers__pause(struct writers *writers);
-/* The read has ended. Resumes and releases the writers, and returns its consistency (server/model/consistency.h). */
+/* The read has ended. Resumes and releases the writers, and returns its consistency (model/backups/consistency.h). */
 const char *writers__resume(struct writers *writers);
 /* Includes writers__resume(). */
 void writers__end(struct writers *writers);

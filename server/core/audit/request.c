@@ -5,9 +5,9 @@
 #include "covey/v1/operation.pb-c.h"
 #include "identifiers.h"
 #include "proto/rpc/call_observer.h"
-#include "server/model/bucket_rules.h"
-#include "server/model/key_table.h"
-#include "server/model/oci_rules.h"
+#include "server/model/backups/bucket_rules.h"
+#include "server/model/instances/oci_rules.h"
+#include "server/model/keys/key_table.h"
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>

@@ -4,7 +4,7 @@
 #include "daemon.h"
 #include "proto/core/cleanup.h"
 #include "server/model/conditions.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 
 enum { NAME_BYTES_MAX = 256 };
 

@@ -2,7 +2,7 @@
 #include "conceal.h"
 
 #include "keys.h"
-#include "server/model/server_keys.h"
+#include "server/model/keys/server_keys.h"
 
 #include <fnmatch.h>
 #include <string.h>

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_BASE_INSTANCE_SIZES_H
 #define COVEY_SERVER_BASE_INSTANCE_SIZES_H
 
-#include "server/model/instance_sizes.h"
+#include "server/model/instances/instance_sizes.h"
 #include "settings.h"
 
 /* Sets the limits.* keys for the size that instance_type_size() finds. An empty type sets nothing. */

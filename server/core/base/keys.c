@@ -2,7 +2,7 @@
 #include "keys.h"
 
 #include "server/helpers/scriptlet/runner.h"
-#include "server/model/server_keys.h"
+#include "server/model/keys/server_keys.h"
 #include <string.h>
 
 const struct config_key *config_key_find(const char *name)

@@ -1,11 +1,11 @@
-/* The server's configuration keys: lookup, validation and current values. The table is in server/model/server_keys.c.
+/* The server's configuration keys: lookup, validation and current values. The table is in model/keys/server_keys.c.
  * Thread: any. */
 #ifndef COVEY_SERVER_BASE_KEYS_H
 #define COVEY_SERVER_BASE_KEYS_H
 
 #include "server/model/address.h"
 #include "server/model/expiry.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 
 const struct config_key *config_key_find(const char *name); /* NULL for an unknown key */
 /* Validates a value; the error has only the reason. Blocks while a helper program validates a scriptlet. */

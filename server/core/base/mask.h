@@ -5,7 +5,7 @@
 #ifndef COVEY_SERVER_BASE_MASK_H
 #define COVEY_SERVER_BASE_MASK_H
 
-#include "server/model/mask_paths.h"
+#include "server/model/keys/mask_paths.h"
 
 struct device_set;
 

@@ -5,8 +5,8 @@
 #include "project.h"
 #include "restrictions.h"
 #include "server/model/device_rules.h"
+#include "server/model/devices/volume_source.h"
 #include "server/model/sql_values.h"
-#include "server/model/volume_source.h"
 #include <stdlib.h>
 #include <string.h>
 

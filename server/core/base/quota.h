@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_BASE_QUOTA_H
 #define COVEY_SERVER_BASE_QUOTA_H
 
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include "settings.h"
 
 enum quota {

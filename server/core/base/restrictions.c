@@ -2,7 +2,7 @@
 #include "restrictions.h"
 
 #include "project.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include <string.h>
 
 void restrictions_from(struct restrictions *out, const struct settings *config, struct arena *arena)

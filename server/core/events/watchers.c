@@ -8,7 +8,7 @@
 #include "proto/rpc/roles.h"
 #include "redact.h"
 #include "server/core/base/project.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 #include "token_watch.h"
 
 #include <inttypes.h>

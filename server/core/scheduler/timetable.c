@@ -8,7 +8,7 @@
 #include "server/core/base/daemon.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/local_time.h"
-#include "server/model/copy_age.h"
+#include "server/model/backups/copy_age.h"
 #include <inttypes.h>
 #include <stdlib.h>
 

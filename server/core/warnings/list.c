@@ -8,7 +8,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/timestamp.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
 
 #include <inttypes.h>

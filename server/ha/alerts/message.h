@@ -3,7 +3,7 @@
 #define COVEY_SERVER_HA_ALERTS_MESSAGE_H
 
 #include "covey/v1/alert.pb-c.h"
-#include "server/model/alert_rules.h"
+#include "server/model/keys/alert_rules.h"
 
 #define ALERT_BEGAN "began"
 #define ALERT_PASSED "passed"

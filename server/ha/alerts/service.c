@@ -8,7 +8,7 @@
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/settings.h"
 #include "server/core/base/timestamp.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 
 #define SERVICE "covey.v1.Alerts"
 

@@ -2,7 +2,7 @@
 #include "rules.h"
 #include "proto/core/hint.h"
 #include "server/model/device_rules.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 
 #include <string.h>
 

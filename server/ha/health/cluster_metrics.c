@@ -10,7 +10,7 @@
 #include "server/core/base/state.h"
 #include "server/core/operations/operations.h"
 #include "server/core/warnings/list.h"
-#include "server/model/copy_age.h"
+#include "server/model/backups/copy_age.h"
 #include "server/services/backups/ages.h"
 #include "server/services/metrics/cluster_families.h"
 #include "storage/raft_stats.h"

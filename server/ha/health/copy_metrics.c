@@ -1,9 +1,9 @@
 /* The ages of the snapshots and backups that exist, whether a schedule or a user has created them. On the leader. */
 #include "health.h"
 
-#include "server/model/copy_age.h"
+#include "server/model/backups/copy_age.h"
 #include "server/model/sql_values.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include "server/services/backups/ages.h"
 #include "server/services/backups/rehearse.h"
 #include "server/services/metrics/cluster_families.h"

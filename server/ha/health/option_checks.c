@@ -2,7 +2,7 @@
 #include "option_checks.h"
 
 #include "server/cluster/members.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 #include "server/services/instances/instance.h"
 
 static bool has_read_only_root(const struct instance *instance)

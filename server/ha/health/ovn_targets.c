@@ -5,7 +5,7 @@
 #include "covey/internal/v1/backends.call.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/model/port_lists.h"
+#include "server/model/networks/port_lists.h"
 #include "server/services/instances/instance.h"
 #include "server/services/networks/addresses/backends.h"
 #include "server/services/networks/delivery/rules.h"

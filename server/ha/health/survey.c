@@ -8,10 +8,10 @@
 #include "server/core/scheduler/timetable.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/ha/replicas/usability.h"
-#include "server/model/copy_age.h"
-#include "server/model/key_table.h"
+#include "server/model/backups/copy_age.h"
+#include "server/model/keys/key_table.h"
 #include "server/model/sql_values.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/volumes.h"
 

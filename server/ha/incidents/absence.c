@@ -4,7 +4,7 @@
 
 #include "proto/core/url.h"
 #include "server/core/base/timestamp.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

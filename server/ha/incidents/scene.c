@@ -11,7 +11,7 @@
 #include "server/ha/replicas/followers.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/model/sql_values.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 
 #include <stdlib.h>
 #include <string.h>

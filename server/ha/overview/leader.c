@@ -7,7 +7,7 @@
 #include "server/ha/health/survey.h"
 #include "server/ha/incidents/scene.h"
 #include "server/ha/replicas/replicas.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include "server/services/backups/policy.h"
 #include "server/services/config/receivers.h"
 #include "server/services/instances/run/power.h"

@@ -4,7 +4,7 @@
 #include "protection.h"
 #include "server/ha/evacuation/rules.h"
 #include "server/ha/replicas/replicas.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include "server/services/backups/bucket.h"
 #include "server/services/backups/set.h"
 #include "server/services/pools/remote.h"

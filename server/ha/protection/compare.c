@@ -2,7 +2,7 @@
 #include "assess.h"
 
 #include "protection.h"
-#include "server/model/volume_contents.h"
+#include "server/model/storage/volume_contents.h"
 #include "server/services/backups/target.h"
 #include <inttypes.h>
 #include <string.h>

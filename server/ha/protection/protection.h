@@ -4,7 +4,7 @@
 
 #include "assess.h"
 #include "covey/v1/protection.rpc.h"
-#include "server/model/protection_defaults.h"
+#include "server/model/keys/protection_defaults.h"
 #include "server/services/backups/usable.h"
 #include "server/services/placement/candidates.h"
 

@@ -4,7 +4,7 @@
 
 #include "server/ha/forecast/single.h"
 #include "server/ha/replicas/replicas.h"
-#include "server/model/copy_age.h"
+#include "server/model/backups/copy_age.h"
 #include "server/services/backups/ages.h"
 #include "server/services/backups/bucket.h"
 #include "server/services/ceph/ceph.h"

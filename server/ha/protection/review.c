@@ -6,7 +6,7 @@
 #include "assess.h"
 #include "protection.h"
 #include "server/model/sql_values.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include "server/services/pools/rules.h"
 #include "touched.h"
 

@@ -3,7 +3,7 @@
 
 #include "server/cluster/noun.h"
 #include "server/ha/replicas/replicas.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 
 static int check_number(const char *field, int32_t value, int32_t max, struct error *err)
 {

@@ -1,8 +1,8 @@
 /* See touched.h. Whatever protection__assess() reads needs a rule here. */
 #include "touched.h"
 
-#include "server/model/protection_defaults.h"
-#include "server/model/storage_keys.h"
+#include "server/model/keys/protection_defaults.h"
+#include "server/model/storage/storage_keys.h"
 #include "server/services/instances/instance.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/devices.h"

@@ -5,7 +5,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/timestamp.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/run/power.h"
 #include <stdlib.h>

@@ -4,9 +4,9 @@
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/quota.h"
+#include "server/model/devices/volume_source.h"
 #include "server/model/sql_values.h"
-#include "server/model/volume_kinds.h"
-#include "server/model/volume_source.h"
+#include "server/model/storage/volume_kinds.h"
 #include "server/services/snapshots/references.h"
 #include "server/services/volumes/admission.h"
 #include <stdlib.h>

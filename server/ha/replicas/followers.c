@@ -2,7 +2,7 @@
 #include "followers.h"
 
 #include "server/core/base/features.h"
-#include "server/model/volume_source.h"
+#include "server/model/devices/volume_source.h"
 #include "server/services/volumes/devices.h"
 
 int followers_load(struct sql *sql, const struct instance *instance, struct arena *arena, struct followers *out,

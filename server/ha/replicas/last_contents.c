@@ -6,9 +6,9 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/advice.h"
-#include "server/model/key_table.h"
-#include "server/model/project_name.h"
-#include "server/model/volume_contents.h"
+#include "server/model/keys/key_table.h"
+#include "server/model/keys/project_name.h"
+#include "server/model/storage/volume_contents.h"
 #include "server/services/volumes/replica_exact.h"
 #include "server/services/volumes/snapshots.h"
 #include <inttypes.h>

@@ -4,7 +4,7 @@
 #include "repair.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/timestamp.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 #include "suspension.h"
 #include "verify.h"
 

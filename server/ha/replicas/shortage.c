@@ -3,8 +3,8 @@
 
 #include "followers.h"
 #include "server/agent/system/conditions.h"
-#include "server/model/project_name.h"
-#include "server/model/volume_source.h"
+#include "server/model/devices/volume_source.h"
+#include "server/model/keys/project_name.h"
 #include "server/services/volumes/devices.h"
 
 enum { MEMBERS_NAMED_MAX = 5 }; /* the others are counted */

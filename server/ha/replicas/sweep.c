@@ -15,7 +15,7 @@
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/scheduler/timetable.h"
 #include "server/core/warnings/warnings.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include "server/services/instances/run/power.h"
 #include "suspension.h"
 #include "verify.h"

@@ -1,5 +1,5 @@
 /* Usage: covey-acme-http THUMBPRINT MILLISECONDS, with a listening socket as descriptor 3. See README.md. */
-#include "server/model/acme_rules.h"
+#include "server/model/keys/acme_rules.h"
 
 #include <grp.h>
 #include <microhttpd.h>

@@ -1,9 +1,9 @@
 /* Decides which extended attributes and flags of a file are packed or restored. */
 #include "entries.h"
 #include "server/helpers/common/confine.h"
-#include "server/model/file_attributes.h"
-#include "server/model/file_flags.h"
-#include "server/model/omissions.h"
+#include "server/model/storage/file_attributes.h"
+#include "server/model/storage/file_flags.h"
+#include "server/model/storage/omissions.h"
 #include <fcntl.h>
 #include <linux/limits.h>
 #include <linux/openat2.h>

@@ -2,8 +2,8 @@
 #include "archive_io.h"
 #include "backup_format.h"
 #include "entries.h"
-#include "server/model/machine_files.h"
-#include "server/model/machine_state_keys.h"
+#include "server/model/machines/machine_files.h"
+#include "server/model/machines/machine_state_keys.h"
 #include <endian.h>
 #include <stdlib.h>
 #include <string.h>

@@ -2,7 +2,7 @@
 #include "boot_entry.h"
 
 #include "partitions.h"
-#include "server/model/uefi_store.h"
+#include "server/model/machines/uefi_store.h"
 #include <stdio.h>
 #include <string.h>
 

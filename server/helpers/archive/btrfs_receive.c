@@ -4,7 +4,7 @@
 #include "commands.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/rsync.h"
-#include "server/model/file_flags.h"
+#include "server/model/storage/file_flags.h"
 #include <dirent.h>
 #include <endian.h>
 #include <errno.h>

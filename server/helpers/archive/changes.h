@@ -5,7 +5,7 @@
 
 #include "server/helpers/common/broker.h"
 #include "server/helpers/common/command.h"
-#include "server/model/copy_scope.h"
+#include "server/model/storage/copy_scope.h"
 #include <limits.h>
 #include <stdio.h>
 #include <sys/stat.h>

@@ -7,8 +7,8 @@
 #include "entries.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/writeback.h"
-#include "server/model/file_flags.h"
-#include "server/model/machine_files.h"
+#include "server/model/machines/machine_files.h"
+#include "server/model/storage/file_flags.h"
 #include "tree_update.h"
 #include <errno.h>
 #include <fcntl.h>

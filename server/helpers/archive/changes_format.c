@@ -2,7 +2,7 @@
 #include "changes.h"
 
 #include "server/helpers/common/portable_files.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 #include <string.h>
 
 enum { DIGIT_BITS = 7, DIGIT_MASK = 0x7f, DIGIT_MORE = 0x80 };

@@ -3,8 +3,8 @@
 #include "changes.h"
 
 #include "entries.h"
-#include "server/model/file_attributes.h"
-#include "server/model/file_flags.h"
+#include "server/model/storage/file_attributes.h"
+#include "server/model/storage/file_flags.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/limits.h>

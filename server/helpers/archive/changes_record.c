@@ -10,7 +10,7 @@
 #include "entries.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/writeback.h"
-#include "server/model/file_flags.h"
+#include "server/model/storage/file_flags.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>

@@ -9,7 +9,7 @@
 #include "entries.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/writeback.h"
-#include "server/model/machine_files.h"
+#include "server/model/machines/machine_files.h"
 #include "server/model/unchanged.h"
 #include <dirent.h>
 #include <errno.h>

@@ -8,7 +8,7 @@
 #include "image_disk.h"
 #include "partitions.h"
 #include "qemu_img.h"
-#include "server/model/machine_files.h"
+#include "server/model/machines/machine_files.h"
 #include "vma.h"
 #include <errno.h>
 #include <fcntl.h>

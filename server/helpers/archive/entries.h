@@ -22,7 +22,7 @@ static inline bool helper__is_device(struct archive_entry *entry)
 
 /* ---- attributes.c ---- */
 /* Removes the extended attributes that the target cannot or must not have, and returns these omissions
- * (server/model/omissions.h). `trusted` keeps those that only the host's root can set, and `btrfs` keeps the properties
+ * (omissions.h). `trusted` keeps those that only the host's root can set, and `btrfs` keeps the properties
  * of btrfs. */
 unsigned helper__filter_attributes(struct archive_entry *entry, bool trusted, bool btrfs);
 bool helper__is_portable_attribute(const char *name, bool trusted, bool btrfs);

@@ -4,7 +4,7 @@
 #define COVEY_HELPERS_ARCHIVE_FILE_RANGE_H
 
 #include "proto/core/core.h"
-#include "server/model/disk_signature.h"
+#include "server/model/machines/disk_signature.h"
 #include <archive.h>
 
 struct file_range {

@@ -6,7 +6,7 @@
 #include "server/helpers/common/confine.h"
 #include "server/helpers/init/account.h"
 #include "server/lib/templates/metadata.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -3,7 +3,7 @@
 
 #include "ova.h"
 #include "proxmox_guest.h"
-#include "server/model/ovf_environment.h"
+#include "server/model/machines/ovf_environment.h"
 #include "vzdump.h"
 #include <stdlib.h>
 #include <string.h>

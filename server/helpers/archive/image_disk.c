@@ -3,7 +3,7 @@
 
 #include "qcow2.h"
 #include "qemu_img.h"
-#include "server/model/machine_files.h"
+#include "server/model/machines/machine_files.h"
 #include <archive_entry.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -2,7 +2,7 @@
  * versions 0.9, 1 and 2 of the format are read, with the extensions of VMware, VirtualBox and oVirt. */
 #include "ovf.h"
 
-#include "server/model/ovf_environment.h"
+#include "server/model/machines/ovf_environment.h"
 #include <ctype.h>
 #include <libxml/parser.h>
 #include <libxml/parserInternals.h>

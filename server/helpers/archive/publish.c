@@ -8,7 +8,7 @@
 #include "instance_metadata.h"
 #include "pack_text.h"
 #include "server/lib/templates/metadata.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <locale.h>

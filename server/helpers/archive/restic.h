@@ -5,8 +5,8 @@
 #define COVEY_HELPERS_ARCHIVE_RESTIC_H
 
 #include "server/helpers/common/command.h"
-#include "server/model/id_ranges.h"
-#include "server/model/restic_faults.h"
+#include "server/model/backups/restic_faults.h"
+#include "server/model/instances/id_ranges.h"
 
 /* The ID that files of the host's root have in the backup of an unprivileged container. */
 #define RESTIC_HOST_ROOT_ID INT64_C(4294967294)

@@ -5,7 +5,7 @@
 #include "commands.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/portable_files.h"
-#include "server/model/machine_state_keys.h"
+#include "server/model/machines/machine_state_keys.h"
 #include <fcntl.h>
 #include <string.h>
 #include <sys/statvfs.h>

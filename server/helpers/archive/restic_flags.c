@@ -7,9 +7,9 @@
 #include "entries.h"
 #include "proto/core/url.h"
 #include "server/helpers/common/confine.h"
-#include "server/model/file_attributes.h"
-#include "server/model/file_flags.h"
-#include "server/model/omissions.h"
+#include "server/model/storage/file_attributes.h"
+#include "server/model/storage/file_flags.h"
+#include "server/model/storage/omissions.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

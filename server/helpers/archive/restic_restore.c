@@ -6,9 +6,9 @@
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/sandbox.h"
 #include "server/helpers/common/writeback.h"
-#include "server/model/machine_files.h"
-#include "server/model/oci_rules.h"
-#include "server/model/omissions.h"
+#include "server/model/instances/oci_rules.h"
+#include "server/model/machines/machine_files.h"
+#include "server/model/storage/omissions.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <fts.h>
@@ -63,7 +63,7 @@ static const char *include_literally(const char *path, struct arena *arena)
     return argument;
 }
 
-/* The patterns follow restic__belongs() and server/model/file_attributes.h. */
+/* The patterns follow restic__belongs() and server/model/storage/file_attributes.h. */
 static void add_filters(struct restoring *in, struct restic_run *run)
 {
     struct restic_session *session = &in->session;

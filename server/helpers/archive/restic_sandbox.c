@@ -4,7 +4,7 @@
 
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/system_root.h"
-#include "server/model/machine_files.h"
+#include "server/model/machines/machine_files.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>

@@ -9,8 +9,8 @@
 #include "entries.h"
 #include "proto/core/url.h"
 #include "server/helpers/common/confine.h"
-#include "server/model/machine_files.h"
-#include "server/model/machine_state_keys.h"
+#include "server/model/machines/machine_files.h"
+#include "server/model/machines/machine_state_keys.h"
 #include <ctype.h>
 #include <dirent.h>
 #include <errno.h>

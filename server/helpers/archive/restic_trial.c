@@ -2,7 +2,7 @@
 #include "restic.h"
 
 #include "commands.h"
-#include "server/model/bucket_rules.h"
+#include "server/model/backups/bucket_rules.h"
 #include <string.h>
 #include <unistd.h>
 

@@ -5,8 +5,8 @@
 #include "restic.h"
 
 #include "server/helpers/common/confine.h"
-#include "server/model/machine_files.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
+#include "server/model/machines/machine_files.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <fts.h>

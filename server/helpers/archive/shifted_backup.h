@@ -3,7 +3,7 @@
 #ifndef COVEY_HELPERS_ARCHIVE_SHIFTED_BACKUP_H
 #define COVEY_HELPERS_ARCHIVE_SHIFTED_BACKUP_H
 
-#include "server/model/pax_records.h"
+#include "server/model/storage/pax_records.h"
 #include <archive.h>
 #include <archive_entry.h>
 

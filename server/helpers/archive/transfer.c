@@ -9,7 +9,7 @@
 #include "entries.h"
 #include "server/helpers/common/file_locks.h"
 #include "server/helpers/common/writeback.h"
-#include "server/model/omissions.h"
+#include "server/model/storage/omissions.h"
 #include "shifted_backup.h"
 #include "tar_part.h"
 #include "tree_update.h"

@@ -2,7 +2,7 @@
 #include "tree_update.h"
 
 #include "changes.h"
-#include "server/model/file_flags.h"
+#include "server/model/storage/file_flags.h"
 #include <dirent.h>
 #include <endian.h>
 #include <errno.h>

@@ -3,8 +3,8 @@
  * only after the header was written, and loses its place when a directory is moved. Runs in a confined child. */
 #include "backup_format.h"
 #include "entries.h"
-#include "server/model/file_flags.h"
-#include "server/model/machine_files.h"
+#include "server/model/machines/machine_files.h"
+#include "server/model/storage/file_flags.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -7,7 +7,7 @@
 #include "image_disk.h"
 #include "qcow2.h"
 #include "server/helpers/common/writeback.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 #include "shifted_backup.h"
 #include <errno.h>
 #include <fcntl.h>

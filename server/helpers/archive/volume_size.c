@@ -1,7 +1,7 @@
 /* Estimates the disk space that a volume needs when it is restored. */
 #include "backup_format.h"
-#include "server/model/machine_files.h"
-#include "server/model/raw_image_usage.h"
+#include "server/model/machines/machine_files.h"
+#include "server/model/storage/raw_image_usage.h"
 #include <fts.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>

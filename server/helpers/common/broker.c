@@ -2,8 +2,8 @@
 #include "broker.h"
 
 #include "file_locks.h"
-#include "server/model/file_attributes.h"
-#include "server/model/file_flags.h"
+#include "server/model/storage/file_attributes.h"
+#include "server/model/storage/file_flags.h"
 #include <fcntl.h>
 #include <linux/limits.h>
 #include <stddef.h>

@@ -4,7 +4,7 @@
 #ifndef COVEY_HELPERS_COMMON_BROKER_H
 #define COVEY_HELPERS_COMMON_BROKER_H
 
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 #include <sys/types.h>
 
 enum broker_access { BROKER_NONE, BROKER_READ, BROKER_WRITE };

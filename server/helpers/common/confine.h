@@ -4,7 +4,7 @@
 
 #include "broker.h"
 #include "command.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 
 struct confined {
     int64_t uid, gid;     /* of the container's root; uid < 0 if the container is privileged or there is none */
@@ -16,7 +16,7 @@ struct confined {
 };
 struct confined_result {
     int64_t entries, bytes;
-    unsigned omitted; /* see server/model/omissions.h */
+    unsigned omitted; /* see server/model/storage/omissions.h */
     bool rootfs;      /* whether there is a root directory */
 };
 

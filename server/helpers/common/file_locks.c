@@ -1,7 +1,7 @@
 /* See file_locks.h. */
 #include "file_locks.h"
 
-#include "server/model/file_flags.h"
+#include "server/model/storage/file_flags.h"
 #include <dirent.h>
 #include <fcntl.h>
 #include <linux/openat2.h>

@@ -1,6 +1,6 @@
 /* See portable_files.h. */
 #include "portable_files.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <fts.h>

@@ -10,8 +10,8 @@
 #include "confine.h"
 #include "portable_files.h"
 #include "sandbox.h"
-#include "server/model/machine_files.h"
-#include "server/model/machine_state_keys.h"
+#include "server/model/machines/machine_files.h"
+#include "server/model/machines/machine_state_keys.h"
 #include "writeback.h"
 #include <errno.h>
 #include <fcntl.h>

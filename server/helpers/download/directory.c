@@ -2,7 +2,7 @@
  * when it is complete. Other hosts can write to the directory, so no symbolic link below it is followed. */
 #include "store.h"
 
-#include "server/model/bucket_rules.h"
+#include "server/model/backups/bucket_rules.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

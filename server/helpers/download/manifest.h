@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_HELPERS_DOWNLOAD_MANIFEST_H
 #define COVEY_SERVER_HELPERS_DOWNLOAD_MANIFEST_H
 
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 
 enum { MANIFEST_BYTES_MAX = 4 << 20, MANIFEST_LAYERS_MAX = 512 };
 #define LAYER_BYTES_MAX (INT64_C(64) << 30)

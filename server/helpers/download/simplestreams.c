@@ -2,7 +2,7 @@
  * versions, and a version has files. */
 #include "download.h"
 #include "proto/core/url.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>

@@ -23,7 +23,7 @@ foreach(file helpers/common/command helpers/common/fields helpers/common/interfa
     helpers/common/socket_states helpers/common/link_path helpers/instance/files/closed_disks
     helpers/instance/files/files helpers/instance/files/file_write helpers/instance/files/sftp
     helpers/instance/files/sftp_handles helpers/instance/files/sftp_paths helpers/instance/files/sftp_wire
-    model/id_ranges)
+    model/instances/id_ranges)
   list(APPEND agent_sources "${PROJECT_SOURCE_DIR}/server/${file}.c")
 endforeach()
 find_library(COVEY_JANSSON_STATIC libjansson.a REQUIRED)

@@ -2,7 +2,7 @@
 #include "raw_image.h"
 
 #include "proto/core/core.h"
-#include "server/model/machine_files.h"
+#include "server/model/machines/machine_files.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>

@@ -5,7 +5,7 @@
 
 #include "proto/core/core.h"
 #include "raw_image.h"
-#include "server/model/raw_image_usage.h"
+#include "server/model/storage/raw_image_usage.h"
 #include <errno.h>
 #include <fuse_lowlevel.h>
 #include <pthread.h>

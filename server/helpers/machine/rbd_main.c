@@ -3,7 +3,7 @@
 #include "raw_image.h"
 #include "rbd_file.h"
 #include "server/helpers/common/command.h"
-#include "server/model/machine_files.h"
+#include "server/model/machines/machine_files.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>

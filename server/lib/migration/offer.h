@@ -7,7 +7,7 @@
 #include <jansson.h>
 
 struct migration_offer {
-    /* the UID/GID map of the files, in the form of server/model/id_ranges.h; owned by the offer's holder */
+    /* the UID/GID map of the files, in the form of server/model/instances/id_ranges.h; owned by the offer's holder */
     json_t *ids;
     Covey__Internal__V1__MigrationSnapshot **snapshots; /* names, times and configuration */
     size_t count;

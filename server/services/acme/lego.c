@@ -3,7 +3,7 @@
 
 #include "proto/core/process.h"
 #include "server/core/base/phase.h"
-#include "server/model/acme_rules.h"
+#include "server/model/keys/acme_rules.h"
 #include "server/services/config/watch.h"
 #include <jansson.h>
 #include <stdlib.h>

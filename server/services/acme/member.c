@@ -4,7 +4,7 @@
 #include "proto/core/program.h"
 #include "server/core/base/identity.h"
 #include "server/core/listener/bind_address.h"
-#include "server/model/acme_rules.h"
+#include "server/model/keys/acme_rules.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>

@@ -5,7 +5,7 @@
 #include "proto/core/time_text.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/scheduler/scheduler.h"
-#include "server/model/acme_rules.h"
+#include "server/model/keys/acme_rules.h"
 #include <stdatomic.h>
 #include <string.h>
 

@@ -3,8 +3,8 @@
 
 #include "server/core/base/features.h"
 #include "server/core/base/identity.h"
-#include "server/model/acme_rules.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/acme_rules.h"
+#include "server/model/keys/key_table.h"
 #include "server/services/config/watch.h"
 #include <ctype.h>
 #include <openssl/pem.h>

@@ -4,8 +4,8 @@
 #include "server/cluster/members.h"
 #include "server/cluster/noun.h"
 #include "server/core/audit/audit.h"
-#include "server/model/key_table.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/key_table.h"
+#include "server/model/keys/spelling.h"
 #include "server/services/config/watch.h"
 
 #include <ctype.h>

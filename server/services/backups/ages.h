@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_BACKUPS_AGES_H
 #define COVEY_SERVER_BACKUPS_AGES_H
 
-#include "server/model/bucket_rules.h"
+#include "server/model/backups/bucket_rules.h"
 #include "storage/sql.h"
 
 struct backup_age { /* of an object with scheduled backups to a target */

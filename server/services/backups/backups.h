@@ -6,7 +6,7 @@
 #include "covey/v1/backup.rpc.h"
 #include "covey/v1/backup_target.rpc.h"
 #include "server/core/scheduler/timetable.h"
-#include "server/model/retention.h"
+#include "server/model/backups/retention.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/transfer/progress.h"
 #include "server/services/volumes/backup_rows.h"

@@ -4,7 +4,7 @@
 #include "backups.h"
 #include "restic.h"
 #include "server/agent/images/download.h"
-#include "server/model/server_keys.h"
+#include "server/model/keys/server_keys.h"
 #include "server/model/syntax.h"
 #include <stdlib.h>
 #include <string.h>

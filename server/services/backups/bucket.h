@@ -7,7 +7,7 @@
 #include "backups.h"
 #include "server/agent/transfer/backup_files.h"
 #include "server/core/operations/operations.h"
-#include "server/model/backup_catalog.h"
+#include "server/model/backups/backup_catalog.h"
 
 enum { BUCKET_SALT_BYTES = 32 }; /* of an encrypted object */
 

@@ -5,7 +5,7 @@
 #include "proto/core/hint.h"
 #include "recover.h"
 #include "server/core/base/timestamp.h"
-#include "server/model/catalog_restore.h"
+#include "server/model/backups/catalog_restore.h"
 #include "superseded.h"
 #include <stdlib.h>
 #include <string.h>

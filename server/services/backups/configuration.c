@@ -12,7 +12,7 @@
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
 #include "server/model/sql_values.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include "target.h"
 #include <stdlib.h>
 #include <string.h>

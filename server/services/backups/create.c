@@ -8,7 +8,7 @@
 #include "server/core/base/restrictions.h"
 #include "server/core/base/timestamp.h"
 #include "server/core/scheduler/run_queue.h"
-#include "server/model/compression.h"
+#include "server/model/storage/compression.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/serving.h"

@@ -6,7 +6,7 @@
 #include "rehearse.h"
 #include "retention.h"
 #include "server/core/base/features.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 #include "server/services/volumes/volumes.h"
 
 struct rehearsed {

@@ -3,7 +3,7 @@
 #include "backups.h"
 
 #include "server/core/base/timestamp.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 #include "server/services/pools/pools.h"
 #include <jansson.h>
 #include <stdlib.h>

@@ -4,7 +4,7 @@
 #include "ages.h"
 #include "listing.h"
 #include "proto/core/speedup.h"
-#include "server/model/copy_age.h"
+#include "server/model/backups/copy_age.h"
 
 #include <stdatomic.h>
 #include <stdlib.h>

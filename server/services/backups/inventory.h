@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_BACKUPS_INVENTORY_H
 #define COVEY_SERVER_BACKUPS_INVENTORY_H
 
-#include "server/model/backup_catalog.h"
+#include "server/model/backups/backup_catalog.h"
 
 struct stored_object {
     const char *target;

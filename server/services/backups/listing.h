@@ -1,4 +1,4 @@
-/* Reads the catalog (server/model/backup_catalog.h) from a target, and stores the marks that it reads. A catalog
+/* Reads the catalog (model/backups/backup_catalog.h) from a target, and stores the marks that it reads. A catalog
  * costs the requests of its lists and one for each repository, but none for each backup. The functions block, and their
  * results live in the given arena. */
 #ifndef COVEY_SERVER_BACKUPS_LISTING_H

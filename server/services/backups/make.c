@@ -7,8 +7,8 @@
 #include "server/cluster/members.h"
 #include "server/core/operations/warn.h"
 #include "server/core/warnings/warnings.h"
-#include "server/model/consistency.h"
-#include "server/model/omissions.h"
+#include "server/model/backups/consistency.h"
+#include "server/model/storage/omissions.h"
 #include "server/services/transfer/route.h"
 #include "server/services/transfer/transfer.h"
 

@@ -1,7 +1,7 @@
 /* Stores the marks of backups, and chooses their order. See listing.h. */
 #include "listing.h"
 
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 #include <stdlib.h>
 #include <string.h>
 

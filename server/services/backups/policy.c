@@ -3,9 +3,9 @@
 
 #include "retention.h"
 #include "server/core/base/restrictions.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include "server/model/schedule.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include "server/services/volumes/devices.h"
 
 #include <stdio.h>

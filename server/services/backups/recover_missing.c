@@ -8,7 +8,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/base/rehearsal.h"
-#include "server/model/network_reach.h"
+#include "server/model/networks/network_reach.h"
 #include "server/model/sql_values.h"
 #include "server/services/networks/free_subnets.h"
 #include "server/services/networks/read/nic_networks.h"

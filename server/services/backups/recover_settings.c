@@ -2,7 +2,7 @@
  * a note. See recover.h. */
 #include "recover.h"
 
-#include "server/model/volume_source.h"
+#include "server/model/devices/volume_source.h"
 #include "server/services/networks/read/nic_networks.h"
 #include "server/services/volumes/devices.h"
 

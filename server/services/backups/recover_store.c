@@ -3,7 +3,7 @@
 
 #include "server/core/base/timestamp.h"
 #include "server/model/sql_values.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/policy/protection_keys.h"
 #include "server/services/instances/snapshots/snapshot_restore.h"

@@ -10,8 +10,8 @@
 #include "server/core/scheduler/run_queue.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/core/warnings/warnings.h"
-#include "server/model/oci_rules.h"
-#include "server/model/project_name.h"
+#include "server/model/instances/oci_rules.h"
+#include "server/model/keys/project_name.h"
 #include "server/model/syntax.h"
 #include "server/services/volumes/admission.h"
 

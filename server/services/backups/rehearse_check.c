@@ -2,8 +2,8 @@
 #include "rehearse_run.h"
 
 #include "server/cluster/agents.h"
-#include "server/model/key_table.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
+#include "server/model/keys/key_table.h"
 #include <inttypes.h>
 #include <string.h>
 

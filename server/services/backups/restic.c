@@ -6,7 +6,7 @@
 #include "repository.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/background_task.h"
-#include "server/model/server_keys.h"
+#include "server/model/keys/server_keys.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>

@@ -3,7 +3,7 @@
 
 #include "proto/core/hint.h"
 #include "server/core/base/bytes.h"
-#include "server/model/volume_source.h"
+#include "server/model/devices/volume_source.h"
 #include <limits.h>
 #include <string.h>
 

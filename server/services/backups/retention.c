@@ -7,9 +7,9 @@
 #include "server/core/base/local_time.h"
 #include "server/core/base/project.h"
 #include "server/core/scheduler/run_queue.h"
-#include "server/model/consistency.h"
-#include "server/model/storage_keys.h"
-#include "server/model/volume_contents.h"
+#include "server/model/backups/consistency.h"
+#include "server/model/storage/storage_keys.h"
+#include "server/model/storage/volume_contents.h"
 #include "stored.h"
 #include "superseded.h"
 #include <string.h>

@@ -3,7 +3,7 @@
 #define COVEY_SERVER_BACKUPS_RETENTION_H
 
 #include "bucket.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 
 /* The keys backups.keep and backups.keep.* of an instance or a volume, with the defaults of `table`. */
 struct retention retention_of_config(const struct settings *config, const struct key_table *table);

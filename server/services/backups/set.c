@@ -6,9 +6,9 @@
 #include "policy.h"
 #include "server/core/base/daemon.h"
 #include "server/core/base/features.h"
-#include "server/model/compression.h"
-#include "server/model/consistency.h"
-#include "server/model/key_table.h"
+#include "server/model/backups/consistency.h"
+#include "server/model/keys/key_table.h"
+#include "server/model/storage/compression.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/devices.h"
 

@@ -1,10 +1,10 @@
-/* The superseded backups of a target (server/model/catalog_superseded.h): their marks in lists, their expiry, and their
+/* The superseded backups of a target (catalog_superseded.h): their marks in lists, their expiry, and their
  * cleanup. The functions block, and their results live in the given arena. */
 #ifndef COVEY_SERVER_BACKUPS_SUPERSEDED_H
 #define COVEY_SERVER_BACKUPS_SUPERSEDED_H
 
 #include "bucket.h"
-#include "server/model/catalog_superseded.h"
+#include "server/model/backups/catalog_superseded.h"
 
 /* On any member: returns a mark for each backup of the catalog. All are SUPERSEDED_NO if the leader does not answer,
  * because a list must also work without a quorum. */

@@ -7,7 +7,7 @@
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/project.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 #include "server/services/config/retry.h"
 #include <string.h>
 

@@ -6,8 +6,8 @@
 #include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/mask.h"
-#include "server/model/server_keys.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/server_keys.h"
+#include "server/model/keys/spelling.h"
 #include "server/services/config/retry.h"
 #include "server/services/volumes/admission.h"
 #include <inttypes.h>

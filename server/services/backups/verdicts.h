@@ -4,7 +4,7 @@
 #define COVEY_SERVER_BACKUPS_VERDICTS_H
 
 #include "bucket.h"
-#include "server/model/verdict.h"
+#include "server/model/backups/verdict.h"
 
 /* Returns one verdict for each backup, in the same order. This takes one request for each restic repository, and one
  * for each cluster's other objects. If such a request fails, its backups are not checked, with that reason.

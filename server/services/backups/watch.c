@@ -10,7 +10,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/scheduler/timetable.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -2,7 +2,7 @@
 #include "watch.h"
 
 #include "retention.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 
 enum { NS_PER_MS = 1000000 };
 

@@ -1,7 +1,7 @@
 /* See routers.h. */
 #include "routers.h"
 
-#include "server/model/bgp_rules.h"
+#include "server/model/networks/bgp_rules.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -4,7 +4,7 @@
 #include "server/agent/bgp/bgp_addresses.h"
 #include "server/agent/bgp/bird.h"
 #include "server/agent/system/conditions.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include "server/services/config/watch.h"
 
 #include <stdio.h>

@@ -5,7 +5,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
 #include "server/model/conditions.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include <unistd.h>
 
 #define NOOUT_MARK CEPH_DATA "/covey-noout" /* covey has set the flag for this host */

@@ -4,7 +4,7 @@
 #include "covey/internal/v1/ovn.call.h"
 #include "server/cluster/members.h"
 #include "server/model/network_rules.h"
-#include "server/model/ovn_names.h"
+#include "server/model/networks/ovn_names.h"
 #include "server/services/config/watch.h"
 
 #include <stdlib.h>

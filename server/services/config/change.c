@@ -1,10 +1,10 @@
 /* What a PUT or PATCH of /1.0 asks for: sorts keys into global and local, checks all before anything happens. Pure. */
 #include "server/core/base/keys.h"
 #include "server.h"
-#include "server/model/bucket_rules.h"
-#include "server/model/server_keys.h"
+#include "server/model/backups/bucket_rules.h"
+#include "server/model/keys/server_keys.h"
 
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 #include <stdlib.h>
 #include <string.h>
 

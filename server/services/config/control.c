@@ -11,8 +11,8 @@
 #include "server/core/events/events.h"
 #include "server/core/operations/operations.h"
 #include "server/cluster/members.h"
-#include "server/model/bucket_rules.h"
-#include "server/model/server_keys.h"
+#include "server/model/backups/bucket_rules.h"
+#include "server/model/keys/server_keys.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -8,7 +8,7 @@
 #include "server/core/base/advice.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
-#include "server/model/server_keys.h"
+#include "server/model/keys/server_keys.h"
 #include <stdatomic.h>
 #include <stdlib.h>
 

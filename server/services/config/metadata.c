@@ -2,7 +2,7 @@
  * storage also under LXD's names. The response is the same on every member of one version, and reads no state. */
 #include "server.h"
 
-#include "server/model/key_catalog.h"
+#include "server/model/keys/key_catalog.h"
 #include <string.h>
 
 static void set_text(json_t *object, const char *name, const char *text)

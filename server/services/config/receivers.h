@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_CONFIG_RECEIVERS_H
 #define COVEY_SERVER_CONFIG_RECEIVERS_H
 
-#include "server/model/alert_rules.h"
+#include "server/model/keys/alert_rules.h"
 #include "storage/sql.h"
 
 /* Inside a transaction. The caller calls receivers_complete(). */

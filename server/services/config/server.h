@@ -4,7 +4,7 @@
 
 #include "covey/v1/server.rpc.h"
 #include "server/core/base/daemon.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include <jansson.h>
 
 /* Addresses where clients reach this member, as a new JSON array of "host:port"; wildcards expanded; empty when not listening. */

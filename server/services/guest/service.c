@@ -5,7 +5,7 @@
 #include "server/cluster/noun.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/run/ready.h"

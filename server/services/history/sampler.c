@@ -6,7 +6,7 @@
 #include "server/agent/runtime/runtime.h"
 #include "server/agent/system/mounts.h"
 #include "server/core/base/daemon.h"
-#include "server/model/metrics.h"
+#include "server/model/instances/metrics.h"
 
 #include <stdlib.h>
 #include <string.h>

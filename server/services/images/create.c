@@ -9,7 +9,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/operations/typed.h"
-#include "server/model/compression.h"
+#include "server/model/storage/compression.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>

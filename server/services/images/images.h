@@ -8,7 +8,7 @@
 #include "server/core/base/daemon.h"
 #include "server/core/base/timestamp.h"
 #include "server/core/operations/operations.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 
 enum {
     IMAGE_ALIASES_MAX = 10000,     /* of one image, and of one list times ten */

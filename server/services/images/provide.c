@@ -6,7 +6,7 @@
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 
 struct image_need {
     struct op *op;

@@ -8,7 +8,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 #include "server/model/syntax.h"
 
 #include <string.h>

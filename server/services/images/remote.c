@@ -11,7 +11,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/names.h"
 #include "server/core/base/project.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -12,7 +12,7 @@
 #include "server/cluster/noun.h"
 #include "server/core/base/list_window.h"
 #include "server/core/events/events.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -12,7 +12,7 @@
 #include "server/core/operations/jobs.h"
 #include "server/core/operations/operations.h"
 #include "server/core/base/settings.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include "server/services/transfer/copies.h"
 
 enum {

@@ -3,7 +3,7 @@
  * instances' state only. Handlers run on the leader, on worker threads; several threads read a long list. */
 #include "handlers.h"
 #include "proto/rpc/roles.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 #include "server/services/instances/run/ready.h"
 #include "server/services/instances/read/page.h"
 #include "server/services/instances/read/record.h"

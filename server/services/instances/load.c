@@ -6,7 +6,7 @@
 #include "server/core/base/restrictions.h"
 #include "server/core/base/project.h"
 #include "server/cluster/cluster.h"
-#include "server/model/type_rules.h"
+#include "server/model/instances/type_rules.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/pools/pools.h"
 #include "server/services/pools/remote.h"

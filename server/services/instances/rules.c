@@ -2,9 +2,9 @@
 #include "rules.h"
 #include "server/services/instances/read/snapshots.h"
 
-#include "server/model/device_options.h"
+#include "server/model/devices/device_options.h"
 #include "server/model/device_rules.h"
-#include "server/model/key_rules.h"
+#include "server/model/instances/key_rules.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/settings.h"
 #include <ctype.h>

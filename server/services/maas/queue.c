@@ -6,7 +6,7 @@
 #include "server/core/base/table_watch.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 #include "server/services/instances/instance.h"
 #include "sync.h"
 #include <stdatomic.h>

@@ -1,7 +1,7 @@
 /* See cluster_families.h. Pure. */
 #include "cluster_families.h"
 
-#include "server/model/metrics.h"
+#include "server/model/instances/metrics.h"
 
 #include <inttypes.h>
 #include <stdio.h>

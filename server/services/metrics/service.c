@@ -9,7 +9,7 @@
 #include "server/cluster/noun.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/view.h"
-#include "server/model/metrics.h"
+#include "server/model/instances/metrics.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -5,7 +5,7 @@
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
 #include "server/cluster/members.h"
-#include "server/model/ovn_rules.h"
+#include "server/model/networks/ovn_rules.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /* See jwt.h. Keys come only from the key set: the header's `jwk`, `jku` and `x5u` are ignored. */
 #include "jwt.h"
 
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 
 #include <cjose/cjose.h>
 #include <stdlib.h>

@@ -4,7 +4,7 @@
 #include "proto/core/speedup.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/view.h"
-#include "server/model/server_keys.h"
+#include "server/model/keys/server_keys.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -5,7 +5,7 @@
 
 #include "claims.h"
 #include "jwt.h"
-#include "server/model/oidc_rules.h"
+#include "server/model/keys/oidc_rules.h"
 
 #include <stdatomic.h>
 

@@ -5,7 +5,7 @@
 #include "match.h"
 
 #include "server/lib/ovsdb/ovsdb_values.h"
-#include "server/model/acl_rules.h"
+#include "server/model/networks/acl_rules.h"
 #include "server/model/syntax.h"
 
 enum priority {

@@ -3,10 +3,10 @@
 #include "network.h"
 
 #include "server/lib/ovsdb/ovsdb_values.h"
-#include "server/model/acl_rules.h"
-#include "server/model/balancer_rules.h"
-#include "server/model/named_targets.h"
-#include "server/model/port_lists.h"
+#include "server/model/networks/acl_rules.h"
+#include "server/model/networks/balancer_rules.h"
+#include "server/model/networks/named_targets.h"
+#include "server/model/networks/port_lists.h"
 #include "withdrawals.h"
 
 struct listener {

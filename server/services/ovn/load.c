@@ -3,7 +3,7 @@
 
 #include "server/agent/network/ip_addresses.h"
 #include "server/core/base/daemon.h"
-#include "server/model/acl_rules.h"
+#include "server/model/networks/acl_rules.h"
 #include "server/model/syntax.h"
 
 int ovn_usage_load(struct sql *sql, struct ovn_usage *out, struct error *err)

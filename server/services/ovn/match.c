@@ -2,8 +2,8 @@
  * yet, and a chassis knows only its own members of a port group. */
 #include "match.h"
 
-#include "server/model/acl_rules.h"
-#include "server/model/port_lists.h"
+#include "server/model/networks/acl_rules.h"
+#include "server/model/networks/port_lists.h"
 #include "server/model/syntax.h"
 
 #include <sys/socket.h>

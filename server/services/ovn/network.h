@@ -4,8 +4,8 @@
 
 #include "rows.h"
 #include "server/core/base/settings.h"
-#include "server/model/ovn_names.h"
-#include "server/model/ovn_rules.h"
+#include "server/model/networks/ovn_names.h"
+#include "server/model/networks/ovn_rules.h"
 #include "server/model/sql_values.h"
 
 /* Addresses that are missing have the family 0. */

@@ -1,7 +1,7 @@
 /* The rows that every network has: its router, the inner switch of the NICs, and the outer switch on the uplink. */
 #include "network.h"
 
-#include "server/model/dhcp_routes.h"
+#include "server/model/networks/dhcp_routes.h"
 
 #include "server/lib/ovsdb/ovsdb_values.h"
 #include "server/model/syntax.h"

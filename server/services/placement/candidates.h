@@ -5,8 +5,8 @@
 
 #include "placement.h"
 #include "scriptlet.h"
-#include "server/model/instance_type.h"
-#include "server/model/machine_support.h"
+#include "server/model/instances/instance_type.h"
+#include "server/model/machines/machine_support.h"
 
 /* The members that are online and not blocked by an upgrade. Collect them just before the transaction, whose thread
  * must not take locks. */

@@ -1,4 +1,4 @@
-/* The CPUs and machine versions of members (server/model/machine_cpu.h). The leader stores them, so that a member also
+/* The CPUs and machine versions of members (machine_cpu.h). The leader stores them, so that a member also
  * counts while it is offline. */
 #ifndef COVEY_SERVER_PLACEMENT_MACHINE_HOSTS_H
 #define COVEY_SERVER_PLACEMENT_MACHINE_HOSTS_H
@@ -6,7 +6,7 @@
 #include "candidates.h"
 #include "server/core/base/daemon.h"
 #include "server/core/base/settings.h"
-#include "server/model/machine_cpu.h"
+#include "server/model/machines/machine_cpu.h"
 
 /* On the leader; blocks. Asks the members whose reports show a change. One that does not answer keeps its row,
  * and one that reports that it cannot run machines loses it. */

@@ -3,7 +3,7 @@
 
 #include "server/core/base/features.h"
 #include "server/core/operations/operations.h"
-#include "server/model/key_rules.h"
+#include "server/model/instances/key_rules.h"
 
 /* For each machine: its ID, the member that has it or is about to get it, whether it runs or is about to, and its
  * expanded limits.memory. */

@@ -12,7 +12,7 @@
 #include "server/core/operations/operations.h"
 #include "server/helpers/scriptlet/runner.h"
 #include "server/helpers/scriptlet/values.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 #include "server/model/sql_values.h"
 #include "wanted.h"
 #include <stdatomic.h>

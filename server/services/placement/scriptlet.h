@@ -6,7 +6,7 @@
 #include "covey/v1/instance.pb-c.h"
 #include "server/core/base/daemon.h"
 #include "server/core/base/settings.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 
 /* These numbers are stored and never change. The scriptlet does not run when a member is restored. */
 enum placement_reason {

@@ -3,7 +3,7 @@
 #define COVEY_SERVER_PLACEMENT_WANTED_H
 
 #include "server/core/base/settings.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 
 struct wanted_resources { /* 0: no limit */
     int64_t cpu_cores, memory_bytes, root_disk_bytes;

@@ -7,7 +7,7 @@
 #include "proto/rpc/response_warnings.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 #include <string.h>
 
 static ProtobufCMessage *build_spec(const struct phased_row *row, const struct settings *config, struct arena *arena)

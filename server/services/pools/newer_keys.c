@@ -4,7 +4,7 @@
 #include "server/core/base/daemon.h"
 #include "server/core/base/features.h"
 #include "server/core/base/view.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 
 int pool_key_check_request(const char *driver, const char *name, const char *value, struct error *err)
 {

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_POOLS_RULES_H
 #define COVEY_SERVER_POOLS_RULES_H
 
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>

@@ -14,7 +14,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/list_window.h"
 #include "join.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,9 +1,9 @@
-/* Validates a project's configuration and reads its features. The keys are in server/model/project_keys.c. Pure. */
+/* Validates a project's configuration and reads its features. The keys are in model/keys/project_keys.c. Pure. */
 #include "projects.h"
 
 #include "server/core/base/keys.h"
-#include "server/model/project_keys.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/project_keys.h"
+#include "server/model/keys/spelling.h"
 
 int projects__check_config(const struct settings *config, struct error *err)
 {

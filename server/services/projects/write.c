@@ -10,8 +10,8 @@
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
 #include "server/core/operations/operations.h"
-#include "server/model/key_table.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/key_table.h"
+#include "server/model/keys/project_name.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/networks/read/ovn_networks.h"
 

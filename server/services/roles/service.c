@@ -6,7 +6,7 @@
 #include "server/core/base/table_watch.h"
 #include "server/core/base/view_roles.h"
 #include "server/core/scheduler/scheduler.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 
 #include <stdatomic.h>
 

@@ -4,8 +4,8 @@
 #include "proto/core/hint.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/local_time.h"
-#include "server/model/key_hints.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_hints.h"
+#include "server/model/keys/key_table.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>

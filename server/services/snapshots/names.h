@@ -4,7 +4,7 @@
 
 #include "rows.h"
 #include "server/core/base/settings.h"
-#include "server/model/snapshot_pattern.h"
+#include "server/model/storage/snapshot_pattern.h"
 
 enum { SNAPSHOTS_MAX = 10000 }; /* of one instance or volume */
 

@@ -4,8 +4,8 @@
 #include "proto/rpc/codec.h"
 #include "server/core/base/daemon.h"
 #include "server/core/base/features.h"
+#include "server/model/devices/volume_source.h"
 #include "server/model/syntax.h"
-#include "server/model/volume_source.h"
 #include "storage/db.h"
 #include <string.h>
 

@@ -80,7 +80,7 @@ struct snapshot_owner {
     char *(*resources)(const struct snapshot_request *request, struct arena *arena); /* JSON, for operations */
     const char *resource_key; /* of the snapshot's URL among the resources of its creation */
     char *(*url)(const struct snapshot_target *target);
-    /* Stores what the member has reported about a new snapshot (server/model/consistency.h). */
+    /* Stores what the member has reported about a new snapshot (server/model/backups/consistency.h). */
     int (*store_consistency)(struct sql *sql, const struct snapshot_target *target, const char *consistency,
                              struct error *err);
     /* Optional: finds the snapshots of other objects that belong to this one, and whose rows have this `operation`. */

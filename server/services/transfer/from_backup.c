@@ -2,7 +2,7 @@
 #include "route.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/operations/warn.h"
-#include "server/model/omissions.h"
+#include "server/model/storage/omissions.h"
 #include "source.h"
 
 static int read_trust(struct sql *sql, void *ud, struct error *err)

@@ -3,7 +3,7 @@
 #include "source.h"
 
 #include "server/cluster/members.h"
-#include "server/model/volume_disks.h"
+#include "server/model/storage/volume_disks.h"
 
 int transfer__check_source_online(const struct transfer *transfer, struct error *err)
 {

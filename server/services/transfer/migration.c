@@ -6,7 +6,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/operations/warn.h"
-#include "server/model/omissions.h"
+#include "server/model/storage/omissions.h"
 #include <string.h>
 
 typedef Covey__Internal__V1__MigrationSession MigrationSession;

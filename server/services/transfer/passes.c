@@ -4,7 +4,7 @@
 
 #include "server/core/base/features.h"
 #include "server/core/base/view.h"
-#include "server/model/volume_disks.h"
+#include "server/model/storage/volume_disks.h"
 #include "source.h"
 #include <inttypes.h>
 

@@ -8,7 +8,7 @@
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/restrictions.h"
-#include "server/model/volume_contents.h"
+#include "server/model/storage/volume_contents.h"
 #include "server/services/pools/pools.h"
 #include <stdatomic.h>
 #include <stdlib.h>

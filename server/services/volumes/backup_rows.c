@@ -1,7 +1,7 @@
 #include "backup_rows.h"
 
 #include "server/core/base/features.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 
 /* The condition for a struct backup_filter. */
 #define CHOSEN                                                                                                         \

@@ -3,15 +3,15 @@
 #ifndef COVEY_SERVER_VOLUMES_BACKUP_ROWS_H
 #define COVEY_SERVER_VOLUMES_BACKUP_ROWS_H
 
-#include "server/model/volume_contents.h"
+#include "server/model/storage/volume_contents.h"
 #include "server/services/transfer/copies.h"
 
 struct backup {
     int64_t id, instance, volume, created_ns, expires_ns, size;
     uint64_t member;
     const char *file, *name, *operation;
-    const char *consistency; /* server/model/consistency.h; set by a load */
-    const char *omitted;     /* the words of server/model/omissions.h; set by a load */
+    const char *consistency; /* server/model/backups/consistency.h; set by a load */
+    const char *omitted;     /* the words of server/model/storage/omissions.h; set by a load */
     enum contents contents;
     bool without_snapshots, optimized, scheduled;
 };

@@ -8,7 +8,7 @@
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 #include <string.h>
 
 struct volume_change {

@@ -15,7 +15,7 @@
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
 #include "server/core/scheduler/scheduler.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/pools.h"
 #include <stdlib.h>

@@ -4,7 +4,7 @@
 #include "admission.h"
 #include "server/core/base/features.h"
 #include "server/core/base/project.h"
-#include "server/model/volume_source.h"
+#include "server/model/devices/volume_source.h"
 #include "volumes.h"
 #include <stdlib.h>
 #include <string.h>

@@ -5,7 +5,7 @@
 
 #include "covey/internal/v1/agent.pb-c.h"
 #include "server/core/base/settings.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 
 /* The name of the volume that the device attaches, or NULL. Pure. */
 const char *volume_of_device(const struct device_settings *device, struct arena *arena);

@@ -4,7 +4,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
-#include "server/model/volume_kinds.h"
+#include "server/model/storage/volume_kinds.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
 

@@ -5,8 +5,8 @@
 #include "task.h"
 
 #include "server/core/base/project.h"
-#include "server/model/consistency.h"
-#include "server/model/size_text.h"
+#include "server/model/backups/consistency.h"
+#include "server/model/keys/size_text.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
 

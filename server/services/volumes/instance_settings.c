@@ -8,7 +8,7 @@
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include "server/services/pools/pools.h"
 #include "server/services/snapshots/rows.h"
 #include <string.h>

@@ -6,9 +6,9 @@
 #include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
-#include "server/model/instance_type.h"
+#include "server/model/devices/volume_source.h"
+#include "server/model/instances/instance_type.h"
 #include "server/model/sql_values.h"
-#include "server/model/volume_source.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
 

@@ -2,7 +2,7 @@
 #include "page.h"
 
 #include "server/core/base/project.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/pools.h"
 

@@ -2,7 +2,7 @@
 #include "replica_exact.h"
 
 #include "server/core/base/features.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 #include <inttypes.h>
 #include <string.h>
 

@@ -3,7 +3,7 @@
 #include "proto/core/cleanup.h"
 #include "replica_parts.h"
 #include "server/core/base/features.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 
 /* The condition for a struct replica_filter. The range lets SQLite use the index. */
 #define CHOSEN                                                                                                         \

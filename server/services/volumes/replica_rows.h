@@ -17,7 +17,7 @@ struct replica {
     uint64_t member;
     enum replica_state state;
     const char *volume, *location; /* location: the member's name */
-    const char *consistency;       /* of a root (server/model/consistency.h); NULL counts as "" */
+    const char *consistency;       /* of a root (server/model/backups/consistency.h); NULL counts as "" */
 
     /* Of a root, with FEATURE_REPLICA_EVIDENCE. `taken_ns` orders an instance's replicas, so it grows even if the clock
      * is set back. `ahead_ns` is its lead over the clock of that moment. */

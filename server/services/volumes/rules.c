@@ -1,10 +1,10 @@
-/* Validates the names, types and configurations of custom volumes. The keys are in server/model/storage_keys.c. */
+/* Validates the names, types and configurations of custom volumes. The keys are in model/storage/storage_keys.c. */
 #include "volumes.h"
 
 #include "proto/core/hint.h"
 #include "proto/core/size.h"
-#include "server/model/key_hints.h"
-#include "server/model/storage_keys.h"
+#include "server/model/keys/key_hints.h"
+#include "server/model/storage/storage_keys.h"
 #include <string.h>
 
 int volume_name_check(const char *name, struct error *err)

@@ -11,7 +11,7 @@
 #include "server/core/base/list_window.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
 

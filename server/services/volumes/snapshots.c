@@ -2,7 +2,7 @@
 #include "snapshots.h"
 
 #include "server/core/base/features.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 #include "volumes.h"
 
 typedef Covey__Internal__V1__VolumeSettings VolumeSettings;

@@ -103,7 +103,7 @@ struct volume_snapshot {
     const char *name, *description;
     const char *volume;      /* its ID on disk, in the pool and on the member of its volume */
     struct settings config;  /* the volume's configuration at the time */
-    const char *consistency; /* see server/model/consistency.h; NULL counts as "" */
+    const char *consistency; /* see server/model/backups/consistency.h; NULL counts as "" */
 };
 struct volume_snapshot_filter {   /* 0 and NULL = all */
     int64_t id, volume;           /* rows */

@@ -2,8 +2,8 @@
 #include "content.h"
 
 #include "addresses.h"
+#include "server/model/networks/zone_keys.h"
 #include "server/model/syntax.h"
-#include "server/model/zone_keys.h"
 #include "server/services/nameserver/wire.h"
 #include "server/services/networks/networks.h"
 

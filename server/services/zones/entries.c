@@ -3,7 +3,7 @@
 
 #include "ldns_guards.h"
 #include "selection.h"
-#include "server/model/zone_keys.h"
+#include "server/model/networks/zone_keys.h"
 #include "server/services/nameserver/wire.h"
 #include "zones.h"
 

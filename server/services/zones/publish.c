@@ -3,7 +3,7 @@
 
 #include "content.h"
 #include "server/agent/system/conditions.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -7,8 +7,8 @@
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
-#include "server/model/key_hints.h"
-#include "server/model/zone_keys.h"
+#include "server/model/keys/key_hints.h"
+#include "server/model/networks/zone_keys.h"
 #include "server/services/nameserver/wire.h"
 #include "zones.h"
 

@@ -13,8 +13,8 @@
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/events/events.h"
+#include "server/model/networks/zone_keys.h"
 #include "server/model/syntax.h"
-#include "server/model/zone_keys.h"
 #include "zones.h"
 
 #include <stdlib.h>

@@ -3,7 +3,7 @@
 
 #include "proto/core/url.h"
 #include "server/core/base/project.h"
-#include "server/model/zone_keys.h"
+#include "server/model/networks/zone_keys.h"
 
 #include <string.h>
 

@@ -1,7 +1,7 @@
 /* Checks the dns.zone.* keys of a network against the zones. Runs inside the transaction that stores the keys. */
 #include "server/core/base/project.h"
+#include "server/model/networks/zone_keys.h"
 #include "server/model/syntax.h"
-#include "server/model/zone_keys.h"
 #include "server/services/networks/networks.h"
 #include "zones.h"
 

@@ -1,7 +1,7 @@
 /* The owners of a container's files follow its ID map: privileged, isolated or shared. */
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/system/subids.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 #include "world.h"
 
 #include <linux/capability.h>

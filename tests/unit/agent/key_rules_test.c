@@ -1,6 +1,6 @@
 /* The instance key table: every key of the API is known and validated, and unimplemented ones say so. */
 #include "proto/core/core.h"
-#include "server/model/key_rules.h"
+#include "server/model/instances/key_rules.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

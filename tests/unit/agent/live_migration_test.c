@@ -2,7 +2,7 @@
 #include "server/agent/qemu/hardware.h"
 #include "server/agent/qemu/hardware_parts.h"
 #include "server/agent/qemu/layout.h"
-#include "server/model/move_pace.h"
+#include "server/model/machines/move_pace.h"
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -6,8 +6,8 @@
 #include "server/agent/qemu/layout.h"
 #include "server/agent/qemu/machine.h"
 #include "server/agent/qemu/nic_features.h"
-#include "server/model/machine_cpu.h"
-#include "server/model/machine_time.h"
+#include "server/model/machines/machine_cpu.h"
+#include "server/model/machines/machine_time.h"
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -7,8 +7,8 @@
 #include <cmocka.h>
 #include <string.h>
 
-#include "server/model/port_lists.h"
-#include "server/model/proxy_rules.h"
+#include "server/model/devices/proxy_rules.h"
+#include "server/model/networks/port_lists.h"
 
 static void test_addresses(void **state)
 {

@@ -1,6 +1,6 @@
 /* The syntax of raw.qemu and raw.qemu.conf, the choice of firmware, and the firmware's variables. */
 #include "server/agent/qemu/machine.h"
-#include "server/model/raw_qemu.h"
+#include "server/model/machines/raw_qemu.h"
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -6,7 +6,7 @@
 #include "server/agent/lxc/lxc_runtime.h"
 #include "server/agent/lxc/seccomp.h"
 #include "server/agent/system/kernel.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 #include "world.h"
 #include <limits.h>
 #include <sys/mount.h>

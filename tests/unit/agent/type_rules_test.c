@@ -1,5 +1,5 @@
 /* The rules for keys and devices that depend on the instance's type. */
-#include "server/model/type_rules.h"
+#include "server/model/instances/type_rules.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -14,7 +14,7 @@
 #include "server/agent/system/tools.h"
 #include "server/agent/transfer/machine_roots.h"
 #include "server/agent/transfer/volume_copies.h"
-#include "server/model/file_flags.h"
+#include "server/model/storage/file_flags.h"
 #include "world.h"
 #include <sys/ioctl.h>
 #include <sys/mount.h>

@@ -1,7 +1,7 @@
 /* The pure rules of applications: names, commands, restart delays, health and subpaths. */
 #include "server/agent/application/health_check.h"
-#include "server/model/oci_rules.h"
-#include "server/model/volume_source.h"
+#include "server/model/devices/volume_source.h"
+#include "server/model/instances/oci_rules.h"
 #include "server/services/instances/run/restart_delay.h"
 
 #include <setjmp.h>

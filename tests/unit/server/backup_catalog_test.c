@@ -1,6 +1,6 @@
 /* The catalog of backups: marks, order, sets, choice and retention. Each test describes a target by its keys. */
-#include "server/model/catalog_restore.h"
-#include "server/model/catalog_superseded.h"
+#include "server/model/backups/catalog_restore.h"
+#include "server/model/backups/catalog_superseded.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

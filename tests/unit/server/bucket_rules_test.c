@@ -1,5 +1,5 @@
 /* The names of backups in a bucket, which decide what retention may delete. */
-#include "server/model/bucket_rules.h"
+#include "server/model/backups/bucket_rules.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,6 +1,6 @@
 /* The pure parts of DNS zones: entries, names and keys, queries and their responses. ldns acts as the client, so its
  * TSIG code checks ours. */
-#include "server/model/zone_keys.h"
+#include "server/model/networks/zone_keys.h"
 #include "server/services/nameserver/answer.h"
 #include "server/services/zones/entries.h"
 #include "server/services/zones/selection.h"

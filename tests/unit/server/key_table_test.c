@@ -1,5 +1,5 @@
 /* The key table type, and what must hold for every row of every table. */
-#include "server/model/key_catalog.h"
+#include "server/model/keys/key_catalog.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* The CPU that members agree on, and the hosts on which a machine cannot continue. */
-#include "server/model/machine_cpu.h"
+#include "server/model/machines/machine_cpu.h"
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
 /* The text form of metrics: families once each, labels escaped, sets of several projects together. */
-#include "server/model/metrics.h"
+#include "server/model/instances/metrics.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,6 +1,6 @@
 /* Parses the values of ipv4.dhcp.routes and bridge.external_interfaces. */
-#include "server/model/bridge_ports.h"
-#include "server/model/dhcp_routes.h"
+#include "server/model/networks/bridge_ports.h"
+#include "server/model/networks/dhcp_routes.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

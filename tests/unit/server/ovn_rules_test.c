@@ -1,8 +1,8 @@
 /* The rules of OVN networks, uplinks and ACL subjects that need no database, and the watches of tables. */
 #include "server/core/base/daemon.h"
 #include "server/core/base/table_watch.h"
-#include "server/model/acl_rules.h"
-#include "server/model/ovn_rules.h"
+#include "server/model/networks/acl_rules.h"
+#include "server/model/networks/ovn_rules.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,15 +1,15 @@
 /* Keys of LXD and Incus that covey lacks are refused as not supported, by the check of each kind of object. */
-#include "server/model/device_options.h"
 #include "server/model/device_rules.h"
-#include "server/model/instance_type.h"
-#include "server/model/key_hints.h"
-#include "server/model/key_rules.h"
+#include "server/model/devices/device_options.h"
+#include "server/model/instances/instance_type.h"
+#include "server/model/instances/key_rules.h"
+#include "server/model/keys/key_hints.h"
+#include "server/model/keys/peer_keys.h"
+#include "server/model/keys/project_keys.h"
+#include "server/model/keys/server_keys.h"
 #include "server/model/network_rules.h"
-#include "server/model/peer_keys.h"
-#include "server/model/project_keys.h"
-#include "server/model/server_keys.h"
-#include "server/model/storage_keys.h"
-#include "server/model/zone_keys.h"
+#include "server/model/networks/zone_keys.h"
+#include "server/model/storage/storage_keys.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

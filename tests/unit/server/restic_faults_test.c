@@ -1,5 +1,5 @@
 /* The lines in which restic reports failed requests, and which of them are worth repeating. */
-#include "server/model/restic_faults.h"
+#include "server/model/backups/restic_faults.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

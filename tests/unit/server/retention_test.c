@@ -1,5 +1,5 @@
 /* Which scheduled backups are kept. */
-#include "server/model/retention.h"
+#include "server/model/backups/retention.h"
 
 #include "proto/core/core.h"
 #include <setjmp.h>

@@ -2,14 +2,14 @@
 #include "server/model/syntax.h"
 
 #include "proto/core/hint.h"
-#include "server/model/device_options.h"
-#include "server/model/key_catalog.h"
-#include "server/model/key_rules.h"
+#include "server/model/devices/device_options.h"
+#include "server/model/instances/key_rules.h"
+#include "server/model/keys/key_catalog.h"
+#include "server/model/keys/project_keys.h"
+#include "server/model/keys/server_keys.h"
 #include "server/model/network_rules.h"
-#include "server/model/project_keys.h"
-#include "server/model/server_keys.h"
-#include "server/model/storage_keys.h"
-#include "server/model/zone_keys.h"
+#include "server/model/networks/zone_keys.h"
+#include "server/model/storage/storage_keys.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -2,7 +2,7 @@
 #include "availability.h"
 
 #include "client/cli/core/questions.h"
-#include "server/model/protection_defaults.h"
+#include "server/model/keys/protection_defaults.h"
 
 #include <stdlib.h>
 

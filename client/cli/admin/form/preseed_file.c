@@ -5,10 +5,10 @@
 #include "client/cli/core/yaml_json.h"
 #include "proto/core/hint.h"
 #include "proto/core/size.h"
+#include "server/model/keys/server_keys.h"
+#include "server/model/keys/spelling.h"
 #include "server/model/network_rules.h"
-#include "server/model/server_keys.h"
-#include "server/model/spelling.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include <string.h>
 
 /* ---- fields and their types ---- */

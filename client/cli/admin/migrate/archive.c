@@ -1,8 +1,8 @@
 /* Turns the tar stream of a backup into a listing; see listing.h. Nothing here sends a request. */
 #include "client/cli/admin/migrate/listing.h"
-#include "server/model/file_attributes.h"
-#include "server/model/machine_files.h"
-#include "server/model/pax_records.h"
+#include "server/model/machines/machine_files.h"
+#include "server/model/storage/file_attributes.h"
+#include "server/model/storage/pax_records.h"
 
 #include <archive.h>
 #include <archive_entry.h>

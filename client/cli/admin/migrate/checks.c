@@ -1,10 +1,10 @@
 /* Finds the problems that the destination's database does not show, and that rehearse.c therefore cannot find: those of
  * the source, of earlier runs, and of the destination's hosts. */
 #include "client/cli/admin/migrate/migrate.h"
-#include "server/model/acl_rules.h"
+#include "server/model/devices/proxy_rules.h"
 #include "server/model/network_rules.h"
-#include "server/model/proxy_rules.h"
-#include "server/model/storage_keys.h"
+#include "server/model/networks/acl_rules.h"
+#include "server/model/storage/storage_keys.h"
 
 #include <ifaddrs.h>
 #include <netdb.h>

@@ -4,7 +4,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/signals.h"
 
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>

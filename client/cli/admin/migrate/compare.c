@@ -1,6 +1,6 @@
 /* Compares the files of an original and its copy; see listing.h. Nothing here sends a request. */
 #include "client/cli/admin/migrate/listing.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 
 #include <endian.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* Decides what happens to each object of the source. */
 #include "client/cli/admin/migrate/migrate.h"
 #include "client/cli/core/remote.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -2,8 +2,8 @@
  * the original's by the mappings, by what replaces a kept default profile, and by fixed addresses. */
 #include "client/cli/admin/migrate/migrate.h"
 #include "server/lib/migration/incus_keys.h"
-#include "server/model/machine_cpu.h"
-#include "server/model/machine_hardware.h"
+#include "server/model/machines/machine_cpu.h"
+#include "server/model/machines/machine_hardware.h"
 #include <string.h>
 
 /* Returns the record that a profile of this name will have, or NULL. With `intended`, a masked profile is the

@@ -1,8 +1,8 @@
 /* Finds the source's keys that covey does not support. The rehearsal would name only the first of each object. */
 #include "client/cli/admin/migrate/migrate.h"
-#include "server/model/device_options.h"
-#include "server/model/peer_keys.h"
-#include "server/model/zone_keys.h"
+#include "server/model/devices/device_options.h"
+#include "server/model/keys/peer_keys.h"
+#include "server/model/networks/zone_keys.h"
 
 /* Returns an array with the refusal of each such key. */
 static json_t *list_refusals(struct migration *run, const struct key_table *table, const char *variant,

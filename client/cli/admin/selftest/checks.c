@@ -4,7 +4,7 @@
 
 #include "covey/v1/image.pb-c.h"
 #include "proto/core/cleanup.h"
-#include "server/model/machine_cpu.h"
+#include "server/model/machines/machine_cpu.h"
 #include <string.h>
 
 #define ROOT_SIZE "512MiB"

@@ -6,7 +6,7 @@
 #include "client/cli/core/remote.h"
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 
 #include <stdlib.h>
 #include <string.h>

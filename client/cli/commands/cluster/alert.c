@@ -6,7 +6,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "proto/core/hint.h"
-#include "server/model/alert_rules.h"
+#include "server/model/keys/alert_rules.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -5,7 +5,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
 #include "proto/core/hint.h"
-#include "server/model/catalog_restore.h"
+#include "server/model/backups/catalog_restore.h"
 #include <string.h>
 
 enum { CONFIGURATION_FORMAT = 1, NS_PER_MS = 1000 * 1000 };

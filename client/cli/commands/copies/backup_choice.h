@@ -1,5 +1,5 @@
 /* Asks the server's catalog which backups to use. Servers before 0.4 cannot answer, so for them the same module
- * (server/model/backup_catalog.h) runs here, on their list of backups. The caller releases all results. */
+ * (server/model/backups/backup_catalog.h) runs here, on their list of backups. The caller releases all results. */
 #ifndef COVEY_CLI_COMMANDS_COPIES_BACKUP_CHOICE_H
 #define COVEY_CLI_COMMANDS_COPIES_BACKUP_CHOICE_H
 

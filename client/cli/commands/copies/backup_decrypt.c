@@ -4,7 +4,7 @@
 #include "client/cli/core/signals.h"
 #include "proto/core/hint.h"
 #include "server/helpers/download/cipher.h"
-#include "server/model/bucket_rules.h"
+#include "server/model/backups/bucket_rules.h"
 
 #include <ctype.h>
 #include <errno.h>

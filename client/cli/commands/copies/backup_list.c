@@ -6,8 +6,8 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
-#include "server/model/bucket_rules.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/bucket_rules.h"
+#include "server/model/backups/consistency.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -3,7 +3,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -9,7 +9,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
 #include "client/lib/warnings.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -11,7 +11,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
 #include "covey/v1/backup_target.pb-c.h"
-#include "server/model/bucket_rules.h"
+#include "server/model/backups/bucket_rules.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -6,8 +6,8 @@
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
-#include "server/model/consistency.h"
-#include "server/model/copy_age.h"
+#include "server/model/backups/consistency.h"
+#include "server/model/backups/copy_age.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

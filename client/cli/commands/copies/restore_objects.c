@@ -3,8 +3,8 @@
 #include "client/cli/commands/copies/restore.h"
 
 #include "client/cli/core/terminal.h"
-#include "server/model/network_reach.h"
 #include "server/model/network_rules.h"
+#include "server/model/networks/network_reach.h"
 #include <string.h>
 
 struct kind {

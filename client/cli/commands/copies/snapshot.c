@@ -7,7 +7,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 #include "server/model/expiry.h"
 #include <stdlib.h>
 #include <string.h>

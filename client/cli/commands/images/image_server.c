@@ -1,7 +1,7 @@
 /* Lists the images of a public image server. The client asks that server directly, without a covey server. */
 #include "client/cli/commands/image.h"
 #include "server/helpers/download/download.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 #include <string.h>
 #include <sys/utsname.h>
 

@@ -10,7 +10,7 @@
 #include "client/cli/core/signals.h"
 #include "client/cli/core/terminal.h"
 #include "proto/core/hint.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 
 #include <poll.h>
 #include <stdlib.h>

@@ -6,8 +6,8 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
 #include "covey/v1/image.pb-c.h"
-#include "server/model/oci_rules.h"
-#include "server/model/spelling.h"
+#include "server/model/instances/oci_rules.h"
+#include "server/model/keys/spelling.h"
 
 #include <poll.h>
 #include <stdlib.h>

@@ -7,7 +7,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
 
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>

@@ -3,7 +3,7 @@
 
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
-#include "server/model/exposure_rules.h"
+#include "server/model/networks/exposure_rules.h"
 
 #include <stdlib.h>
 

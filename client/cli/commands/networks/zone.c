@@ -5,7 +5,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 #include <stdlib.h>
 #include <string.h>
 

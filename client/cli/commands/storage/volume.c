@@ -3,7 +3,7 @@
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
-#include "server/model/volume_source.h"
+#include "server/model/devices/volume_source.h"
 #include <stdlib.h>
 #include <string.h>
 

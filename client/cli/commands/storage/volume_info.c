@@ -4,7 +4,7 @@
 #include "client/cli/core/output.h"
 
 #include "client/cli/core/terminal.h"
-#include "server/model/consistency.h"
+#include "server/model/backups/consistency.h"
 #include <stdlib.h>
 #include <string.h>
 

@@ -4,7 +4,7 @@
 #include "btrfs.h"
 
 #include "btrfs_locks.h"
-#include "server/model/file_flags.h"
+#include "server/model/storage/file_flags.h"
 #include <btrfsutil.h>
 #include <endian.h>
 #include <fcntl.h>

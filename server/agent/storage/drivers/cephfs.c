@@ -6,7 +6,7 @@
 #include "layout.h"
 #include "path_lock.h"
 #include "server/agent/system/files.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

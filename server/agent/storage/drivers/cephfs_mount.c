@@ -9,7 +9,7 @@
 #include "server/agent/system/limits.h"
 #include "server/agent/system/threads.h"
 #include "server/agent/system/tools.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>

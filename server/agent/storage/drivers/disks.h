@@ -5,7 +5,7 @@
 
 #include "drivers.h"
 #include "server/agent/system/specs.h"
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 
 /* The time limit of disks__run. Creating a file system may discard a whole disk. */
 enum { DISK_TOOL_MS_MAX = 5 * 60 * 1000 };

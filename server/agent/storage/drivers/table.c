@@ -5,7 +5,7 @@
 #include "disks.h"
 #include "drivers.h"
 #include "server/helpers/common/file_locks.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 #include <errno.h>
 #include <pthread.h>
 #include <stdio.h>

@@ -5,8 +5,8 @@
 #include "commands.h"
 #include "container.h"
 #include "relay.h"
-#include "server/model/port_lists.h"
-#include "server/model/proxy_rules.h"
+#include "server/model/devices/proxy_rules.h"
+#include "server/model/networks/port_lists.h"
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>

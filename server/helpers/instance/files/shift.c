@@ -6,7 +6,7 @@
 #include "commands.h"
 #include "server/helpers/common/portable_files.h"
 #include "server/helpers/common/writeback.h"
-#include "server/model/file_flags.h"
+#include "server/model/storage/file_flags.h"
 #include "shift_plan.h"
 #include <dirent.h>
 #include <endian.h>

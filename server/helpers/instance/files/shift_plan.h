@@ -4,7 +4,7 @@
 #ifndef COVEY_INSTANCE_SHIFT_PLAN_H
 #define COVEY_INSTANCE_SHIFT_PLAN_H
 
-#include "server/model/id_ranges.h"
+#include "server/model/instances/id_ranges.h"
 #include <uthash.h>
 
 enum { SHIFT_STEPS = 2, SHIFT_OWNERS_MAX = 100000 /* distinct owners; each takes 30 bytes in the plan on disk */ };

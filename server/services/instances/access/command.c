@@ -3,7 +3,7 @@
 
 #include "proto/core/cleanup.h"
 #include "server/core/base/settings.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 #include <string.h>
 
 enum { COMMAND_WORDS_MAX = 4096 };

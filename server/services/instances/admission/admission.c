@@ -9,7 +9,7 @@
 #include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
-#include "server/model/spelling.h"
+#include "server/model/keys/spelling.h"
 #include "server/services/instances/policy/restricted.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/networks/addresses/proxy_ports.h"

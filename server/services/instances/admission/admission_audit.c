@@ -9,7 +9,7 @@
 #include "server/core/base/quota.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 #include "server/services/instances/policy/restricted.h"
 #include "server/services/volumes/admission.h"
 #include <stdatomic.h>

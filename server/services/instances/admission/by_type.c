@@ -1,8 +1,8 @@
 /* See by_type.h. */
 #include "by_type.h"
 
-#include "server/model/machine_hardware.h"
-#include "server/model/type_rules.h"
+#include "server/model/instances/type_rules.h"
+#include "server/model/machines/machine_hardware.h"
 
 static int check_keys(const struct instance *next, const struct settings *accepted, struct arena *arena,
                       struct error *err)

@@ -1,4 +1,4 @@
-/* The part of the admission that depends on the instance's type (server/model/type_rules.h). */
+/* The part of the admission that depends on the instance's type (server/model/instances/type_rules.h). */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_ADMISSION_BY_TYPE_H
 #define COVEY_SERVER_SERVICES_INSTANCES_ADMISSION_BY_TYPE_H
 

@@ -3,8 +3,8 @@
 
 #include "server/core/base/daemon.h"
 #include "server/core/base/features.h"
-#include "server/model/ovf_environment.h"
-#include "server/model/volume_contents.h"
+#include "server/model/machines/ovf_environment.h"
+#include "server/model/storage/volume_contents.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
 #include <string.h>

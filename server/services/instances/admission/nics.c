@@ -1,7 +1,7 @@
 /* The hooks for NICs, and the rule that a member's DNS server knows only one instance by each name; see nics.h. */
 #include "nics.h"
 #include "server/core/base/quota.h"
-#include "server/model/device_options.h"
+#include "server/model/devices/device_options.h"
 #include "server/services/networks/addresses/addresses.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/networks/delivery/catch_up.h"

@@ -3,7 +3,7 @@
 
 #include "proto/core/hint.h"
 #include "server/model/device_rules.h"
-#include "server/model/image_requirements.h"
+#include "server/model/instances/image_requirements.h"
 #include <string.h>
 
 struct rule {

@@ -4,8 +4,8 @@
 #include "proto/core/size.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/quota.h"
-#include "server/model/machine_files.h"
-#include "server/model/size_text.h"
+#include "server/model/keys/size_text.h"
+#include "server/model/machines/machine_files.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/read/snapshots.h"
 

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_APPLY_HOST_SPEC_H
 #define COVEY_SERVER_SERVICES_INSTANCES_APPLY_HOST_SPEC_H
 
-#include "server/model/change_parts.h"
+#include "server/model/instances/change_parts.h"
 #include "server/services/instances/instance.h"
 
 enum { APPLY_CALL_MS = 60 * 1000 }; /* for each call that checks or applies changes */

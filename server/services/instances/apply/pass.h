@@ -4,7 +4,7 @@
 #define COVEY_SERVER_SERVICES_INSTANCES_APPLY_PASS_H
 
 #include "server/core/scheduler/reconcile.h"
-#include "server/model/change_parts.h"
+#include "server/model/instances/change_parts.h"
 #include "server/services/instances/instance.h"
 
 enum { CHANGE_ALL = CHANGE_LIMITS | CHANGE_DEVICES | CHANGE_SIZE };

@@ -2,9 +2,9 @@
 #include "time_limits.h"
 
 #include "server/cluster/cluster.h"
-#include "server/model/key_rules.h"
-#include "server/model/machine_support.h"
-#include "server/model/machine_time.h"
+#include "server/model/instances/key_rules.h"
+#include "server/model/machines/machine_support.h"
+#include "server/model/machines/machine_time.h"
 
 int64_t machine_extra_ms(const Covey__Internal__V1__InstanceSpec *spec, uint64_t member)
 {

@@ -1,5 +1,5 @@
 /* Sends a host the names of an instance and its snapshots after they have changed, so that it can link the volumes. */
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 #include "server/services/instances/read/snapshots.h"
 
 #include "server/services/volumes/volumes.h"

@@ -2,7 +2,7 @@
  * devices. One transaction switches it over, so a crash leaves either the former root or the new one. On the leader. */
 #include "rebuild_options.h"
 #include "server/core/base/features.h"
-#include "server/model/image_requirements.h"
+#include "server/model/instances/image_requirements.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/requirements.h"

@@ -4,7 +4,7 @@
 #include "covey/internal/v1/application.call.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/project.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 #include "server/services/images/images.h"
 #include "server/services/instances/create/create.h"
 

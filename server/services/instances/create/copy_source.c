@@ -5,7 +5,7 @@
 #include "create.h"
 #include "server/core/base/features.h"
 #include "server/core/base/project.h"
-#include "server/model/machine_hardware.h"
+#include "server/model/machines/machine_hardware.h"
 #include "server/services/instances/apply/disk_size.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/policy/protection_record.h"

@@ -3,7 +3,7 @@
 #include "create.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/features.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/run/lifecycle.h"

@@ -2,12 +2,12 @@
 #include "disk_source.h"
 
 #include "proto/core/size.h"
-#include "server/model/key_table.h"
-#include "server/model/machine_hardware.h"
-#include "server/model/ovf_environment.h"
-#include "server/model/project_name.h"
-#include "server/model/size_text.h"
-#include "server/model/type_rules.h"
+#include "server/model/instances/type_rules.h"
+#include "server/model/keys/key_table.h"
+#include "server/model/keys/project_name.h"
+#include "server/model/keys/size_text.h"
+#include "server/model/machines/machine_hardware.h"
+#include "server/model/machines/ovf_environment.h"
 #include <string.h>
 
 typedef Covey__Internal__V1__ForeignMachine Machine;

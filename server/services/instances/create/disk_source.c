@@ -8,7 +8,7 @@
 #include "proto/core/hint.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/restrictions.h"
-#include "server/model/size_text.h"
+#include "server/model/keys/size_text.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"

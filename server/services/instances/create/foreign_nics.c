@@ -2,8 +2,8 @@
  * bridges of Proxmox VE have names such as vmbr0, which a network or the parent of a profile's NIC may have too. */
 #include "foreign_nics.h"
 
-#include "server/model/device_options.h"
-#include "server/model/project_name.h"
+#include "server/model/devices/device_options.h"
+#include "server/model/keys/project_name.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/networks/addresses/devices.h"
 #include <stdlib.h>

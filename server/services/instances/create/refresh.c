@@ -12,7 +12,7 @@
 #include "copy_source.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
-#include "server/model/machine_hardware.h"
+#include "server/model/machines/machine_hardware.h"
 #include "server/services/instances/apply/disk_size.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/root_transfer.h"

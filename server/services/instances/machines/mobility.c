@@ -6,9 +6,9 @@
 #include "server/cluster/members.h"
 #include "server/core/base/features.h"
 #include "server/core/base/restrictions.h"
-#include "server/model/cluster_group_keys.h"
-#include "server/model/key_rules.h"
-#include "server/model/machine_hardware.h"
+#include "server/model/instances/key_rules.h"
+#include "server/model/keys/cluster_group_keys.h"
+#include "server/model/machines/machine_hardware.h"
 #include "server/services/instances/apply/pass.h"
 #include "server/services/placement/machine_hosts.h"
 #include <stdlib.h>

@@ -1,9 +1,9 @@
 /* See new_hardware.h. */
 #include "new_hardware.h"
 
-#include "server/model/key_table.h"
-#include "server/model/machine_cpu.h"
-#include "server/model/machine_hardware.h"
+#include "server/model/keys/key_table.h"
+#include "server/model/machines/machine_cpu.h"
+#include "server/model/machines/machine_hardware.h"
 #include <string.h>
 #include <strings.h>
 

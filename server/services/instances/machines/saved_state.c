@@ -6,9 +6,9 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/quota.h"
-#include "server/model/key_rules.h"
-#include "server/model/machine_hardware.h"
-#include "server/model/machine_support.h"
+#include "server/model/instances/key_rules.h"
+#include "server/model/machines/machine_hardware.h"
+#include "server/model/machines/machine_support.h"
 
 int saved_state_check(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, bool snapshot,
                       struct arena *arena, struct error *err)

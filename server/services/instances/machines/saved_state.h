@@ -4,7 +4,7 @@
 #define COVEY_SERVER_SERVICES_INSTANCES_MACHINES_SAVED_STATE_H
 
 #include "proto/rpc/agent_route.h"
-#include "server/model/machine_state_keys.h"
+#include "server/model/machines/machine_state_keys.h"
 #include "server/services/instances/instance.h"
 
 /* A machine with much memory on slow storage needs long. The member gives up earlier if QEMU makes no progress. */

@@ -6,7 +6,7 @@
 #include "server/agent/runtimes.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/quota.h"
-#include "server/model/machine_support.h"
+#include "server/model/machines/machine_support.h"
 
 enum { REPORT_MS = 3000 }; /* enough for an election; the last members of a cluster wait this long in vain */
 

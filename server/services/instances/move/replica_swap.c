@@ -3,7 +3,7 @@
 
 #include "covey/internal/v1/replica_copies.call.h"
 #include "server/core/base/features.h"
-#include "server/model/volume_contents.h"
+#include "server/model/storage/volume_contents.h"
 #include "server/services/instances/policy/rest_mark.h"
 #include "server/services/transfer/route.h"
 #include "server/services/volumes/replica_exact.h"

@@ -4,7 +4,7 @@
 #define COVEY_SERVER_SERVICES_INSTANCES_POLICY_PROTECTION_KEYS_H
 
 #include "server/core/base/settings.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 
 struct protection_keys_change {
     const struct key_table *table;

@@ -2,9 +2,9 @@
 #include "restricted.h"
 
 #include "server/model/device_rules.h"
-#include "server/model/id_ranges.h"
-#include "server/model/machine_hardware.h"
-#include "server/model/swap_limit.h"
+#include "server/model/instances/id_ranges.h"
+#include "server/model/instances/swap_limit.h"
+#include "server/model/machines/machine_hardware.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -3,7 +3,7 @@
 #define COVEY_SERVER_SERVICES_INSTANCES_POLICY_RESTRICTED_H
 
 #include "server/core/base/restrictions.h"
-#include "server/model/instance_type.h"
+#include "server/model/instances/instance_type.h"
 
 struct restricted_subject {
     const char *name, *project;

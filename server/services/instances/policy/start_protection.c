@@ -2,7 +2,7 @@
 #include "start_protection.h"
 
 #include "proto/core/hint.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 
 bool start_protection_is_on(const struct settings *config)
 {

@@ -1,7 +1,7 @@
 /* See application_nics.h. */
 #include "application_nics.h"
 
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/networks/addresses/targets.h"
 #include "server/services/networks/read/ovn_networks.h"

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_READ_PENDING_MARK_H
 #define COVEY_SERVER_SERVICES_INSTANCES_READ_PENDING_MARK_H
 
-#include "server/model/change_parts.h"
+#include "server/model/instances/change_parts.h"
 #include "storage/db.h"
 
 /* Until the table instances_changes exists, this hidden key marks the instance, because a leader of an earlier version

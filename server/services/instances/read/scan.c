@@ -4,7 +4,7 @@
 
 #include "pending_mark.h"
 #include "server/core/base/features.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -6,7 +6,7 @@
 #include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
-#include "server/model/machine_state_keys.h"
+#include "server/model/machines/machine_state_keys.h"
 #include "server/model/sql_values.h"
 #include "server/services/snapshots/page.h"
 #include "server/services/snapshots/references.h"

@@ -11,7 +11,7 @@
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/timestamp.h"
 #include "server/core/warnings/warnings.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include "server/services/instances/policy/start_protection.h"
 #include <stdatomic.h>
 #include <stdlib.h>

@@ -3,7 +3,7 @@
 
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/settings.h"
-#include "server/model/storage_keys.h"
+#include "server/model/storage/storage_keys.h"
 
 enum { ORDER_MS = 120 * 1000, POLL_MS = 2000, POLL_MS_MAX = 20 * 1000 };
 

@@ -12,7 +12,7 @@
 #include "server/cluster/status_changes.h"
 #include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/policy/start_protection.h"
 #include <pthread.h>

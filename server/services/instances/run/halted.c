@@ -11,7 +11,7 @@
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
-#include "server/model/oci_rules.h"
+#include "server/model/instances/oci_rules.h"
 #include "server/services/instances/machines/state_files.h"
 #include "server/services/instances/policy/start_protection.h"
 #include "server/services/instances/read/pass_instance.h"

@@ -8,7 +8,7 @@
 #include "server/agent/network/failover.h"
 #include "server/agent/registry/statuses.h"
 #include "server/cluster/cluster.h"
-#include "server/model/key_table.h"
+#include "server/model/keys/key_table.h"
 #include "server/services/instances/apply/time_limits.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/machines/shutdown_state.h"

@@ -21,7 +21,7 @@
 #include "server/core/base/project.h"
 #include "server/core/operations/warn.h"
 #include "server/model/device_rules.h"
-#include "server/model/machine_hardware.h"
+#include "server/model/machines/machine_hardware.h"
 #include "server/services/instances/policy/start_protection.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/content_change.h"

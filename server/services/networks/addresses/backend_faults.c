@@ -7,8 +7,8 @@
 #include "server/cluster/members.h"
 #include "server/core/base/table_watch.h"
 #include "server/core/scheduler/scheduler.h"
-#include "server/model/acl_rules.h"
-#include "server/model/project_name.h"
+#include "server/model/keys/project_name.h"
+#include "server/model/networks/acl_rules.h"
 #include "server/services/networks/delivery/drain.h"
 #include "server/services/ovn/monitors.h"
 

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_SERVICES_NETWORKS_ADDRESSES_BACKEND_HEALTH_H
 #define COVEY_SERVER_SERVICES_NETWORKS_ADDRESSES_BACKEND_HEALTH_H
 
-#include "server/model/balancer_rules.h"
+#include "server/model/networks/balancer_rules.h"
 #include "server/services/networks/networks.h"
 
 /* A load balancer with its network, and with addresses instead of the names of instances. */

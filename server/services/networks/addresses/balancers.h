@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_SERVICES_NETWORKS_ADDRESSES_BALANCERS_H
 #define COVEY_SERVER_SERVICES_NETWORKS_ADDRESSES_BALANCERS_H
 
-#include "server/model/balancer_rules.h"
+#include "server/model/networks/balancer_rules.h"
 #include "server/services/networks/networks.h"
 
 enum { BALANCERS_MAX = 10000 }; /* of the cluster */

@@ -4,9 +4,9 @@
 #include "address_users.h"
 #include "external_subnets.h"
 #include "server/core/base/features.h"
-#include "server/model/device_options.h"
-#include "server/model/interface_names.h"
-#include "server/model/peer_keys.h"
+#include "server/model/devices/device_options.h"
+#include "server/model/keys/peer_keys.h"
+#include "server/model/networks/interface_names.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/volumes/admission.h"
 

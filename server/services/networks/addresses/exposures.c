@@ -1,4 +1,4 @@
-/* See exposures.h. server/model/exposure_rules.h changes a load balancer, and balancers.c validates and stores it. */
+/* See exposures.h. model/networks/exposure_rules.h changes a load balancer, and balancers.c validates and stores it. */
 #include "exposures.h"
 
 #include "backends.h"
@@ -8,8 +8,8 @@
 #include "proto/core/hint.h"
 #include "server/core/base/change.h"
 #include "server/core/base/project.h"
-#include "server/model/exposure_rules.h"
-#include "server/model/named_targets.h"
+#include "server/model/networks/exposure_rules.h"
+#include "server/model/networks/named_targets.h"
 #include "server/services/networks/delivery/rules.h"
 
 #include <string.h>

@@ -6,7 +6,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/features.h"
-#include "server/model/acl_rules.h"
+#include "server/model/networks/acl_rules.h"
 
 #include <jansson.h>
 #include <string.h>

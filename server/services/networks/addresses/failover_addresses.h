@@ -3,7 +3,7 @@
 #ifndef COVEY_SERVER_SERVICES_NETWORKS_ADDRESSES_FAILOVER_ADDRESSES_H
 #define COVEY_SERVER_SERVICES_NETWORKS_ADDRESSES_FAILOVER_ADDRESSES_H
 
-#include "server/model/failover_rules.h"
+#include "server/model/networks/failover_rules.h"
 #include "server/services/networks/networks.h"
 
 /* A forward or load balancer that is being created or updated. */

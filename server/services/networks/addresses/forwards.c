@@ -13,7 +13,7 @@
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
-#include "server/model/port_lists.h"
+#include "server/model/networks/port_lists.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/networks/read/ovn_wait.h"
 #include "server/services/ovn/ovn.h"

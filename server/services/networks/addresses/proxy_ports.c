@@ -2,8 +2,8 @@
 #include "proxy_ports.h"
 
 #include "proto/core/hint.h"
-#include "server/model/port_lists.h"
-#include "server/model/proxy_rules.h"
+#include "server/model/devices/proxy_rules.h"
+#include "server/model/networks/port_lists.h"
 #include "server/services/networks/delivery/rules.h"
 
 /* ---- sets of ports ---- */

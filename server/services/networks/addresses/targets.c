@@ -3,7 +3,7 @@
 
 #include "proto/core/hint.h"
 #include "server/core/base/features.h"
-#include "server/model/named_targets.h"
+#include "server/model/networks/named_targets.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/ovn/ovn.h"
 

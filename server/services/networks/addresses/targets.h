@@ -1,4 +1,4 @@
-/* Keeps the targets that name an instance (server/model/named_targets.h) in line with the instances. A name follows its
+/* Keeps the targets that name an instance (named_targets.h) in line with the instances. A name follows its
  * instance through a rename. After a deletion it has no address, until an instance of that name has one again. All
  * functions run inside a transaction. */
 #ifndef COVEY_SERVER_SERVICES_NETWORKS_ADDRESSES_TARGETS_H

@@ -7,8 +7,8 @@
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
 #include "server/core/base/features.h"
-#include "server/model/failover_rules.h"
-#include "server/model/named_targets.h"
+#include "server/model/networks/failover_rules.h"
+#include "server/model/networks/named_targets.h"
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>

@@ -3,8 +3,8 @@
 #ifndef COVEY_SERVER_SERVICES_NETWORKS_DELIVERY_RULES_H
 #define COVEY_SERVER_SERVICES_NETWORKS_DELIVERY_RULES_H
 
-#include "server/model/acl_rules.h"
-#include "server/model/balancer_rules.h"
+#include "server/model/networks/acl_rules.h"
+#include "server/model/networks/balancer_rules.h"
 #include "server/services/networks/networks.h"
 
 enum { ACLS_MAX = 10000, FORWARDS_MAX = 10000 };
@@ -19,7 +19,7 @@ Covey__V1__NetworkAcl *acl_read(const char *name, const char *content, struct ar
 char *forward_content(const Covey__V1__NetworkForward *forward, struct arena *arena);
 Covey__V1__NetworkForward *forward_read(const char *address, const char *content, struct arena *arena,
                                         struct error *err);
-/* How the targets that name an instance are read; see server/model/named_targets.h. forward_read() keeps the names. */
+/* How the targets that name an instance are read; see named_targets.h. forward_read() keeps the names. */
 enum target_form { TARGETS_NAMED, TARGETS_SUBSTITUTED, TARGETS_RESOLVED };
 Covey__V1__NetworkForward *forward_read_as(const char *address, const char *content, enum target_form form,
                                            struct arena *arena, struct error *err);

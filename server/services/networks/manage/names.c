@@ -1,7 +1,7 @@
 /* See names.h. */
 #include "names.h"
 
-#include "server/model/interface_names.h"
+#include "server/model/networks/interface_names.h"
 #include "server/services/networks/read/ovn_networks.h"
 
 /* The networks without an uplink would get this one. */

@@ -5,7 +5,7 @@
 #include "server/agent/network/ip_addresses.h"
 #include "server/core/base/features.h"
 #include "server/core/base/restrictions.h"
-#include "server/model/ovn_names.h"
+#include "server/model/networks/ovn_names.h"
 #include "server/services/chassis/chassis.h"
 #include "server/services/networks/addresses/address_users.h"
 #include "server/services/networks/addresses/addresses.h"

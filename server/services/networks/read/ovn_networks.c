@@ -1,7 +1,7 @@
 /* Loads OVN networks and the options of their NICs; see ovn_networks.h. */
 #include "ovn_networks.h"
 
-#include "server/model/ovn_names.h"
+#include "server/model/networks/ovn_names.h"
 
 #include <stdlib.h>
 

@@ -7,7 +7,7 @@
 #ifndef COVEY_SERVER_SERVICES_NETWORKS_READ_OVN_NETWORKS_H
 #define COVEY_SERVER_SERVICES_NETWORKS_READ_OVN_NETWORKS_H
 
-#include "server/model/ovn_rules.h"
+#include "server/model/networks/ovn_rules.h"
 #include "server/services/networks/networks.h"
 
 /* ---- ovn_networks.c ---- */
