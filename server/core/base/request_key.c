@@ -64,8 +64,7 @@ void request_scoped_id(const struct rpc_call *call, char out[REQUEST_DIGEST_BYTE
 /* The common level never falls, so an outdated view only causes keys that nobody needs. */
 bool request_keys_are_shared(void)
 {
-    const bool mixed = !feature_is_usable(FEATURE_CALLER_KEYS);
-    return mixed;
+    return !feature_is_usable(FEATURE_CALLER_KEYS);
 }
 
 static void format_key(char out[REQUEST_KEY_BYTES], const char *id, const char *step, const char *mark)
