@@ -25,7 +25,7 @@ READS = """access audit doctor files get get-current get-default get-property in
     list-failover list-leases list-tokens logs pull query show show-log sql status top version waitready
     what-if""".split()
 OTHERS = """acknowledge activateifneeded add add-cephfs add-certificate assign attach attach-profile backup
-    block cluster completion confirm console copy create decrypt delete detach detach-profile dump-memory
+    block clean cluster completion confirm console copy create decrypt delete detach detach-profile dump-memory
     edit enable evacuate exec export expose form generate-certificate import init launch manpage
     migrate-from monitor mount move override pause promote protect proxy prune publish push rebalance
     rebuild recover recover-from-quorum-loss refresh rehearse remove remove-host remove-raft-node rename

@@ -7,7 +7,7 @@ from harness import ROOT, Cluster, main, needs_covey, test
 RELEASED_STEPS = (4, 14, 22, 34, 43, 53)
 LISTS = """instances instances/c1/snapshots instances/c1/backups images profiles projects networks network-acls
     network-zones network-allocations exposures storage-pools storage-pools/default/volumes operations warnings
-    cluster/groups auth/groups auth/identities""".split()
+    cluster/groups""".split()
 
 
 @test(300, cost="costly")

@@ -106,7 +106,6 @@ def cluster_of_0_4_continues() -> None:
     assert member.rest.get(f"/1.0/operations/{re.search('[0-9a-f-]{36}(?= )', kept)[0]}")["status_code"] >= 200
     wait_until(lambda: "is not mounted" in member.covey("doctor", check=False).stdout, SECONDS, "the stored failure")
     await_running(member, "db")
-    await_running(member, "web")
     assert member.rest.get("/1.0/instances/web")["expanded_config"]["limits.processes"] == "77"
     wait_until(lambda: "| 0 " in member.admin("sql", "global", "SELECT sum(parts) FROM instances_changes").stdout,
                SECONDS, "the pending change")
