@@ -9,6 +9,7 @@ import os
 import pathlib
 import re
 import shlex
+import signal
 import subprocess
 import sys
 import time
@@ -22,7 +23,6 @@ import suites  # noqa: E402
 RECORD = suites.DIRECTORY / "passed"
 UNFINISHED = pathlib.Path(ROOT, "build", "shards")
 NEVER = "-"
-FIXED, UNFIXED = "passed after a change", "passed only when repeated"
 MINUTES_MAX = 80  # of a shard on a new machine with two cores
 # With one of these, a pass would not show that this commit's own build passes all tests of the shard.
 SHORTCUTS = ("COVEY_BUILD", "COVEY_PEER", "COVEY_PREFIX", "COVEY_SKIP_BUILD", "COVEY_SKIP_DEPS", "COVEY_TEST_PASSED")
@@ -35,9 +35,10 @@ def git(*arguments):
     return None if done.returncode else done.stdout.strip()
 
 
-def clean_commit():
+def clean_commit(*options):
     """The commit that the files are equal to, or None."""
-    return git("rev-parse", "--short=12", "HEAD") if git("status", "--porcelain", *EXCEPT_RECORD) == "" else None
+    changes = git("status", "--porcelain", *options, *EXCEPT_RECORD)
+    return git("rev-parse", "--short=12", "HEAD") if changes == "" else None
 
 
 def last_pass(shard):
@@ -79,8 +80,9 @@ class Progress:
     obstacle: str = ""  # why the pass cannot be recorded
     seconds: float = 0  # of all attempts
     passed_steps: list[str] = dataclasses.field(default_factory=list)
+    attempt: str | None = None  # the commit of the last attempt, whatever untracked files there were
     failures: dict[str, str | None] = dataclasses.field(default_factory=dict)  # the commit of each one's last failure
-    repeats: dict[str, str] = dataclasses.field(default_factory=dict)  # FIXED or UNFIXED, for those that passed later
+    fixed: list[str] = dataclasses.field(default_factory=list)  # those that passed after a change
 
     @classmethod
     def begin(cls, shard, resume):
@@ -88,10 +90,11 @@ class Progress:
         progress = cls(shard, clean_commit())
         if progress.file("json").exists():
             earlier = cls(**json.loads(progress.file("json").read_text(encoding="utf-8")))
+            earlier.note_tests()  # the attempt may have been killed
             if resume:
                 return earlier
             progress.failures = {name: commit for name, commit in earlier.failures.items()
-                                 if have_same_files(commit, progress.commit)}
+                                 if have_same_files(commit, clean_commit("--untracked-files=no"))}
         UNFINISHED.mkdir(parents=True, exist_ok=True)
         progress.forget()
         return progress
@@ -99,21 +102,33 @@ class Progress:
     def file(self, ending):
         return UNFINISHED / f"{self.shard}.{ending}"
 
-    def tests_in(self, ending):
-        lines = self.file(ending).read_text(encoding="utf-8").splitlines() if self.file(ending).exists() else []
-        return [line.split()[1] for line in lines]
+    def lines(self, ending):
+        return self.file(ending).read_text(encoding="utf-8").splitlines() if self.file(ending).exists() else []
 
-    def note_results(self, commit, passed, failed):
+    def unfixed(self):
+        """What has failed and passed on the same files. Only a recorded pass empties this list."""
+        return sorted(set(self.lines("repeated")))
+
+    def note_results(self, passed, failed):
         """Takes the names of tests or commands."""
-        for name in self.failures.keys() & set(passed) - self.repeats.keys():
-            self.repeats[name] = UNFIXED if have_same_files(self.failures[name], commit) else FIXED
-        self.failures |= dict.fromkeys(failed, commit)
+        for name in self.failures.keys() & set(passed):
+            if have_same_files(self.failures.pop(name), self.attempt):
+                with self.file("repeated").open("a", encoding="utf-8") as file:
+                    print(name, file=file)
+            else:
+                self.fixed.append(name)
+        self.failures |= dict.fromkeys(failed, self.attempt)
+
+    def note_tests(self):
+        self.note_results(*([line.split()[1] for line in self.lines(ending)] for ending in ("tests", "failed")))
+        self.save()
+        self.file("failed").unlink(missing_ok=True)
 
     def remarks(self, last_commit):
         remarks = [] if have_same_files(self.commit, last_commit) else [f"began on {self.commit}"]
-        for kind in FIXED, UNFIXED:
-            if names := sorted(name for name, found in self.repeats.items() if found == kind):
-                remarks.append(f"{kind}: {', '.join(names)}")
+        for kind, names in ("passed after a change", self.fixed), ("passed only when repeated", self.unfixed()):
+            if names:
+                remarks.append(f"{kind}: {', '.join(sorted(names))}")
         return "; ".join(remarks)
 
     def save(self):
@@ -127,11 +142,15 @@ class Progress:
 def run_step(step, **variables):
     print(f"== {step}", flush=True)
     try:
-        return subprocess.run(shlex.split(step), cwd=ROOT, stdin=subprocess.DEVNULL, env=os.environ | variables,
-                              check=False).returncode == 0
+        process = subprocess.Popen(shlex.split(step), cwd=ROOT, stdin=subprocess.DEVNULL, env=os.environ | variables)
     except OSError as error:
         print(f"cannot run {step}: {error}", flush=True)
         return False
+    try:
+        return process.wait() == 0
+    finally:  # after an interruption, the step removes what its tests have left
+        process.terminate()
+        process.wait()
 
 
 def find_obstacle(commit):
@@ -142,31 +161,28 @@ def find_obstacle(commit):
     return "" if commit is not None and commit == clean_commit() else "the files were not those of one commit"
 
 
-def run_tests(step, progress, commit):
-    """Runs the shard's tests that have not passed yet. The results also count if the run is interrupted."""
-    progress.file("failed").unlink(missing_ok=True)
+def run_and_note(step, progress):
+    began = time.monotonic()
     try:
-        return run_step(step, COVEY_TEST_PASSED=str(progress.file("tests")),
-                        COVEY_TEST_FAILED=str(progress.file("failed")))
+        if step.startswith("tests/run --shard"):
+            return run_step(step, COVEY_TEST_PASSED=str(progress.file("tests")),
+                            COVEY_TEST_FAILED=str(progress.file("failed")))
+        passed = run_step(step)
+        progress.note_results([step] if passed else [], [] if passed else [step])
+        return passed
     finally:
-        progress.note_results(commit, progress.tests_in("tests"), progress.tests_in("failed"))
-        progress.save()
+        progress.seconds += time.monotonic() - began
+        progress.note_tests()
 
 
 def run_steps(progress):
     """Runs the steps that have not passed yet, and returns those that fail."""
     commit, failed = clean_commit(), []
+    progress.attempt = clean_commit("--untracked-files=no")
     progress.obstacle = progress.obstacle or find_obstacle(commit)
     progress.save()
     for step in [one for one in steps(progress.shard) if one not in progress.passed_steps]:
-        began = time.monotonic()
-        if step.startswith("tests/run --shard"):
-            passed = run_tests(step, progress, commit)
-        else:
-            passed = run_step(step)
-            progress.note_results(commit, [step] if passed else [], [] if passed else [step])
-        (progress.passed_steps if passed else failed).append(step)
-        progress.seconds += time.monotonic() - began
+        (progress.passed_steps if run_and_note(step, progress) else failed).append(step)
         progress.obstacle = progress.obstacle or find_obstacle(commit)
         progress.save()
     return failed
@@ -181,17 +197,18 @@ def run_shard(shard, resume):
     failed = run_steps(progress)
     minutes = math.ceil(progress.seconds / 60)
     print(f"== {shard} {'FAILED' if failed else 'passed'} after {minutes} minutes")
+    for name in progress.unfixed():
+        print(f"{name} has failed and passed on the same files. That is a defect of the test or of covey; find it.")
     if minutes > MINUTES_MAX:
         print(f"A shard should end within {MINUTES_MAX} minutes. Split {shard} in tests/suites/shards.")
     if failed:
         print(f"Commit a fix, and repeat only what has failed with: tests/run --release --resume {shard}")
         return failed
-    for name in sorted(name for name, kind in progress.repeats.items() if kind == UNFIXED):
-        print(f"{name} has failed and passed on the same files. That is a defect of the test or of covey; find it.")
     if progress.obstacle:
         print(f"The pass is not recorded, because {progress.obstacle}.")
     else:
         record_pass(shard, clean_commit(), minutes, progress.remarks(clean_commit()))
+        progress.file("repeated").unlink(missing_ok=True)
     progress.forget()
     return []
 
@@ -223,6 +240,8 @@ def main():
         return 0
     if os.geteuid() != 0:
         sys.exit("tests/run --release: must be run as root")
+    for number in signal.SIGTERM, signal.SIGHUP:
+        signal.signal(number, lambda received, _: sys.exit(128 + received))
     wanted = list(dict.fromkeys(options.shards or suites.shards()))
     due = wanted
     if not options.shards:

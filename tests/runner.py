@@ -42,7 +42,7 @@ def is_selected(test, options):
     if options.suite == "quick":
         return suites.is_quick(test)
     if options.suite == "vm":
-        return test.name.startswith("vm/")
+        return suites.needs_kernel(test.traits.needs) and not suites.world_of(test.name)
     return options.suite is None or suites.suite_of(test) == options.suite
 
 
@@ -71,8 +71,11 @@ def select(options):
 
 def describe_places(test):
     """The command, the runs of CI and the shard that include the test."""
+    world = suites.world_of(test.name)
+    if world and not suites.is_in_world(world, dataclasses.replace(test, name=without_world(test.name))):
+        return f"tests/run {test.name}, because tests/suites/worlds/{world} omits it; CI: never; shard: none"
     suite, share, shard = suites.suite_of(test), suites.ci_share(test), suites.shard_of(test)
-    command = f"tests/run --{suite}" if suite else f"tests/run --world {suites.world_of(test.name)}"
+    command = f"tests/run --{suite}" if suite else f"tests/run --world {world}"
     runs = {suites.ALWAYS: "every run", None: "never"}.get(share, f"share {share}")
     return f"{'tests/run' if suites.is_quick(test) else command}; CI: {runs}; shard: {shard or 'none'}"
 

@@ -1,4 +1,5 @@
 """tests/run, .ci/run and the release check in a small tree, whose tests and builds only record that they have run."""
+import json
 import pathlib
 import re
 import shutil
@@ -147,6 +148,9 @@ def runner_explains_where_a_test_runs():
     assert lines[-1] == "  runs in   tests/run --long; CI: every run; shard: none", lines
     share = re.search(r"--slow; CI: share (\d); shard: ordinary", tree.run("tests/run --explain cluster/slow"))[1]
     assert "cluster/slow" in tree.run(f"tests/run --ci {share} --list").split() and tree.ran == []
+    assert "omits it; CI: never; shard: none" in tree.run("tests/run --explain names/cluster/slow")
+    tree.write("tests/cluster/typo.py", scenarios({"typo": {"cost": "long", "needs": "wieght"}}))
+    assert "needs must be one of kernel, weight" in tree.run("tests/run --explain cluster/typo", status=1)
     assert "no test has a name" in tree.run("tests/run --explain cluster/missing", status=1)
 
 
@@ -252,18 +256,39 @@ def release_shards_resume():
     assert "not recorded" in tree.run("tests/run --release --resume heavy"), "the first attempt took a shortcut"
 
 
+@test(300, cost="long")
+def release_shards_remember_repeats():
+    """Neither a killed attempt, nor a pass that cannot be recorded, nor a new beginning hides a repeat."""
+    tree, remark = Tree(), "passed only when repeated: cluster/heavy"
+    tree.write("build/exit-heavy", "1")
+    tree.run("tests/run --release heavy", status=1)
+    progress = tree.path / "build/shards/heavy.json"  # as a kill during the tests leaves it
+    progress.write_text(json.dumps(json.loads(progress.read_text("utf-8")) | {"failures": {}}), "utf-8")
+    tree.write("build/shards/heavy.failed", "release cluster/heavy\n")
+    (tree.path / "build/exit-heavy").unlink()
+    tree.write("stray", "")
+    assert "not recorded" in tree.run("tests/run --release --resume heavy")
+    tree.commit()
+    tree.run("tests/run --release heavy")
+    assert tree.remarks("heavy") == remark
+    tree.run("tests/run --release heavy")
+    assert tree.remarks("heavy") == ""
+
+
 @test(120)
 def linter_finds_tests_that_never_run():
     tree, lint = Tree(), "/usr/bin/python3 -B tests/lib/lint_suites.py build/release"
     assert tree.run(lint) == ""
-    tree.write("tests/suites/shards", SUITES["shards"].replace("kernel", "renamed") + "[new]\n$ tests/soak/deleted\n")
+    tree.write("tests/suites/shards", SUITES["shards"].replace("world tsan\n", "")
+               + "[new]\nneeds renamed\n$ tests/soak/deleted\n")
     tree.write("tests/suites/worlds/names", "all cluster/gone\nci cluster/quick\n")
     tree.write("tests/soak/forgotten", "")
     tree.write("tests/unit/server/new_test.c", "")
     for directory in "cluster", "soak":
-        tree.write(f"tests/{directory}/no_main.py", "@test(60)\ndef lonely():\n    pass\n")
+        tree.write(f"tests/{directory}/no_main.py", "@test(60,\n      cost='long')\ndef lonely():\n    pass\n")
     lines = tree.run(lint, status=1).splitlines()
-    faults = ("vm/in_vm is in no shard", "runs tests/soak/forgotten", "tests/soak/deleted is not", "new_test.c is not",
+    faults = ("tsan/cluster/heavy is in no shard", "tsan/cluster/quick is in no shard",
+              "runs tests/soak/forgotten", "tests/soak/deleted is not", "new_test.c is not",
               "cluster/no_main.py", "soak/no_main.py", "no test matches all cluster/gone", "needs renamed",
               "one line for each shard")
     assert len(lines) == len(faults) and all(fault in line for fault, line in zip(faults, lines)), lines

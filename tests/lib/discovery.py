@@ -48,6 +48,11 @@ def unit_tests(build):
     return tests
 
 
+def names_cost(source, cost):
+    """Whether a file may have a scenario of this cost. `tests/lint suites` checks that this overlooks none."""
+    return bool(re.search(rf"cost *= *['\"]{cost}", source, re.IGNORECASE))
+
+
 def scenarios_of_file(path, prefixes, cost):
     directory = os.path.relpath(path, TESTS).split(os.sep)[0]
     with open(path, encoding="utf-8") as file:
@@ -56,7 +61,7 @@ def scenarios_of_file(path, prefixes, cost):
     runs_tests = re.search(r"^\s*(harness\.)?main\(\)$", source, re.MULTILINE)
     if not runs_tests or not any(f"{directory}/{name}$".startswith(prefixes) for name in functions):
         return []
-    if cost and not re.search(rf"cost=.{cost}", source):
+    if cost and not names_cost(source, cost):
         return []
     command = [sys.executable, path]
     listing = subprocess.run([*command, "--list"], capture_output=True, text=True, check=False, env=environment(),

@@ -7,11 +7,11 @@ import re
 import sys
 
 import suites
-from discovery import SCENARIO_DIRECTORIES, find_tests
+from discovery import SCENARIO_DIRECTORIES, find_tests, names_cost
 
 TESTS = suites.DIRECTORY.parent
 PROGRAM_DIRECTORIES = ("fuzz", "history", "portability", "sim", "soak", "upgrade")
-SCENARIO = re.compile(r"^@(?:test|scenario)\(.*\n(?:@.*\n)*def (\w+)", re.MULTILINE)
+SCENARIO = re.compile(r"^@(?:test|scenario)\(.*\n(?:[@ )].*\n)*def (\w+)", re.MULTILINE)
 
 
 def programs():
@@ -22,6 +22,9 @@ def programs():
 
 def placement_errors(tests):
     for test in tests:
+        if suites.is_quick(test) and not test.name.startswith("unit/") and \
+                not names_cost((TESTS.parent / test.source).read_text(encoding="utf-8"), "quick"):
+            yield f'{test.source}: plain tests/run finds {test.name} only if the file has the text cost="quick"'
         if suites.ci_share(test) != suites.ALWAYS and suites.shard_of(test) is None:
             world = suites.world_of(test.name)
             line = f"world {world}" if world else f"needs {test.traits.needs or 'nothing'}"

@@ -35,6 +35,9 @@ class Traits:
     def __post_init__(self):
         if self.cost not in SUITE_OF_COST:
             raise ValueError(f"cost must be one of {', '.join(SUITE_OF_COST)}, not {self.cost!r}")
+        needs = sorted({need for shard in shards().values() for _, need in shard.takes if need})
+        if self.needs is not None and self.needs not in needs:
+            raise ValueError(f"needs must be one of {', '.join(needs)} (tests/suites/shards), not {self.needs!r}")
         if self.needs and self.cost in COSTS_OF_EVERY_RUN:
             raise ValueError(f"a test that needs {self.needs!r} must declare a higher cost than {self.cost!r}")
 
