@@ -1,6 +1,7 @@
 /* See request_level.h. */
 #include "request_level.h"
 
+#include "covey/v1/backup_target_settings.pb-c.h"
 #include "covey/v1/network_acl.pb-c.h"
 #include "proto/rpc/call_request.h"
 #include "server/core/base/daemon.h"
@@ -91,6 +92,24 @@ static bool limits_acl_by_fields(const ProtobufCMessage *request)
     return !names_all && !mask_has_keys(mask);
 }
 
+/* An earlier leader would only say that the key is unknown. */
+static bool sets_target_key(const ProtobufCMessage *request, const char *key)
+{
+    bool found = false;
+    if (request->descriptor == &covey__v1__create_backup_target_request__descriptor) {
+        const Covey__V1__CreateBackupTargetRequest *create = (const Covey__V1__CreateBackupTargetRequest *)request;
+        for (size_t i = 0; i < create->n_config && !found; i++) {
+            found = str_eq(create->config[i]->key, key);
+        }
+    } else if (request->descriptor == &covey__v1__update_backup_target_request__descriptor) {
+        const Covey__V1__UpdateBackupTargetRequest *update = (const Covey__V1__UpdateBackupTargetRequest *)request;
+        for (size_t i = 0; i < update->n_config && !found; i++) {
+            found = str_eq(update->config[i]->key, key);
+        }
+    }
+    return found;
+}
+
 /* Earlier versions take a gRPC client's mask that names a key of a map for the whole map, or for nothing. */
 static const char *find_unsupported(const struct rpc_call *call, const ProtobufCMessage *request,
                                     const Covey__Internal__V1__ViewMember *member)
@@ -105,6 +124,9 @@ static const char *find_unsupported(const struct rpc_call *call, const ProtobufC
     if (mask != NULL && !feature_is_on_member(FEATURE_RELEASE_0_5, member->id) && rpc_call_is_grpc(call) &&
         limits_acl_by_fields(request)) {
         return mask->name;
+    }
+    if (!feature_is_on_member(FEATURE_SERVER_KEYS_0_5, member->id) && sets_target_key(request, "expire_superseded")) {
+        return "expire_superseded";
     }
     const ProtobufCFieldDescriptor *field = find_newer_field(request, member->api_extensions);
     return field != NULL ? field->name : NULL;

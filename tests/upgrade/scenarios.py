@@ -677,4 +677,16 @@ def acl_mask_beside_an_earlier_leader():
     assert upgraded.rest.get("/1.0/storage-pools?project=default") == ["/1.0/storage-pools/default"]
 
 
+@test(180)
+def new_target_key_names_the_earlier_leader():
+    if BEFORE_0_3 or not BEFORE_0_5:
+        raise Skip("the earlier version has the key, or no requests that change a target")
+    leader, upgraded = cluster = Hosts(2)
+    upgraded.upgrade()
+    hand_over_to(cluster, leader)
+    leader.rest.patch("/1.0", {"config": directory_config(format="archive")})
+    said = upgraded.covey("backup", "target", "edit", "off", "expire_superseded=true", check=False).stderr
+    assert '"expire_superseded"' in said and "Upgrade that member first" in said, said
+
+
 main()
