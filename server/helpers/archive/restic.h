@@ -119,7 +119,7 @@ int restic__punch_disk(struct error *err);
 /* Writes the volume's list to `file` if it has any flags or privileged attributes. */
 int restic__list_flags(const char *volume, const char *file, bool *found, struct error *err);
 /* These two work on the volume in the working directory, with the list of this volume of the snapshot. The first undoes
- * the second. Without `privileged`, what only the host's root can set is added to *omitted (model/omissions.h). */
+ * the second. Without `privileged`, what only the host's root can set is added to *omitted (omissions.h). */
 int restic__clear_flags(struct restic_session *session, const char *prefix, struct error *err);
 int restic__set_flags(struct restic_session *session, const char *prefix, bool privileged, unsigned *omitted,
                       struct error *err);
