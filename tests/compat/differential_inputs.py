@@ -97,6 +97,7 @@ SERVER = {
     "cluster.reboot_timeout": ("2", "-1"),
     "backups.target.off.addressing": ("virtual-host", "dns"),
     "backups.target.off.bandwidth_limit": ("10MiB", "fast"),
+    "backups.target.off.expire_superseded": ("true", "maybe"),
     "backups.target.off.directory": ("/mnt/backups", "backups"),
     "backups.target.off.format": ("restic", "zip"),
     "backups.database.encrypted": ("false", "maybe"),

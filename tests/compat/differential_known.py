@@ -105,6 +105,7 @@ DIFFERENCES = {
     "Pinned virtual machines": (OTHER_RESULT, []),
     "Soft memory limit": (OTHER_RESULT, []),
     "Ephemeral instances": (OTHER_RESULT, []),
+    "Files of a stopped container": (OTHER_RESULT, []),
     "Stopped instances": (OTHER_RESULT, []),
     "Live moves and saved state": (OTHER_RESULT, []),
     "Ready state": (OTHER_RESULT, []),

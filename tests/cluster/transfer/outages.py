@@ -167,7 +167,11 @@ def slow_image_server_delays_no_other():
                                    "certificate": pathlib.Path(server.certificate).read_text(encoding="ascii")}}
     (slow, from_slow), (_, from_good) = start_server(), start_server()
     path, released = "/images/tiny/20270101/root.tar.xz", threading.Event()
-    slow.files[path] = lambda _: released.wait(SECONDS_OF_STALL)
+
+    def stall(handler):
+        released.wait(SECONDS_OF_STALL)
+        handler.send_error(404)  # the download would be repeated after a lost connection
+    slow.files[path] = stall
     member.rest.request("POST", "/1.0/images?project=team", from_slow)
     wait_until(lambda: path in slow.seen, 60, "the slow download")
     member.rest.request("POST", "/1.0/images", from_good)
