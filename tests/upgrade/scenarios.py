@@ -27,7 +27,8 @@ from typed_api import Api, fails
 EARLIER, CURRENT = os.environ["COVEY_EARLIER_PREFIX"], os.environ["COVEY_PREFIX"]
 BEFORE_0_2 = not os.path.exists(f"{EARLIER}/libexec/covey/covey-machine")
 BEFORE_0_3 = BEFORE_0_2 or subprocess.check_output([f"{EARLIER}/bin/covey", "--version"]).startswith(b"0.2.")
-BEFORE_0_5 = BEFORE_0_3 or subprocess.check_output([f"{EARLIER}/bin/covey", "--version"]).startswith((b"0.3.", b"0.4."))
+BEFORE_0_4 = BEFORE_0_3 or subprocess.check_output([f"{EARLIER}/bin/covey", "--version"]).startswith(b"0.3.")
+BEFORE_0_5 = BEFORE_0_4 or subprocess.check_output([f"{EARLIER}/bin/covey", "--version"]).startswith(b"0.4.")
 LEASES = {"cluster.offline_threshold": "10", "cluster.healing_threshold": "10"}
 SECONDS = 60
 
@@ -285,7 +286,10 @@ def new_keys_wait_for_the_last_member():
     cluster.wait_online()
     cluster[2].restart()  # hands the leadership to the upgraded member
     cluster.wait_online()
-    keys = ["protection.keep_last_contents", *(("security.protection.state",) if BEFORE_0_3 else ()),
+    refused(400, "until all members are upgraded", cluster[1].rest.patch, "/1.0",
+            {"config": {"backups.target.off.expire_superseded": "true"}})
+    keys = [*(("protection.keep_last_contents",) if BEFORE_0_4 else ()),
+            *(("security.protection.state",) if BEFORE_0_3 else ()),
             *(("volumes.follow", "backups.target") if BEFORE_0_2 else ())]
     for key in keys:  # node2 would start no container that has them
         refused(400, f"Cannot set {key} yet", cluster[1].rest.patch, "/1.0/profiles/default", {"config": {key: "true"}})
@@ -576,7 +580,7 @@ def pages_beside_an_earlier_leader():
 
 @test(300)
 def web_ui_with_an_earlier_leader():
-    if BEFORE_0_3:
+    if BEFORE_0_3 or not BEFORE_0_4:
         raise Skip("the steps need a leader of version 0.3")
     cluster = Hosts(2)
     cluster.import_image()
@@ -633,6 +637,8 @@ def upgrade_runs_no_schedule_twice():
 @test(400)
 def retries_across_an_upgrade_happen_once():
     """A write under each leader is repeated under all later ones. Only this version tells the callers apart."""
+    if BEFORE_0_4:
+        raise Skip("the earlier version forgets a finished operation after seconds")
     cluster, sent = Hosts(2), []
     cluster[1].rest.post("/1.0/projects", {"name": "lab", "config": {"features.profiles": "false"}})
     owner, other = (holder(cluster[1], name, None, (project,)).base
