@@ -18,7 +18,7 @@ const struct help_group help_groups[] = {
     {"cluster", "Maintenance", "evacuate,restore,wait,rebalance,update-certificate"},
     {"cluster", "Settings of members", "get,set,unset,edit,rename,role,group,try-scriptlet"},
 
-    {"backup", "Make backups", "target,create,list,delete,prune"},
+    {"backup", "Make backups", "target,create,list,delete,clean,prune"},
     {"backup", "Bring data back", "restore,files,pull,restore-cluster,confirm"},
     {"backup", "Check backups", "verify,rehearse"},
     {"backup", "Use backups elsewhere", "export,decrypt,import"},
