@@ -147,6 +147,7 @@ static int switch_to_replica(struct sql *sql, struct switchover *work, struct er
                  work->in->operation != NULL ? work->in->operation : "") != STATUS_OK ||
         instance_nics_hook(sql, NIC_MOVE, now->id, err) != STATUS_OK ||
         sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", chosen->id) != STATUS_OK ||
+        replicas_release(sql, now->id, err) != STATUS_OK ||
         change_release_base(sql, now, chosen->member, chosen->pool_id, chosen->volume, err) != STATUS_OK ||
         replica_parts_drop_orphans(sql, now->id, err) != STATUS_OK ||
         placement_record(sql, now->id, "", &work->replicas.place, work->in->arena, err) != STATUS_OK) {

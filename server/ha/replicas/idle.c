@@ -268,10 +268,10 @@ int idle_check_confirm(struct sql *sql, const struct idle_check *check, struct e
     for (size_t i = 0; i < check->replica_count; i++) {
         if (advance_parts(sql, check, check->replicas[i]->member, err) != STATUS_OK ||
             sql_exec(sql, err,
-                     "UPDATE instances_replicas SET taken_date = ?2, ahead = ?3, rest_mark = ?4, state = ?5"
-                     " WHERE id = ?1",
-                     "iiiii", check->replicas[i]->id, date->taken_ns, date->ahead_ns, date->rest_mark,
-                     (int64_t)REPLICA_GOOD) != STATUS_OK) {
+                     "UPDATE instances_replicas SET taken_date = ?2, ahead = ?3, rest_mark = ?4,"
+                     " state = CASE state WHEN ?6 THEN state ELSE ?5 END WHERE id = ?1",
+                     "iiiiii", check->replicas[i]->id, date->taken_ns, date->ahead_ns, date->rest_mark,
+                     (int64_t)REPLICA_GOOD, (int64_t)REPLICA_HELD) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -451,9 +451,13 @@ static int write_surplus_dropped(struct sql *sql, void *ud, struct buf *result, 
 {
     const struct sending *in = ud;
     int status = write_forget(sql, ud, result, err);
+    if (status == STATUS_OK && in->request->read_all) { /* a member that is down has kept its replica */
+        status = replicas_release(sql, in->instance->id, err);
+    }
     /* drops those on members that are no longer targets */
     for (size_t i = 0; i < in->replica_count && status == STATUS_OK; i++) {
         const bool stays =
+            (in->replicas[i].state == REPLICA_HELD && !in->request->read_all) ||
             replica_check_unused(sql, in->op, instance_uuid(in->instance), in->replicas[i].member, ERROR_IGNORED) !=
                 STATUS_OK ||
             last_contents_check_member(&in->contents, in->replicas[i].member, ERROR_IGNORED) != STATUS_OK ||
@@ -520,6 +524,16 @@ static int write_confirmed(struct sql *sql, void *ud, struct buf *result, struct
     return idle_check_confirm(sql, &in->idle, err);
 }
 
+static int check_not_held(const struct sending *in, struct error *err)
+{
+    for (size_t i = 0; i < in->replica_count && !in->request->read_all; i++) {
+        if (in->replicas[i].state == REPLICA_HELD) {
+            return replica_refuse_held(&in->replicas[i], err);
+        }
+    }
+    return STATUS_OK;
+}
+
 /* One member's full pool does not keep the others from having theirs. */
 static int send_to_targets(struct sending *in, struct error *err)
 {
@@ -530,7 +544,8 @@ static int send_to_targets(struct sending *in, struct error *err)
     if (in->idle.unchanged && !in->request->read_all) {
         return write_step(in, "confirmed", write_confirmed, err);
     }
-    if (snapshot_source(in, err) != STATUS_OK || keep_last_contents(in, err) != STATUS_OK) {
+    if (check_not_held(in, err) != STATUS_OK || snapshot_source(in, err) != STATUS_OK ||
+        keep_last_contents(in, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct error first = ERROR_INIT;

@@ -32,6 +32,7 @@ struct comparison {
     const char *name;
     bool is_snapshot, is_missing;
     bool is_replaced;  /* it differs, and the sweep sends it again */
+    bool is_held;      /* it equals what was sent, and the instance's current data may be damaged */
     bool lacks_change; /* it equals what was sent, but not the instance's current data */
     VolumeSpec *copy;
     const VolumeSpec *live; /* the instance's own root or volume; NULL for a snapshot */
@@ -315,6 +316,8 @@ static void report_silent_change(struct verification *in, struct comparison *one
     if (failure->code != STATUS_OK) {
         one->reason = arena_printf(in->arena, "it is kept, because the instance's own data on %s cannot be read: %s",
                                    member, failure->text);
+        one->is_held = failure->code != STATUS_UNAVAILABLE && failure->code != STATUS_DEADLINE_EXCEEDED &&
+                       failure->code != STATUS_CANCELLED;
         in->doubts_source = true;
         return;
     }
@@ -328,39 +331,98 @@ static void report_silent_change(struct verification *in, struct comparison *one
                                "it has the data that was sent and is kept; the data on %s has changed without a "
                                "recorded write, and may be damaged",
                                member);
-    in->doubts_source = true;
+    one->is_held = in->doubts_source = true;
 }
 
-/* Only a copy that still has the data that was sent says anything about the volume. */
-static void compare_current(struct verification *in, const VolumeSpec *live)
+/* Only a copy that still has the data that was sent says anything about the volume. Returns whether the volume has
+ * that data too. */
+static bool compare_current(struct verification *in, const VolumeSpec *live)
 {
     struct error failure = ERROR_INIT;
     const char *digest = "";
+    bool is_intact = false;
     replica_digest(in->instance->member, live, &digest, in->arena, &failure);
     for (struct comparison *one = in->items; one < in->items + in->count; one++) {
-        if (is_current_copy(in, one, live) &&
-            (one->expected != NULL || read_source(in, one, ERROR_IGNORED) == STATUS_OK) &&
-            !str_eq(digest, one->expected) && read_copy(in, one, ERROR_IGNORED) == STATUS_OK &&
-            str_eq(one->found, one->expected) &&
-            idle_check_source(&in->idle, TRANSFER_MS, in->arena)) { /* the instance may have written meanwhile */
+        if (!is_current_copy(in, one, live) ||
+            (one->expected == NULL && read_source(in, one, ERROR_IGNORED) != STATUS_OK)) {
+            continue;
+        }
+        if (str_eq(digest, one->expected)) {
+            is_intact = true;
+        } else if (read_copy(in, one, ERROR_IGNORED) == STATUS_OK && str_eq(one->found, one->expected) &&
+                   idle_check_source(&in->idle, TRANSFER_MS, in->arena)) { /* the instance may have written meanwhile */
             report_silent_change(in, one, &failure);
         }
     }
+    return is_intact;
 }
 
+/* Returns whether the current volumes are known to have the data that was sent. */
+static bool compare_current_volumes(struct verification *in)
+{
+    if (!member_online(the_daemon, in->instance->member) || !idle_check_source(&in->idle, TRANSFER_MS, in->arena)) {
+        return false;
+    }
+    bool is_intact = compare_current(in, in->idle.source->volume);
+    for (size_t i = 0; i < in->idle.source->n_others; i++) {
+        is_intact = compare_current(in, in->idle.source->others[i]->volume) && is_intact;
+    }
+    return is_intact;
+}
+
+static int write_holds(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct verification *in = ud;
+    for (const struct comparison *one = in->items; one < in->items + in->count; one++) {
+        if (one->is_held &&
+            replicas_mark(sql, &(struct replica_filter){.id = one->replica->id}, REPLICA_HELD, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int write_release(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct verification *in = ud;
+    return replicas_release(sql, in->instance->id, err);
+}
+
+/* An earlier doubt ends if the volumes are read again and are right, which is impossible after a write. */
 static int compare_all_current(struct verification *in, struct error *err)
 {
+    bool was_held = false;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_idle_check, in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!member_online(the_daemon, in->instance->member) || !idle_check_source(&in->idle, TRANSFER_MS, in->arena)) {
-        return STATUS_OK;
+    for (const struct comparison *one = in->items; one < in->items + in->count; one++) {
+        was_held = was_held || one->replica->state == REPLICA_HELD;
     }
-    compare_current(in, in->idle.source->volume);
-    for (size_t i = 0; i < in->idle.source->n_others; i++) {
-        compare_current(in, in->idle.source->others[i]->volume);
+    if (compare_current_volumes(in)) {
+        return was_held ? daemon_write(the_daemon, NULL, write_release, in, NULL, NULL, NULL, err) : leads_still(err);
     }
-    return leads_still(err);
+    in->doubts_source = in->doubts_source || was_held;
+    return in->doubts_source ? daemon_write(the_daemon, NULL, write_holds, in, NULL, NULL, NULL, err)
+                             : leads_still(err);
+}
+
+/* A held replica that equals what was sent must not end the warning. */
+static void report_earlier_doubt(struct verification *in)
+{
+    for (const struct comparison *one = in->items; one < in->items + in->count; one++) {
+        if (one->is_held) {
+            return;
+        }
+    }
+    for (struct comparison *one = in->items; one < in->items + in->count && in->doubts_source; one++) {
+        if (one->replica->state == REPLICA_HELD && one->live != NULL && one->outcome == OUTCOME_EQUAL) {
+            one->outcome = OUTCOME_UNCHECKED;
+            one->reason = arena_printf(in->arena,
+                                       "it has the data that was sent and is kept, because an earlier verification has "
+                                       "found that the data on %s may be damaged",
+                                       in->instance->member_name);
+        }
+    }
 }
 
 /* ---- the check without contents ---- */
@@ -503,9 +565,8 @@ static const char *describe_source_fix(const struct verification *in)
                              : arena_printf(in->arena, "%s --project %s", instance->name, instance->project);
     return arena_printf(
         in->arena,
-        "Check the instance's files and the disks of its member before the instance writes again, "
-        "because the next update then replaces the replicas. If the files are damaged, promote a "
-        "replica or restore a backup. If they are right, run \"covey replica update --read-all %s\" and "
+        "Check the instance's files and the disks of its member. If the files are damaged, promote a replica or "
+        "restore a backup. When they are right, run \"covey replica update --read-all %s\" and "
         "\"covey replica verify %s\".",
         object, object);
 }
@@ -572,6 +633,7 @@ static int verify_run(struct op *op, struct error *err)
     if (!compared || compare_all(&in, true, err) != STATUS_OK) {
         return (int)err->code;
     }
+    report_earlier_doubt(&in);
     send_missed_change(&in);
     update_warning(&in);
     return report(&in, err);

@@ -141,8 +141,29 @@ int replicas_mark(struct sql *sql, const struct replica_filter *filter, enum rep
         return status;
     }
     return sql_exec(sql, err,
-                    "UPDATE instances_replicas AS r SET state = ?4 WHERE state < ?4 AND snapshot_id = 0 AND " CHOSEN,
-                    "iiii", filter->id, filter->instance, (int64_t)filter->member, (int64_t)state);
+                    "UPDATE instances_replicas AS r SET state = ?4 WHERE state <> ?5 AND (state < ?4 OR ?4 = ?5)"
+                    " AND snapshot_id = 0 AND " CHOSEN,
+                    "iiiii", filter->id, filter->instance, (int64_t)filter->member, (int64_t)state,
+                    (int64_t)REPLICA_DAMAGED);
+}
+
+int replicas_release(struct sql *sql, int64_t instance, struct error *err)
+{
+    bool known = false;
+    const int status = feature_check(sql, FEATURE_REPLICA_STATES, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
+    }
+    return sql_exec(sql, err, "UPDATE instances_replicas SET state = ?3 WHERE instance_id = ?1 AND state = ?2", "iii",
+                    instance, (int64_t)REPLICA_HELD, (int64_t)REPLICA_OUTDATED);
+}
+
+int replica_refuse_held(const struct replica *held, struct error *err)
+{
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "The replica on %s is kept, because a verification has found that the instance's own data may be "
+                     "damaged. If that data is right, run \"covey replica update --read-all\"",
+                     held->location);
 }
 
 int replicas_drop_orphans(struct sql *sql, struct error *err)

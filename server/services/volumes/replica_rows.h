@@ -10,6 +10,7 @@ enum replica_state {
     REPLICA_GOOD = 0,
     REPLICA_OUTDATED = 1, /* usable, but to be updated at once */
     REPLICA_DAMAGED = 2,  /* it or one of its custom volumes differs from the source, so neither is a base for a copy */
+    REPLICA_HELD = 3,     /* usable; its source may be damaged, so only a user's decision replaces it */
 };
 
 struct replica {
@@ -47,8 +48,12 @@ int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct e
 int replicas_drop_copy(struct sql *sql, int64_t instance, const char *volume, struct error *err);
 /* The same for all of a member's replicas that have their root or another part in this pool. */
 int replicas_drop_in_pool(struct sql *sql, int64_t pool, uint64_t member, struct error *err);
-/* Sets the state of those whose state is better. */
+/* DAMAGED replaces every other state, HELD every state but DAMAGED, and OUTDATED only GOOD. */
 int replicas_mark(struct sql *sql, const struct replica_filter *filter, enum replica_state state, struct error *err);
+/* Makes the instance's held replicas OUTDATED, so that the next sweep updates them. */
+int replicas_release(struct sql *sql, int64_t instance, struct error *err);
+/* Returns the error for work that would replace this held replica. */
+int replica_refuse_held(const struct replica *held, struct error *err);
 /* Replicas whose instance or snapshot no longer exists, and snapshots in another pool than their root's replica. */
 int replicas_orphans(struct sql *sql, int64_t *count, struct error *err);
 int replicas_drop_orphans(struct sql *sql, struct error *err);

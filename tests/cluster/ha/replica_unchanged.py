@@ -63,20 +63,43 @@ def replica_gets_a_write_whose_times_a_crash_has_lost() -> None:
         assert table_in(copies).read_text() == "synced a write"
 
 
+def hold_replica(home: Member, disk: Disk) -> None:
+    disk.alter(table_in(disk.pool), b"first contents", b"other contents")
+    home.covey("replica", "update", "db")
+    fails(home, "may be damaged", "replica", "verify", "db")
+    settle(home)
+
+
 @test(300)
 def replica_is_kept_when_the_source_changes_silently() -> None:
     with Disk("disk") as disk:
         home, copies = start_on(disk)
-        disk.alter(table_in(disk.pool), b"first contents", b"other contents")
+        hold_replica(home, disk)
         home.covey("replica", "update", "db")
-        fails(home, "may be damaged", "replica", "verify", "db")
-        settle(home)
+        home.covey("file", "push", "-", "db/later", stdin="a later write")
+        holder = home.rest.get("/1.0/instances/db/replicas")[0]["location"]
+        fails(home, f"The replica on {holder} is kept", "replica", "update", "db")
+        fails(home, f"The replica on {holder} is kept", "move", "db", "--target", holder)
+        fails(home, "an earlier verification", "replica", "verify", "db")
         assert table_in(copies).read_text() == "first contents"
         problem, = [one for one in home.rest.get("/1.0/cluster/problems") if one["check"] == "replica-unverified"]
         for command in advised_commands(problem, ends="replica-unverified"):
             home.covey(*command)
         assert not problems(home, "replica-unverified")
         assert table_in(copies).read_text() == "other contents"
+
+
+@test(300)
+def held_replica_is_released_when_the_source_is_right_again() -> None:
+    with Disk("disk") as disk:
+        home, copies = start_on(disk)
+        hold_replica(home, disk)
+        disk.alter(table_in(disk.pool), b"other contents", b"first contents")
+        home.covey("replica", "verify", "db")
+        assert not problems(home, "replica-unverified")
+        home.covey("file", "push", "-", "db/table", stdin="a later write")
+        home.covey("replica", "update", "db")
+        assert table_in(copies).read_text() == "a later write"
 
 
 @test(300)

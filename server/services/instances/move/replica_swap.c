@@ -78,6 +78,11 @@ int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const str
         replicas_load(sql, &filter, arena, &rows, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
+    for (size_t i = 0; i < count && root->member != now->member; i++) {
+        if (rows[i].state == REPLICA_HELD) {
+            return replica_refuse_held(&rows[i], err);
+        }
+    }
     const struct replica *replica = find_replica(rows, count, now->pool_id, 0);
     if (!known || replica == NULL || root->member == now->member || root->owner.pool_id != now->pool_id) {
         return STATUS_OK;

@@ -22,7 +22,8 @@ struct replica_swap { /* starts zeroed; its memory belongs to the operation's ar
     size_t count;                   /* 0 if the move does not start from a replica */
 };
 
-/* Inside the first write, before each transfer is recorded: the root, and then each custom volume with its row. */
+/* Inside the first write, before each transfer is recorded: the root, and then each custom volume with its row.
+ * FAILED_PRECONDITION if the target's replica is held. */
 int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const struct instance *now,
                            struct transfer *root, struct error *err);
 void replica_swap_plan_volume(struct replica_swap *swap, const struct volume *volume, struct transfer *transfer);
