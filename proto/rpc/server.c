@@ -3,6 +3,7 @@
  * Threads: queue threads take new calls in (caller, access) and hand them to a pool. What may fail:
  * listening; a call, by its status. */
 #include "rpc_private.h"
+#include "served_call.h"
 #include "turns.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,6 +13,13 @@
 enum { SHUTDOWN_WARN_MS = 10 * 1000 };
 
 /* ---- handlers ---- */
+
+static _Thread_local const struct rpc_call *served;
+
+const struct rpc_call *rpc_served_call(void)
+{
+    return served;
+}
 
 void server__fail(struct rpc_call *call, int status, const struct error *err)
 {
@@ -68,8 +76,11 @@ void server__run_local(struct rpc_call *call)
         server__fail(call, err.code, &err);
         return;
     }
+    const struct rpc_call *outer = served;
+    served = call;
     rc = binding->adapter ? binding->adapter(binding->typed, call, call->request, &response, &err, binding->ud)
                           : binding->handler(call, call->request, &response, &err, binding->ud);
+    served = outer;
     rpc_settle(call, response, rc, &err);
 }
 
@@ -86,7 +97,9 @@ static void run_work(struct task *task)
     struct rpc_call *call = CALL_OF(task, task);
     struct error err = ERROR_INIT;
     ProtobufCMessage *response = NULL;
+    served = call;
     int status = call->work(call, call->work_ud, &response, &err);
+    served = NULL;
     rpc_settle(call, response, status, &err);
 }
 

@@ -1,6 +1,7 @@
 /* See branch.h. */
 #include "branch.h"
 
+#include "job_owner.h"
 #include "operations_private.h"
 #include "server/core/events/events.h"
 
@@ -19,7 +20,9 @@ static void *branch_main(void *ud)
     struct op_branch *branch = ud;
     events_hold(&branch->op.held);
     review_set_for_thread(op__review(&branch->op));
+    job_owner_set_operation(&branch->op);
     branch->run(&branch->op, branch->ud);
+    job_owner_set_operation(NULL);
     events_hold(NULL);
     return NULL;
 }

@@ -1,5 +1,6 @@
 /* Lets an operation work on several threads. A branch stands for its operation in the functions of operations.h for run
- * functions, but has its own arena and its own events that wait for a write. op_on_cancel() has no effect on it. */
+ * functions, but has its own arena and its own events that wait for a write. It can be
+ * cancelled alone (interrupt.h), and op_on_cancel() has no effect on it. */
 #ifndef COVEY_SERVER_OPERATIONS_BRANCH_H
 #define COVEY_SERVER_OPERATIONS_BRANCH_H
 

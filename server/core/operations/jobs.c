@@ -2,11 +2,18 @@
  * claim leaves one of its objects, and then checks all its claims. */
 #include "jobs.h"
 
+#include "interrupt.h"
+#include "job_interrupts.h"
+#include "job_report.h"
 #include "server/core/base/daemon.h"
+#include <inttypes.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <uthash.h>
 #include <utlist.h>
+
+/* Automatic work that a job has turned away counts as waiting for so long, because it tries again by then. */
+enum { DELAY_FRESH_MS = 45 * 1000 };
 
 /* Waiting jobs are served by rank, and within a rank by arrival. */
 enum rank { RANK_URGENT, RANK_NESTED, RANK_ORDINARY };
@@ -30,15 +37,30 @@ struct job {
     bool is_granted, is_in_shutdown;
     bool awaits_automatic;      /* a user's wait, whose last check found automatic work in the way */
     int64_t began_ms, until_ms; /* of its wait */
+    int64_t granted_ms;
     pthread_cond_t changed;
+    struct job_owner owner;
+    pthread_t thread;        /* that has begun it */
+    uint64_t blocker;        /* the arrival of the job that its last check found in the way */
+    uint64_t awaited_member; /* see job_note_awaited_member() */
+    bool is_cleanup;         /* its wait outlasts the cancellation of its operation */
+    bool is_wait_cancelled;
+    const char *interrupts; /* the cause that it gives the jobs in its way, or NULL */
+    struct {
+        struct job_claim claim;
+        int64_t first_ms, last_ms;
+        bool has_happened;
+    } delay; /* of automatic work by this job */
+    struct job *prev, *next;
     size_t count;
     struct entry entries[];
 };
 
 static struct {
-    pthread_mutex_t lock; /* protects the other fields, and all objects and jobs */
+    pthread_mutex_t lock; /* protects the other fields, and all objects and jobs; taken before ops.lock */
     struct object *objects;
-    uint64_t arrivals;
+    struct job *jobs; /* by arrival */
+    uint64_t arrivals, refusals;
 } table = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static void (*begin_hook)(enum job_kind kind, int64_t instance);
@@ -64,6 +86,15 @@ static void wake_waiters(const struct object *object)
     for (const struct entry *entry = object->entries; entry != NULL; entry = entry->next) {
         if (!entry->job->is_granted) {
             pthread_cond_signal(&entry->job->changed);
+        }
+    }
+}
+
+static void wake_waiters_of(const struct job *job)
+{
+    for (size_t i = 0; i < job->count; i++) {
+        if (job->entries[i].object != NULL) {
+            wake_waiters(job->entries[i].object);
         }
     }
 }
@@ -156,36 +187,128 @@ static int64_t earlier_of(int64_t first_ms, int64_t second_ms)
     return first_ms < second_ms ? first_ms : second_ms;
 }
 
-/* A user cannot foresee automatic work, so the user's time begins only when that has ended. */
+/* A user cannot foresee automatic work, so the user's time begins only when that has ended. An emergency must
+ * not be lost, and waits for every running job in this way. */
 static void extend_wait(struct job *job, const struct job *blocker, int64_t now_ms)
 {
     const bool has_awaited = job->awaits_automatic;
-    job->awaits_automatic = delays_automatically(blocker);
+    job->awaits_automatic = delays_automatically(blocker) || (job->interrupts != NULL && blocker->is_granted);
     if (has_awaited || job->awaits_automatic) {
         job->until_ms = earlier_of(now_ms + JOB_WAIT_USER_MS, job->began_ms + JOB_WAIT_AUTOMATIC_MS);
     }
 }
 
+/* Returns a running job that it has interrupted, or NULL if no further one is in the way and can be interrupted. */
+static const struct job *interrupt_blocker(const struct job *job, const struct job_request *request)
+{
+    for (size_t i = 0; i < job->count; i++) {
+        const struct entry *own = &job->entries[i];
+        for (const struct entry *other = own->object->entries; other != NULL; other = other->next) {
+            const struct job *holder = other->job;
+            if (holder->is_granted && holder != request->within && holder->owner.op != NULL &&
+                holder->owner.op != job->owner.op && must_wait(own, other) &&
+                op__interrupt(holder->owner.op, job->interrupts)) {
+                return holder;
+            }
+        }
+    }
+    return NULL;
+}
+
+/* Returns whether it has interrupted a job, and has released the lock for a while. */
+static bool interrupt_one(const struct job *job, const struct job_request *request)
+{
+    const bool interrupts = job->interrupts != NULL && request->wait != JOB_WAIT_NONE;
+    const struct job *holder = interrupts ? interrupt_blocker(job, request) : NULL;
+    if (holder == NULL) {
+        return false;
+    }
+    const struct job_owner owner = holder->owner;
+    pthread_mutex_unlock(&table.lock);
+    log_info("job.interrupted", "holder_operation=%s cause=\"%s\" operation=%s", owner.operation, job->interrupts,
+             job->owner.operation);
+    op__announce_interruption(owner.operation);
+    pthread_mutex_lock(&table.lock);
+    return true;
+}
+
+/* A job that stops or starts its instance always turns away the check of that exit, which is then needless. */
+static bool is_automatic_work(const struct job_request *request)
+{
+    const enum job_kind kind = request->claims[request->refused].kind;
+    if (request->wait == JOB_WAIT_NONE) {
+        return kind == JOB_DUE_START || (job_kind_info(kind)->is_automatic && kind != JOB_CHECK);
+    }
+    return request->wait == JOB_WAIT_AUTOMATIC && request->within == NULL;
+}
+
+static bool delays_now(const struct job *job, int64_t now_ms)
+{
+    return job->delay.has_happened && now_ms - job->delay.last_ms < DELAY_FRESH_MS;
+}
+
+static void note_delay(struct job *holder, struct job_claim claim, int64_t now_ms)
+{
+    if (!delays_now(holder, now_ms)) {
+        holder->delay.first_ms = now_ms;
+    }
+    holder->delay.claim = claim;
+    holder->delay.last_ms = now_ms;
+    holder->delay.has_happened = true;
+}
+
+static int64_t age_of(const struct job *job, int64_t now_ms)
+{
+    return now_ms - (job->is_granted ? job->granted_ms : job->began_ms);
+}
+
+static struct job_owner owner_now(const struct job *job)
+{
+    struct job_owner owner = job->owner;
+    owner.may_cancel = owner.op != NULL && op__may_cancel(owner.op);
+    return owner;
+}
+
+/* A copy of the job that is in the way. */
+struct obstacle {
+    enum job_kind kind;
+    struct job_owner owner;
+    bool is_running, is_self;
+    int64_t age_ms;
+};
+
 /* Waits until the job is granted, its time is up, or `check_ms` has passed. Returns false if more time could help. */
-static bool try_until(struct job *job, struct job_request *request, int64_t check_ms, struct error *why)
+static bool try_until(struct job *job, struct job_request *request, int64_t check_ms, struct obstacle *out)
 {
     for (;;) {
+        if (job->is_wait_cancelled) {
+            return true;
+        }
         const int64_t now_ms = time_mono_ms();
         const struct entry *blocker = find_blocker(job, request, now_ms);
         if (blocker == NULL) {
             job->is_granted = true;
+            job->granted_ms = now_ms;
             return true;
+        }
+        job->blocker = blocker->job->arrival;
+        if (interrupt_one(job, request)) {
+            continue;
+        }
+        if (blocker->job->is_granted && is_automatic_work(request)) {
+            note_delay(blocker->job, request->claims[request->refused], now_ms);
         }
         if (request->wait == JOB_WAIT_USER) {
             extend_wait(job, blocker->job, now_ms);
         }
         const int64_t left_ms = earlier_of(check_ms, job->until_ms) - now_ms;
         if (left_ms <= 0 || blocker->job == job) {
-            const enum job_kind kind = blocker->claim.kind;
-            error_because(why, CAUSE_BUSY, STATUS_FAILED_PRECONDITION, "%s is busy running a \"%s\" operation",
-                          job_kind_object(kind) == JOB_ON_VOLUME ? "Storage volume" : "Instance",
-                          job_kind_info(kind)->action);
-            return blocker->job == job;
+            *out = (struct obstacle){.kind = blocker->claim.kind,
+                                     .owner = owner_now(blocker->job),
+                                     .is_running = blocker->job->is_granted,
+                                     .is_self = blocker->job == job,
+                                     .age_ms = age_of(blocker->job, now_ms)};
+            return out->is_self;
         }
         struct timespec deadline;
         time_deadline(&deadline, left_ms);
@@ -203,33 +326,59 @@ static enum rank rank_of(const struct job_request *request)
     return request->is_nested ? RANK_NESTED : RANK_ORDINARY;
 }
 
+static int refuse(const struct job *job, const struct job_request *request, const struct obstacle *obstacle,
+                  struct error *err)
+{
+    const struct job_claim *claim = &request->claims[request->refused];
+    const bool on_volume = job_kind_object(claim->kind) == JOB_ON_VOLUME;
+    error_because(err, CAUSE_BUSY, STATUS_FAILED_PRECONDITION, "%s is busy running a \"%s\" operation",
+                  on_volume ? "Storage volume" : "Instance", job_kind_info(obstacle->kind)->action);
+    if (obstacle->is_self) {
+        return STATUS_FAILED_PRECONDITION;
+    }
+    job_owner_explain(&obstacle->owner, obstacle->is_running, obstacle->age_ms, err);
+    if (request->wait != JOB_WAIT_NONE) { /* periodic work would fill the log */
+        log_warn("job.refused",
+                 "%s=%" PRId64
+                 " kind=%s operation=%s holder=%s holder_operation=%s holder_caller=\"%s\" held_s=%" PRId64,
+                 on_volume ? "volume_id" : "instance_id", claim->id, job_kind_info(claim->kind)->name,
+                 job->owner.operation, job_kind_info(obstacle->kind)->name, obstacle->owner.operation,
+                 obstacle->owner.caller, obstacle->age_ms / 1000);
+    }
+    return STATUS_FAILED_PRECONDITION;
+}
+
 /* Queues the job. A long wait checks the leadership at intervals, and the job keeps its place meanwhile. */
 static int wait_for_turn(struct job *job, struct job_request *request, struct error *err)
 {
     static const int64_t limits_ms[] = {
         [JOB_WAIT_USER] = JOB_WAIT_USER_MS, [JOB_WAIT_AUTOMATIC] = JOB_WAIT_AUTOMATIC_MS, [JOB_WAIT_NONE] = 0};
-    struct error why = ERROR_INIT;
+    struct obstacle obstacle = {0};
     pthread_mutex_lock(&table.lock);
-    job->arrival = table.arrivals++;
+    job->arrival = ++table.arrivals;
+    DL_APPEND(table.jobs, job);
     job->began_ms = time_mono_ms();
     job->until_ms = job->began_ms + limits_ms[request->wait];
     for (size_t i = 0; i < job->count; i++) {
         add_entry(&job->entries[i]);
     }
-    while (!try_until(job, request, time_mono_ms() + JOB_WAIT_USER_MS, &why) && time_mono_ms() < job->until_ms) {
+    while (!try_until(job, request, time_mono_ms() + JOB_WAIT_USER_MS, &obstacle) && time_mono_ms() < job->until_ms) {
         pthread_mutex_unlock(&table.lock);
         if (!daemon_leads(the_daemon)) {
             return error_not_leader(err, daemon_leader_id(the_daemon));
         }
         pthread_mutex_lock(&table.lock);
     }
-    const bool is_granted = job->is_granted;
+    const bool is_granted = job->is_granted, is_cancelled = job->is_wait_cancelled;
+    if (!is_granted && !is_cancelled && !obstacle.is_self && request->wait != JOB_WAIT_NONE) {
+        table.refusals++;
+    }
     pthread_mutex_unlock(&table.lock);
     if (is_granted) {
         return STATUS_OK;
     }
-    *err = why;
-    return (int)why.code;
+    return is_cancelled ? error_set(err, STATUS_CANCELLED, "The operation was cancelled")
+                        : refuse(job, request, &obstacle, err);
 }
 
 static void note_begin(const struct job_claim *claim, enum job_wait wait)
@@ -252,11 +401,16 @@ void job_request_add(struct job_request *request, struct job_claim claim, struct
     request->claims[request->count++] = claim;
 }
 
-int job_begin(struct job_request *request, struct job **out, struct error *err)
+/* `interrupts` is NULL for an ordinary request. */
+static int begin(struct job_request *request, const char *interrupts, struct job **out, struct error *err)
 {
     covey_assert(*out == NULL);
     struct job *job = xcalloc(1, sizeof *job + request->count * sizeof *job->entries);
-    job->rank = rank_of(request);
+    job->rank = interrupts != NULL ? RANK_URGENT : rank_of(request);
+    job->interrupts = interrupts;
+    job->is_cleanup = request->is_nested || request->within != NULL;
+    job->thread = pthread_self();
+    job_owner_of_thread(&job->owner);
     job->count = request->count;
     pthread_cond_init(&job->changed, NULL);
     for (size_t i = 0; i < job->count; i++) {
@@ -272,6 +426,21 @@ int job_begin(struct job_request *request, struct job **out, struct error *err)
     }
     *out = job;
     return STATUS_OK;
+}
+
+int job_begin(struct job_request *request, struct job **out, struct error *err)
+{
+    const enum job_kind kind = request->count == 1 ? request->claims->kind : JOB_KINDS;
+    if (kind == JOB_FORCE_STOP || kind == JOB_FORCE_STOP_EPHEMERAL) {
+        return begin(request, "a forced stop", out, err);
+    }
+    return begin(request, kind == JOB_FORCE_RESTART ? "a forced restart" : NULL, out, err);
+}
+
+int job_begin_interrupting(struct job_request *request, const char *cause, struct job **out, struct error *err)
+{
+    covey_assert(cause != NULL);
+    return begin(request, cause, out, err);
 }
 
 int job_begin_one(enum job_kind kind, int64_t id, enum job_wait wait, struct job **out, struct error *err)
@@ -298,6 +467,7 @@ void job_end(struct job **job)
     for (size_t i = 0; i < ended->count; i++) {
         remove_entry(&ended->entries[i]);
     }
+    DL_DELETE(table.jobs, ended);
     pthread_mutex_unlock(&table.lock);
     pthread_cond_destroy(&ended->changed);
     free(ended);
@@ -318,11 +488,7 @@ void job_begin_shutdown(struct job *job)
 {
     pthread_mutex_lock(&table.lock);
     job->is_in_shutdown = true;
-    for (size_t i = 0; i < job->count; i++) {
-        if (job->entries[i].object != NULL) {
-            wake_waiters(job->entries[i].object);
-        }
-    }
+    wake_waiters_of(job);
     pthread_mutex_unlock(&table.lock);
 }
 
@@ -353,4 +519,91 @@ void job_on_begin(void (*fn)(enum job_kind kind, int64_t instance))
 {
     covey_assert(begin_hook == NULL);
     begin_hook = fn;
+}
+
+/* ---- interruptions ---- */
+
+void job__disown(const struct op *op)
+{
+    pthread_mutex_lock(&table.lock);
+    for (struct job *job = table.jobs; job != NULL; job = job->next) {
+        if (job->owner.op == op) {
+            job->owner.op = NULL;
+        }
+    }
+    pthread_mutex_unlock(&table.lock);
+}
+
+void job__cancel_waits(const char *operation)
+{
+    pthread_mutex_lock(&table.lock);
+    for (struct job *job = table.jobs; job != NULL; job = job->next) {
+        if (!job->is_granted && !job->is_cleanup && str_eq(job->owner.operation, operation)) {
+            job->is_wait_cancelled = true;
+            pthread_cond_signal(&job->changed);
+        }
+    }
+    pthread_mutex_unlock(&table.lock);
+}
+
+/* ---- reports ---- */
+
+uint64_t job_note_awaited_member(uint64_t member)
+{
+    static _Thread_local uint64_t awaited;
+    const uint64_t former = awaited;
+    awaited = member;
+    pthread_mutex_lock(&table.lock);
+    for (struct job *job = table.jobs; job != NULL; job = job->next) {
+        if (pthread_equal(job->thread, pthread_self())) {
+            job->awaited_member = member;
+        }
+    }
+    pthread_mutex_unlock(&table.lock);
+    return former;
+}
+
+static struct job_report report_of(const struct job *job, int64_t now_ms, struct arena *arena)
+{
+    struct job_report report = {.number = job->arrival,
+                                .owner = owner_now(job),
+                                .claims = arena_alloc(arena, (job->count + 1) * sizeof *report.claims),
+                                .is_running = job->is_granted,
+                                .age_ms = age_of(job, now_ms),
+                                .blocker = job->is_granted ? 0 : job->blocker,
+                                .is_in_shutdown = job->is_in_shutdown,
+                                .awaited_member = job->awaited_member,
+                                .delay_ms = delays_now(job, now_ms) ? job->delay.last_ms - job->delay.first_ms : 0,
+                                .delayed = job->delay.claim};
+    for (size_t i = 0; i < job->count; i++) {
+        if (job->entries[i].object != NULL) {
+            report.claims[report.count++] = job->entries[i].claim;
+        }
+    }
+    return report;
+}
+
+size_t jobs_report(struct arena *arena, struct job_report **out)
+{
+    const int64_t now_ms = time_mono_ms();
+    size_t count = 0;
+    *out = NULL;
+    pthread_mutex_lock(&table.lock);
+    for (const struct job *job = table.jobs; job != NULL; job = job->next) {
+        const struct job_report report = report_of(job, now_ms, arena);
+        if (report.count > 0) {
+            *out = arena_grow(arena, *out, count, sizeof **out);
+            (*out)[count++] = report;
+        }
+    }
+    pthread_mutex_unlock(&table.lock);
+    return count;
+}
+
+uint64_t jobs_refused(void)
+{
+    pthread_mutex_lock(&table.lock);
+    const uint64_t refusals = table.refusals;
+    pthread_mutex_unlock(&table.lock);
+    return refusals;
 }

@@ -1,7 +1,8 @@
 /* Between the files of this folder: the table of operations of this member.
  *
  * `ops.lock` guards everything of struct op but what is fixed at creation (uuid, kind, project, member, requestor, request, created_ns, local) and the
- * arena, which is the worker's. Lock order: ops.emit, ops.lock, then locks of other modules; never the other way round. */
+ * arena, which is the worker's. Lock order: ops.emit, ops.lock, then locks of other modules; never the other way round.
+ * The exception is the table of jobs, whose lock comes first. */
 #ifndef COVEY_SERVER_OPERATIONS_PRIVATE_H
 #define COVEY_SERVER_OPERATIONS_PRIVATE_H
 
@@ -64,6 +65,8 @@ struct op {
     bool waits_for_client; /* starts when another task of its restricted client has ended */
     bool follows_requestor; /* op_follow_requestor() */
     bool cancelled;
+    bool is_past_switch;   /* op_end_cancellation() */
+    const char *interrupted_by; /* the cause that op__interrupt() has given, or NULL */
     bool end_blocked;      /* its work is done but the end cannot be stored: a daemon that stops does not wait for it */
     bool taken_up;         /* loaded from its row */
     bool asked_afar;       /* through another member, which may be cut off: it asks again */
@@ -220,6 +223,8 @@ int op__outcome_recall(struct rpc_call *call, const char *uuid, Covey__V1__Opera
 /* service.c, connect.c */
 bool op__visible_locked(const struct op *op, const struct caller *caller);
 bool op__cancel(struct op *op); /* of a task; may block; false if it was cancelled or had ended before */
+void op__mark_cancelled_locked(struct op *op);
+void op__announce_cancellation(struct op *op); /* follows that; may block */
 void op__bind(void);
 int64_t op__connects_due(int64_t now_ms); /* ends streams whose first frame does not come; when to look next */
 Api_Operations_Connect op__connect;

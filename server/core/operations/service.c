@@ -4,6 +4,8 @@
 #include "proto/rpc/roles.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/project.h"
+#include "interrupt.h"
+#include "job_interrupts.h"
 #include "tokens.h"
 
 #include "covey/internal/v1/control.pb-c.h"
@@ -218,24 +220,40 @@ static int revoke_token(struct sql *sql, void *ud, struct buf *result, struct er
     return status;
 }
 
+void op__mark_cancelled_locked(struct op *op)
+{
+    op->cancelled = true;
+    op->status = OP_CANCELLING;
+    op->updated_ns = time_unix_ns();
+}
+
+void op__announce_cancellation(struct op *op)
+{
+    pthread_mutex_lock(&ops.lock);
+    void (*fn)(struct op *, void *) = op->on_cancel;
+    void *fn_ud = op->on_cancel_ud;
+    const bool has_ended = op_final(op);
+    op->on_cancel = NULL;
+    pthread_mutex_unlock(&ops.lock);
+    if (!has_ended) {
+        op__emit(op);
+        job__cancel_waits(op->uuid);
+    }
+    if (fn != NULL) {
+        fn(op, fn_ud);
+    }
+}
+
 bool op__cancel(struct op *op)
 {
     pthread_mutex_lock(&ops.lock);
-    bool first = !op->cancelled && !op_final(op);
-    void (*fn)(struct op *, void *) = first ? op->on_cancel : NULL;
-    void *fn_ud = op->on_cancel_ud;
+    bool first = !op->cancelled && !op_final(op) && !op->is_past_switch;
     if (first) {
-        op->cancelled = true;
-        op->status = OP_CANCELLING;
-        op->updated_ns = time_unix_ns();
-        op->on_cancel = NULL;
+        op__mark_cancelled_locked(op);
     }
     pthread_mutex_unlock(&ops.lock);
     if (first) {
-        op__emit(op);
-        if (fn != NULL) {
-            fn(op, fn_ud);
-        }
+        op__announce_cancellation(op);
     }
     return first;
 }
@@ -259,7 +277,7 @@ static int cancel(struct rpc_call *call, const Covey__V1__CancelOperationRequest
     }
     if (status == STATUS_OK && op_final(op)) {
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Only running operations can be cancelled");
-    } else if (status == STATUS_OK && (op->kind == NULL || !op->kind->may_cancel)) {
+    } else if (status == STATUS_OK && !op__may_cancel_locked(op)) {
         status = error_set(err, STATUS_INVALID_ARGUMENT, "This operation can't be cancelled");
     }
     if (status == STATUS_OK) {

@@ -1,6 +1,7 @@
 /* The table of operations, what run functions see of theirs, and their form for clients. */
 #include "operations_private.h"
 
+#include "interrupt.h"
 #include "typed.h"
 #include "server/core/base/timestamp.h"
 #include "server/core/events/events.h"
@@ -197,7 +198,7 @@ Covey__V1__Operation *op__render_locked(const struct op *op, struct arena *arena
     out->updated_at = timestamp_make(op->updated_ns, arena);
     out->status = (char *)op_status_name(op->status);
     out->status_code = op->status;
-    out->may_cancel = op->kind != NULL && op->kind->may_cancel;
+    out->may_cancel = op__may_cancel_locked(op);
     out->err = arena_strdup(arena, op->err != NULL ? op->err : "");
     out->location = location_of(op, arena);
     out->requestor = op__requestor_render(op, arena);
@@ -260,14 +261,6 @@ struct arena *op_arena(struct op *op)
 ProtobufCMessage *op_request(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct error *err)
 {
     return codec_unpack(descriptor, op->request != NULL ? op->request : (const uint8_t *)"", op->request_len, &op->arena, err); /* none = all defaults */
-}
-
-bool op_cancelled(const struct op *op)
-{
-    pthread_mutex_lock(&ops.lock);
-    bool cancelled = (op->parent != NULL ? op->parent : op)->cancelled;
-    pthread_mutex_unlock(&ops.lock);
-    return cancelled;
 }
 
 bool op_taken_up(const struct op *op)

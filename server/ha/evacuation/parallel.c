@@ -193,7 +193,10 @@ static void run_step(struct op *branch, void *ud)
     arena_init(&held.arena);
     run->transfer.op = branch;
     run->transfer.outcomes = (struct outcomes){.arena = op_arena(branch)};
-    int status = held_lock(&held, &err);
+    int status = job_begin_one(JOB_MIGRATE, held.id, JOB_WAIT_AUTOMATIC, &held.job, &err);
+    if (status == STATUS_OK) {
+        status = held_open(&held, &err);
+    }
     const bool was_running = status == STATUS_OK && !held.gone && is_known_to_run(&held);
     if (status == STATUS_OK && !held.gone) {
         status = held_forgive_deletion(&held, batch->step(&run->transfer, &held, &err), &err);

@@ -8,7 +8,10 @@
 #include <cmocka.h>
 
 #include "server/core/base/daemon.h"
-#include "server/core/operations/jobs.h"
+#include "server/core/operations/interrupt.h"
+#include "server/core/operations/job_interrupts.h"
+#include "server/core/operations/job_report.h"
+#include "server/core/operations/operations_private.h"
 #include <stdatomic.h>
 
 enum { ID = 7, OTHER = 8, POLL_MS = 1, TEST_SECONDS_MAX = 120 };
@@ -20,6 +23,7 @@ static atomic_bool leads = true;
 struct waiter {
     struct job_request request;
     struct job_claim claims[2];
+    struct op *op;
     pthread_t thread;
     struct job *job;
     struct error err;
@@ -62,6 +66,7 @@ uint64_t __wrap_daemon_leader_id(struct daemon *daemon)
 static void *run_waiter(void *ud)
 {
     own_waiter = ud;
+    job_owner_set_operation(own_waiter->op);
     job_begin(&own_waiter->request, &own_waiter->job, &own_waiter->err);
     own_waiter->has_returned = true;
     return NULL;
@@ -127,7 +132,7 @@ static void check_pair(enum job_kind held, enum job_kind requested, uint64_t mem
     if (waits) {
         AUTO(free_memory)
         char *text =
-            xasprintf("%s is busy running a \"%s\" operation",
+            xasprintf("%s is busy running a \"%s\" operation; the server's background work has held it for 0 s",
                       held < JOB_FIRST_VOLUME_KIND ? "Instance" : "Storage volume", job_kind_info(held)->action);
         assert_string_equal(err.text, text);
         assert_int_equal(err.cause, CAUSE_BUSY);
@@ -362,7 +367,9 @@ static void waits_end(void **state)
     assert_false(is_free(JOB_UPDATE, OTHER));
     now_ms++;
     assert_int_equal(result_of(&user), STATUS_FAILED_PRECONDITION);
-    assert_string_equal(user.err.text, "Instance is busy running a \"rebuild\" operation");
+    assert_string_equal(
+        user.err.text,
+        "Instance is busy running a \"rebuild\" operation; the server's background work has held it for 10 s");
     assert_true(is_free(JOB_UPDATE, OTHER));
 
     assert_true(still_waits_after(&automatic, JOB_WAIT_AUTOMATIC_MS - JOB_WAIT_USER_MS - 1));
@@ -406,7 +413,9 @@ static void users_wait_for_automatic_work(void **state)
     assert_true(still_waits_after(&rename, JOB_WAIT_USER_MS - 1));
     now_ms++;
     assert_int_equal(result_of(&rename), STATUS_FAILED_PRECONDITION);
-    assert_string_equal(rename.err.text, "Instance is busy running a \"start\" operation");
+    assert_string_equal(
+        rename.err.text,
+        "Instance is busy running a \"start\" operation; the server's background work has held it for 10 s");
     job_end(&start.job);
 
     holder = hold(JOB_SCHEDULED_SNAPSHOT, ID);
@@ -415,6 +424,120 @@ static void users_wait_for_automatic_work(void **state)
     now_ms++;
     assert_int_equal(result_of(&late), STATUS_FAILED_PRECONDITION);
     job_end(&holder);
+    polls = false;
+}
+
+/* ---- owners ---- */
+
+static const struct op_kind cancellable = {.description = "Migrating instance", .may_cancel = true};
+static const struct op_kind uncancellable = {.description = "Renaming instance"};
+
+static struct op operation(const char *uuid, const struct op_kind *kind, const char *project)
+{
+    struct op op = {.kind = kind, .project = (char *)project, .requestor = {.protocol = "unix", .username = "alice"}};
+    snprintf(op.uuid, sizeof op.uuid, "%s", uuid);
+    return op;
+}
+
+static struct job *hold_for(struct op *op, enum job_kind kind, int64_t id)
+{
+    struct waiter holder = {.claims = {{kind, id}}, .op = op};
+    assert_false(arrive(&holder));
+    assert_int_equal(result_of(&holder), STATUS_OK);
+    return holder.job;
+}
+
+static void expect_refusal(struct op *op, const char *hint)
+{
+    struct waiter refused = {.claims = {{JOB_START, ID}}, .request.wait = JOB_WAIT_NONE, .op = op};
+    assert_false(arrive(&refused));
+    assert_int_equal(result_of(&refused), STATUS_FAILED_PRECONDITION);
+    AUTO(free_memory) char *text = xasprintf("Instance is busy running a \"migrate\" operation; %s", hint);
+    assert_string_equal(refused.err.text, text);
+}
+
+static void a_refusal_names_the_owner_to_those_who_may_see_it(void **state)
+{
+    struct op move = operation("M", &cancellable, "web"), own = operation("A", &uncancellable, "web");
+    struct op other = operation("B", &uncancellable, "db");
+    AUTO(job_end) struct job *holder = hold_for(&move, JOB_MIGRATE, ID);
+    now_ms += 3000;
+    expect_refusal(&own, "operation M of alice has held it for 3 s; cancel that with \"covey operation delete M\"");
+    expect_refusal(&other, "operation M has held it for 3 s; cancel that with \"covey operation delete M\"");
+    other.requestor.restricted = true;
+    expect_refusal(&other, "another request has held it for 3 s");
+    assert_int_equal(op_end_cancellation(&move, ERROR_IGNORED), STATUS_OK);
+    expect_refusal(&own, "operation M of alice has held it for 3 s, and cannot be cancelled");
+}
+
+static void a_forced_stop_interrupts_only_its_own_branch(void **state)
+{
+    struct op batch = operation("E", &cancellable, ""), own = batch, neighbour = batch;
+    struct waiter rename = {.claims = {{JOB_RENAME, ID}}}, kill = {.claims = {{JOB_FORCE_STOP, ID}}};
+    struct error err = ERROR_INIT;
+    own.parent = neighbour.parent = &batch;
+    struct job *holder = hold_for(&own, JOB_REBUILD, ID);
+    AUTO(job_end) struct job *other = hold_for(&neighbour, JOB_REBUILD, OTHER);
+    assert_true(arrive(&rename));
+    assert_false(op_cancelled(&own));
+    assert_true(arrive(&kill));
+    assert_int_equal(op_end_cancellation(&own, &err), STATUS_CANCELLED);
+    assert_string_equal(err.text, "Interrupted by a forced stop");
+    assert_false(op_cancelled(&batch) || op_cancelled(&neighbour));
+    job_end(&holder);
+    expect_turn(&kill);
+    expect_turn(&rename);
+}
+
+static void a_forced_stop_outwaits_work_past_its_switch(void **state)
+{
+    struct op batch = operation("E", &cancellable, ""), branch = batch;
+    struct waiter kill = {.claims = {{JOB_FORCE_STOP, ID}}};
+    branch.parent = &batch;
+    struct job *holder = hold_for(&branch, JOB_REBUILD, ID);
+    assert_int_equal(op_end_cancellation(&branch, ERROR_IGNORED), STATUS_OK);
+    batch.cancelled = polls = true;
+    assert_true(arrive(&kill));
+    assert_true(still_waits_after(&kill, INT64_C(3) * JOB_WAIT_USER_MS));
+    assert_false(op_cancelled(&branch));
+    job_end(&holder);
+    expect_turn(&kill);
+    polls = false;
+}
+
+static void a_cancellation_ends_a_wait(void **state)
+{
+    struct op op = operation("W", &cancellable, "");
+    struct waiter move = {.claims = {{JOB_MIGRATE, ID}}, .op = &op};
+    struct waiter cleanup = {.claims = {{JOB_START, ID}}, .request.is_nested = true, .op = &op};
+    struct job *holder = hold(JOB_REBUILD, ID);
+    assert_true(arrive(&move));
+    assert_true(arrive(&cleanup));
+    job__cancel_waits("W");
+    assert_int_equal(result_of(&move), STATUS_CANCELLED);
+    job_end(&holder);
+    expect_turn(&cleanup);
+}
+
+static void a_report_shows_who_waits_for_whom(void **state)
+{
+    struct waiter move = {.claims = {{JOB_MIGRATE, ID}}, .request.wait = JOB_WAIT_AUTOMATIC};
+    struct job *holder = hold(JOB_RESTART, ID);
+    struct job_report *jobs = NULL;
+    struct arena arena;
+    arena_init(&arena);
+    polls = true;
+    job_note_awaited_member(3);
+    assert_true(arrive(&move));
+    assert_true(still_waits_after(&move, 5000));
+    assert_int_equal(jobs_report(&arena, &jobs), 2);
+    assert_true(jobs[0].is_running && jobs[0].awaited_member == 3 && jobs[0].age_ms == 5000);
+    assert_true(jobs[0].delay_ms == 5000 && jobs[0].delayed.kind == JOB_MIGRATE);
+    assert_true(!jobs[1].is_running && jobs[1].blocker == jobs[0].number && jobs[1].awaited_member == 0);
+    job_end(&holder);
+    expect_turn(&move);
+    assert_int_equal(jobs_report(&arena, &jobs), 0);
+    arena_clear(&arena);
     polls = false;
 }
 
@@ -435,6 +558,11 @@ int main(void)
         cmocka_unit_test(waits_end),
         cmocka_unit_test(a_waiter_whose_time_is_up_delays_nobody),
         cmocka_unit_test(users_wait_for_automatic_work),
+        cmocka_unit_test(a_refusal_names_the_owner_to_those_who_may_see_it),
+        cmocka_unit_test(a_forced_stop_interrupts_only_its_own_branch),
+        cmocka_unit_test(a_forced_stop_outwaits_work_past_its_switch),
+        cmocka_unit_test(a_cancellation_ends_a_wait),
+        cmocka_unit_test(a_report_shows_who_waits_for_whom),
     };
     alarm(TEST_SECONDS_MAX); /* a waiter that never gets its turn would hang the test */
     return cmocka_run_group_tests(tests, NULL, NULL);

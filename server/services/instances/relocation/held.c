@@ -64,10 +64,10 @@ static int settle_exit(struct held *held, struct error *err)
     return held_load(held, err);
 }
 
-int held_lock(struct held *held, struct error *err)
+int held_open(struct held *held, struct error *err)
 {
-    if (job_begin_one(JOB_MIGRATE, held->id, JOB_WAIT_AUTOMATIC, &held->job, err) != STATUS_OK ||
-        held_load(held, err) != STATUS_OK) {
+    covey_assert(held->job != NULL);
+    if (held_load(held, err) != STATUS_OK) {
         return (int)err->code;
     }
     return held->gone ? STATUS_OK : settle_exit(held, err);

@@ -43,9 +43,9 @@ struct held {
 int held_load(struct held *held, struct error *err);
 /* Returns `status`, the result of some work on the instance, or STATUS_OK if its row shows that it is gone. */
 int held_forgive_deletion(struct held *held, int status, struct error *err);
-/* Waits for other operations on the instance, and loads it. */
-int held_lock(struct held *held, struct error *err);
-/* Whether it is ephemeral and has shut itself down. held_lock() deletes such an instance. */
+/* Loads the instance once the caller has claimed it in held->job, and records an exit of its guest. */
+int held_open(struct held *held, struct error *err);
+/* Whether it is ephemeral and has shut itself down. held_open() deletes such an instance. */
 bool held_has_ended(struct held *held);
 /* Also after a failure, and without a job. */
 void held_release(struct held *held);

@@ -1,0 +1,22 @@
+/* An emergency interrupts the jobs in its way: op_cancelled() becomes true for the operation that has begun such a job,
+ * or only for its branch (interrupt.h). job_begin() does that for forced stops and restarts. Thread: any. */
+#ifndef COVEY_SERVER_CORE_OPERATIONS_JOB_INTERRUPTS_H
+#define COVEY_SERVER_CORE_OPERATIONS_JOB_INTERRUPTS_H
+
+#include "jobs.h"
+
+struct op;
+
+/* job_begin() for another emergency. It waits behind no waiting job, and behind a running one as long as automatic work
+ * does. `cause`, such as "a failover", has static storage. */
+int job_begin_interrupting(struct job_request *request, const char *cause, struct job **out, struct error *err);
+
+/* ---- for this directory ---- */
+
+/* Ends the present waits of a cancelled operation and its branches with CANCELLED. A wait that begins later, or that
+ * is nested or `within` a job, is taken for a part of the cleanup, and goes on. */
+void job__cancel_waits(const char *operation);
+/* The operation or branch is about to be freed. */
+void job__disown(const struct op *op);
+
+#endif
