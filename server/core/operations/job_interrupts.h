@@ -13,7 +13,7 @@ int job_begin_interrupting(struct job_request *request, const char *cause, struc
 
 /* ---- for this directory ---- */
 
-/* Ends the present waits of a cancelled operation and its branches with CANCELLED. A wait that begins later, or that
+/* Ends the present waits of an operation and its branches, if op_cancelled(). A wait that begins later, or that
  * is nested or `within` a job, is taken for a part of the cleanup, and goes on. */
 void job__cancel_waits(const char *operation);
 /* The operation or branch is about to be freed. */

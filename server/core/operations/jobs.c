@@ -538,7 +538,8 @@ void job__cancel_waits(const char *operation)
 {
     pthread_mutex_lock(&table.lock);
     for (struct job *job = table.jobs; job != NULL; job = job->next) {
-        if (!job->is_granted && !job->is_cleanup && str_eq(job->owner.operation, operation)) {
+        if (!job->is_granted && !job->is_cleanup && str_eq(job->owner.operation, operation) &&
+            job->owner.op != NULL && op_cancelled(job->owner.op)) {
             job->is_wait_cancelled = true;
             pthread_cond_signal(&job->changed);
         }

@@ -513,6 +513,7 @@ static void a_cancellation_ends_a_wait(void **state)
     struct job *holder = hold(JOB_REBUILD, ID);
     assert_true(arrive(&move));
     assert_true(arrive(&cleanup));
+    op.cancelled = true;
     job__cancel_waits("W");
     assert_int_equal(result_of(&move), STATUS_CANCELLED);
     job_end(&holder);
