@@ -3,9 +3,11 @@
 #include "client/cli/admin/preseed.h"
 #include "client/cli/admin/preseed_groups.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/conflicts.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/yaml_json.h"
 #include "proto/core/cert.h"
+#include "proto/core/cleanup.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -322,13 +324,14 @@ static json_t *identify(const struct noun *noun, const json_t *item)
     return who;
 }
 
-static int apply_item(struct apply *apply, const struct noun *noun, const json_t *item, struct error *err)
+static int apply_item_once(struct apply *apply, const struct noun *noun, const json_t *item, struct error *err)
 {
     const char *name = json_text(item, "name");
     json_t *object;
     if (!*name)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Failed to create %s: it has no name", noun->what);
-    int status = client_call(apply->client, noun->get, identify(noun, item), &object, err);
+    AUTO(free_memory) char *etag = NULL;
+    int status = client_call_etag(apply->client, noun->get, identify(noun, item), &object, &etag, err);
     if (status == STATUS_NOT_FOUND) {
         json_t *request = json_deep_copy(item);
         json_object_update_new(request, identify(noun, item));
@@ -347,6 +350,7 @@ static int apply_item(struct apply *apply, const struct noun *noun, const json_t
         json_object_update_new(object, identify(noun, item));
         json_t *before = json_deep_copy(object);
         overlay(object, item);
+        json_object_set_new(object, "if_match", json_string(etag));
         status = client_call(apply->client, noun->update, json_incref(object), NULL, err);
         if (status)
             error_prefix(err, "Failed to update %s \"%s\"", noun->what, name);
@@ -355,6 +359,16 @@ static int apply_item(struct apply *apply, const struct noun *noun, const json_t
         json_decref(before);
     }
     json_decref(object);
+    return status;
+}
+
+static int apply_item(struct apply *apply, const struct noun *noun, const json_t *item, struct error *err)
+{
+    struct conflicts conflicts = {0};
+    int status;
+    do {
+        status = apply_item_once(apply, noun, item, err);
+    } while (conflicts_retry(&conflicts, status, err));
     return status;
 }
 
@@ -399,12 +413,13 @@ static void drop_own_parent(struct apply *apply, json_t *network, const json_t *
 }
 
 /* An interface of this name that is not managed may be what an emptied state folder left: the server tells it from those of others. */
-static int apply_network(struct apply *apply, const json_t *item, const char *project, struct error *err)
+static int apply_network_once(struct apply *apply, const json_t *item, const char *project, struct error *err)
 {
     const char *name = json_text(item, "name"), *type = *json_text(item, "type") ? json_text(item, "type") : "bridge";
     json_t *network, *wanted = json_deep_copy(item), *who = json_pack("{s:s,s:s}", "name", name, "project", project);
     json_object_set_new(wanted, "project", json_string(project));
-    int status = client_call(apply->client, network_noun.get, json_deep_copy(who), &network, err);
+    AUTO(free_memory) char *etag = NULL;
+    int status = client_call_etag(apply->client, network_noun.get, json_deep_copy(who), &network, &etag, err);
     if (status == STATUS_NOT_FOUND || (!status && json_is_false(json_object_get(network, "managed")))) {
         if (!status)
             json_decref(network);
@@ -425,6 +440,7 @@ static int apply_network(struct apply *apply, const json_t *item, const char *pr
         status = error_set(err, STATUS_FAILED_PRECONDITION, "Network \"%s\" is of type \"%s\" instead of \"%s\"", name, json_text(network, "type"), type);
     overlay(network, item);
     drop_own_parent(apply, network, before, project);
+    json_object_set_new(network, "if_match", json_string(etag));
     if (!status)
         status = client_call(apply->client, network_noun.update, json_incref(network), NULL, err);
     if (status)
@@ -433,6 +449,16 @@ static int apply_network(struct apply *apply, const json_t *item, const char *pr
         on_failure(apply, network_noun.update, json_incref(before));
     json_decref(before);
     json_decref(network);
+    return status;
+}
+
+static int apply_network(struct apply *apply, const json_t *item, const char *project, struct error *err)
+{
+    struct conflicts conflicts = {0};
+    int status;
+    do {
+        status = apply_network_once(apply, item, project, err);
+    } while (conflicts_retry(&conflicts, status, err));
     return status;
 }
 

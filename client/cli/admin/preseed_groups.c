@@ -1,11 +1,10 @@
 /* See preseed_groups.h. */
 #include "preseed_groups.h"
 
+#include "client/cli/core/conflicts.h"
 #include "client/cli/core/remote.h"
 #include "server/model/keys/cluster_group_keys.h"
 #include <stdlib.h>
-
-enum { ATTEMPTS_MAX = 100 }; /* an attempt fails only if another host, which joins at the same time, has succeeded */
 
 int preseed_groups_check(const json_t *groups, struct error *err)
 {
@@ -77,10 +76,11 @@ static int apply_group(struct covey_client *client, const json_t *group, struct 
 {
     json_t *members = json_array();
     int status = find_members(client, group, members, err);
-    bool repeats = status == STATUS_OK;
-    for (int attempt = 0; repeats && attempt < ATTEMPTS_MAX; attempt++) {
-        status = write_group(client, group, members, err);
-        repeats = status == STATUS_ABORTED || status == STATUS_ALREADY_EXISTS;
+    if (status == STATUS_OK) {
+        struct conflicts conflicts = {.may_create = true};
+        do {
+            status = write_group(client, group, members, err);
+        } while (conflicts_retry(&conflicts, status, err));
     }
     json_decref(members);
     return status;

@@ -1,6 +1,7 @@
 /* cluster …: members and join tokens. */
 #include "client/cli/commands/cluster.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/columns.h"
 #include "client/cli/core/output.h"
@@ -127,20 +128,13 @@ int run_cluster_get(struct cli *cli, struct error *err)
     return status;
 }
 
-/* Writes the changed config of a member back; `changes` holds texts, null removes. Consumed. */
-static int change_member(struct cli *cli, json_t *changes, struct error *err)
+/* `ud` has the changes: texts are set, null removes. */
+static int change_keys(struct cli *cli, json_t *member, void *ud, struct error *err)
 {
-    struct covey_client *client;
-    json_t *member;
-    char *etag;
-    int status = cluster_member_get(cli, &client, &member, &etag, err);
-    if (status) {
-        json_decref(changes);
-        return status;
-    }
     json_t *config = json_object_get(member, "config"), *value;
     const char *key;
-    json_object_foreach(changes, key, value)
+    int status = STATUS_OK;
+    json_object_foreach((json_t *)ud, key, value)
     {
         if (json_is_null(value) && !json_object_get(config, key))
             status = error_set(err, STATUS_NOT_FOUND, "The key \"%s\" does not exist on cluster member \"%s\"", key, cli->argv[0]);
@@ -149,14 +143,13 @@ static int change_member(struct cli *cli, json_t *changes, struct error *err)
         else
             json_object_set(config, key, value);
     }
-    json_object_set_new(member, "name", json_string(json_text(member, "server_name")));
-    if (etag)
-        json_object_set_new(member, "if_match", json_string(etag));
-    if (status)
-        json_decref(member);
-    else
-        status = cli_call(cli, client, "Cluster/UpdateMember", member, NULL, err);
-    free(etag);
+    return status;
+}
+
+/* Consumes `changes`. */
+static int change_member(struct cli *cli, json_t *changes, struct error *err)
+{
+    const int status = noun_change_first_of(cli, &noun_members, change_keys, changes, err);
     json_decref(changes);
     return status;
 }

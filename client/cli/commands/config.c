@@ -91,32 +91,27 @@ int run_config_get(struct cli *cli, struct error *err)
     return status;
 }
 
-/* Changes an instance's config: texts are set, null removes. */
-static int change_instance(struct cli *cli, struct covey_client *client, const char *name, const json_t *changes, struct error *err)
+/* `ud` has the changes: texts are set, null removes. */
+static int change_keys(struct cli *cli, json_t *instance, void *ud, struct error *err)
 {
-    json_t *instance;
-    char *etag;
-    if (strchr(name, '/'))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The configuration of a snapshot cannot be changed");
-    int status = get_instance(cli, client, name, &instance, &etag, err);
-    if (status)
-        return status;
     json_t *config = json_object_get(instance, "config"), *value;
     const char *key;
-    json_object_foreach((json_t *)changes, key, value)
+    int status = STATUS_OK;
+    json_object_foreach((json_t *)ud, key, value)
     {
         if (!json_is_null(value))
             json_object_set(config, key, value);
         else if (json_object_del(config, key))
             status = error_set(err, STATUS_NOT_FOUND, "Can't unset key '%s', it's not currently set", key);
     }
-    if (etag)
-        json_object_set_new(instance, "if_match", json_string(etag));
-    free(etag);
-    if (!status)
-        return cli_call_wait(cli, client, "Instances/UpdateInstance", instance, NULL, err);
-    json_decref(instance);
     return status;
+}
+
+static int change_instance(struct cli *cli, struct covey_client *client, const char *name, json_t *changes, struct error *err)
+{
+    if (strchr(name, '/'))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The configuration of a snapshot cannot be changed");
+    return noun_change(cli, &noun_instances, client, name, change_keys, changes, err);
 }
 
 static int change_server(struct cli *cli, struct covey_client *client, const json_t *changes, struct error *err)

@@ -55,101 +55,74 @@ static json_t *list_without(const json_t *list, const char *text)
     return out;
 }
 
-static int change_roles(struct cli *cli, bool add, struct error *err)
+/* `ud` says whether the roles are added or removed. */
+static int change_roles(struct cli *cli, json_t *member, void *ud, struct error *err)
 {
-    struct covey_client *client;
-    json_t *member = NULL, *roles = cli_words(cli->argv[1]), *role;
-    char *etag = NULL;
-    int status = cluster_member_get(cli, &client, &member, &etag, err);
+    const bool add = *(const bool *)ud;
+    json_auto_t *roles = cli_words(cli->argv[1]);
+    json_t *role;
     size_t index;
     json_array_foreach(roles, index, role)
     {
         json_t *now = json_object_get(member, "roles");
         const char *name = json_string_value(role);
-        if (status)
-            break;
         if (list_has(now, name) == add)
-            status = error_set(err, STATUS_FAILED_PRECONDITION, "Member \"%s\" %s role \"%s\"", cli->argv[0], add ? "already has" : "does not have", name);
-        else if (add)
+            return error_set(err, STATUS_FAILED_PRECONDITION, "Member \"%s\" %s role \"%s\"", cli->argv[0], add ? "already has" : "does not have", name);
+        if (add)
             json_array_append(now, role);
         else
             json_object_set_new(member, "roles", list_without(now, name));
     }
-    if (!status)
-        status = put_record(cli, client, "Cluster/UpdateMember", json_text(member, "server_name"), json_incref(member), etag, err);
-    json_decref(roles);
-    json_decref(member);
-    free(etag);
-    return status;
+    return STATUS_OK;
 }
 
-int run_cluster_role_add(struct cli *cli, struct error *err) { return change_roles(cli, true, err); }
-int run_cluster_role_remove(struct cli *cli, struct error *err) { return change_roles(cli, false, err); }
+int run_cluster_role_add(struct cli *cli, struct error *err) { return noun_change_first_of(cli, &noun_members, change_roles, &(bool){true}, err); }
+int run_cluster_role_remove(struct cli *cli, struct error *err) { return noun_change_first_of(cli, &noun_members, change_roles, &(bool){false}, err); }
 
 /* ---- a member's groups ---- */
 
-/* Gives a member exactly these groups. Consumes the list. */
-static int put_groups(struct cli *cli, struct covey_client *client, json_t *member, json_t *groups, const char *etag, struct error *err)
+static int assign_groups(struct cli *cli, json_t *member, void *ud, struct error *err)
 {
-    json_object_set_new(member, "groups", groups);
-    return put_record(cli, client, "Cluster/UpdateMember", json_text(member, "server_name"), json_incref(member), etag, err);
+    json_object_set_new(member, "groups", cli_words(cli->argv[1]));
+    return STATUS_OK;
 }
 
-int run_cluster_group_assign(struct cli *cli, struct error *err)
+static int add_group(struct cli *cli, json_t *member, void *ud, struct error *err)
 {
-    struct covey_client *client;
-    json_t *member = NULL;
-    char *etag = NULL;
-    int status = cluster_member_get(cli, &client, &member, &etag, err);
-    if (!status)
-        status = put_groups(cli, client, member, cli_words(cli->argv[1]), etag, err);
-    if (!status)
-        cli_say(cli, "Cluster member %s added to cluster groups %s\n", json_text(member, "server_name"), cli->argv[1]);
-    json_decref(member);
-    free(etag);
-    return status;
-}
-
-int run_cluster_group_add(struct cli *cli, struct error *err)
-{
-    struct covey_client *client;
-    json_t *member = NULL;
-    char *etag = NULL;
     const char *group = cli->argv[1];
-    int status = cluster_member_get(cli, &client, &member, &etag, err);
     json_t *groups = json_object_get(member, "groups");
-    if (!status && list_has(groups, group))
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "Cluster member %s is already in group %s", json_text(member, "server_name"), group);
-    if (!status) {
-        json_t *more = json_deep_copy(groups);
-        json_array_append_new(more, json_string(group));
-        status = put_groups(cli, client, member, more, etag, err);
-    }
+    if (list_has(groups, group))
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Cluster member %s is already in group %s", json_text(member, "server_name"), group);
+    json_array_append_new(groups, json_string(group));
+    return STATUS_OK;
+}
+
+static int remove_group(struct cli *cli, json_t *member, void *ud, struct error *err)
+{
+    const char *group = cli->argv[1];
+    const json_t *groups = json_object_get(member, "groups");
+    if (!list_has(groups, group))
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Cluster group %s isn't currently applied to %s", group, json_text(member, "server_name"));
+    json_object_set_new(member, "groups", list_without(groups, group));
+    return STATUS_OK;
+}
+
+static int change_groups(struct cli *cli, record_change how, const char *done, struct error *err)
+{
+    struct covey_client *client;
+    char *name;
+    int status = noun_resolve(cli, &noun_members, &client, &name, err);
     if (!status)
-        cli_say(cli, "Cluster member %s added to group %s\n", json_text(member, "server_name"), group);
-    json_decref(member);
-    free(etag);
+        status = noun_change(cli, &noun_members, client, name, how, NULL, err);
+    if (!status)
+        cli_say(cli, "Cluster member %s %s %s\n", name, done, cli->argv[1]);
+    free(name);
     return status;
 }
 
-int run_cluster_group_remove(struct cli *cli, struct error *err)
-{
-    struct covey_client *client;
-    json_t *member = NULL;
-    char *etag = NULL;
-    const char *group = cli->argv[1];
-    int status = cluster_member_get(cli, &client, &member, &etag, err);
-    const json_t *groups = json_object_get(member, "groups");
-    if (!status && !list_has(groups, group))
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "Cluster group %s isn't currently applied to %s", group, json_text(member, "server_name"));
-    if (!status)
-        status = put_groups(cli, client, member, list_without(groups, group), etag, err);
-    if (!status)
-        cli_say(cli, "Cluster member %s removed from group %s\n", json_text(member, "server_name"), group);
-    json_decref(member);
-    free(etag);
-    return status;
-}
+int run_cluster_group_assign(struct cli *cli, struct error *err) { return change_groups(cli, assign_groups, "added to cluster groups", err); }
+int run_cluster_group_add(struct cli *cli, struct error *err) { return change_groups(cli, add_group, "added to group", err); }
+int run_cluster_group_remove(struct cli *cli, struct error *err) { return change_groups(cli, remove_group, "removed from group", err); }
 
 /* ---- groups ---- */
 

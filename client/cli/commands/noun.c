@@ -3,6 +3,7 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/image.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/conflicts.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
@@ -35,6 +36,7 @@ const struct noun noun_certificates = {"Certificates", "Certificate", "fingerpri
 const struct noun noun_cluster_groups = {"ClusterGroups", "ClusterGroup", "name", "Cluster group", "cluster group name", "config", .writable = group_fields};
 const struct noun noun_images = {"Images", "Image", "fingerprint", "Image", "image identifier", "properties", "Property not found", image_fields, .find = image_find};
 const struct noun noun_instances = {"Instances", "Instance", "name", "Instance", "instance name", "config", .writable = instance_fields, .operation = true};
+const struct noun noun_members = {"Cluster", "Member", "name", "Cluster member", "cluster member name", "config"};
 const struct noun noun_networks = {"Networks", "Network", "name", "Network", "network name", "config", .check = managed_only};
 const struct noun noun_network_acls = {"NetworkAcls", "NetworkAcl", "name", "Network ACL", "network ACL name", "config", .named_first = true, .writable = acl_fields};
 const struct noun noun_network_forwards = {"NetworkForwards", "NetworkForward", "listen_address", "Network forward", "listen address", "config",
@@ -110,13 +112,16 @@ int noun_put(struct cli *cli, const struct noun *noun, struct covey_client *clie
     return noun->operation ? cli_call_wait(cli, client, update, record, NULL, err) : cli_call(cli, client, update, record, NULL, err);
 }
 
-int noun_change(struct cli *cli, const struct noun *noun, struct covey_client *client, const char *name, record_change change, void *ud, struct error *err)
+static int change_once(struct cli *cli, const struct noun *noun, struct covey_client *client, const char *name,
+                       record_change change, void *ud, struct error *err)
 {
     json_t *record;
     char *etag;
     int status = noun_get_named(cli, noun, client, name, &record, &etag, err);
     if (status)
         return status;
+    if (json_object_get(record, noun->key) == NULL) /* a member has its name in another field */
+        json_object_set_new(record, noun->key, json_string(name));
     status = change(cli, record, ud, err);
     if (!status)
         return noun_put(cli, noun, client, record, etag, err);
@@ -125,15 +130,30 @@ int noun_change(struct cli *cli, const struct noun *noun, struct covey_client *c
     return status;
 }
 
-int noun_change_first(struct cli *cli, record_change change, struct error *err)
+int noun_change(struct cli *cli, const struct noun *noun, struct covey_client *client, const char *name, record_change change, void *ud, struct error *err)
+{
+    struct conflicts conflicts = {0};
+    int status;
+    do {
+        status = change_once(cli, noun, client, name, change, ud, err);
+    } while (conflicts_retry(&conflicts, status, err));
+    return status;
+}
+
+int noun_change_first_of(struct cli *cli, const struct noun *noun, record_change change, void *ud, struct error *err)
 {
     struct covey_client *client;
     char *name;
-    int status = noun_resolve(cli, cli->command->noun, &client, &name, err);
+    int status = noun_resolve(cli, noun, &client, &name, err);
     if (!status)
-        status = noun_change(cli, cli->command->noun, client, name, change, NULL, err);
+        status = noun_change(cli, noun, client, name, change, ud, err);
     free(name);
     return status;
+}
+
+int noun_change_first(struct cli *cli, record_change change, struct error *err)
+{
+    return noun_change_first_of(cli, cli->command->noun, change, NULL, err);
 }
 
 /* The arguments become "<remote>:<name> …". The remote is always named, because an IPv6 address contains colons. */

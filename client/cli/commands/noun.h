@@ -22,7 +22,7 @@ struct noun {
 };
 
 extern const struct noun noun_certificates, noun_cluster_groups, noun_images, noun_instances, noun_networks, noun_network_acls, noun_network_balancers, noun_network_forwards,
-    noun_network_peers, noun_pools, noun_profiles, noun_projects, noun_volumes,
+    noun_members, noun_network_peers, noun_pools, noun_profiles, noun_projects, noun_volumes,
     noun_volume_snapshots,
     noun_warnings;
 
@@ -35,10 +35,13 @@ int noun_get(struct cli *cli, const struct noun *noun, struct covey_client **cli
 int noun_get_named(struct cli *cli, const struct noun *noun, struct covey_client *client, const char *name, json_t **record, char **etag, struct error *err);
 /* Writes it back. Takes record and etag; etag NULL = whatever stands there. */
 int noun_put(struct cli *cli, const struct noun *noun, struct covey_client *client, json_t *record, char *etag, struct error *err);
-/* Gets the object, changes it, writes it back unless `change` refuses. */
+/* Gets the object, changes it, writes it back unless `change` refuses. After a conflict with another client, `change` runs
+ * again on a new record (core/conflicts.h). */
 typedef int (*record_change)(struct cli *cli, json_t *record, void *ud, struct error *err);
 int noun_change(struct cli *cli, const struct noun *noun, struct covey_client *client, const char *name, record_change change, void *ud, struct error *err);
-/* The same for the object that the first word names and the noun of the command. */
+/* The same for the object that the first word names. */
+int noun_change_first_of(struct cli *cli, const struct noun *noun, record_change change, void *ud, struct error *err);
+/* The same with the noun of the command. */
 int noun_change_first(struct cli *cli, record_change change, struct error *err);
 /* Runs a generic command on "<remote>:<parent> <name> …". Every request gets the parent's name in `field`. */
 int noun_run_below(struct cli *cli, const struct noun *parent, const char *field, command_run run, struct error *err);

@@ -346,6 +346,23 @@ static int read_value(const char *key, struct buf *value, struct error *err)
     return status;
 }
 
+/* Standard input can be read only once, but a command that retries after a conflict parses its arguments again. */
+static int read_value_once(const char *key, struct buf *value, struct error *err)
+{
+    static char *first_key;
+    static struct buf first;
+    if (str_eq(key, first_key)) {
+        buf_add(value, first.data, first.len);
+        return STATUS_OK;
+    }
+    const int status = read_value(key, value, err);
+    if (!status && !first_key) {
+        first_key = xstrdup(key);
+        buf_add(&first, value->data, value->len);
+    }
+    return status;
+}
+
 int cli_pair(json_t *object, const char *text, struct error *err)
 {
     const char *equal = strchr(text, '=');
@@ -355,7 +372,7 @@ int cli_pair(json_t *object, const char *text, struct error *err)
     struct buf value = {0};
     int status = STATUS_OK;
     if (strcmp(equal + 1, "-") == 0) /* the value is on standard input */
-        status = read_value(key, &value, err);
+        status = read_value_once(key, &value, err);
     else
         buf_puts(&value, equal + 1);
     const char *given = value.data ? value.data : "";

@@ -2,8 +2,10 @@
 #include "setup.h"
 
 #include "client/cli/core/call.h"
+#include "client/cli/core/conflicts.h"
 #include "disks.h"
 #include "inspect.h"
+#include "proto/core/cleanup.h"
 #include <string.h>
 
 enum { TUNNEL_PORT_DEFAULT = 4789 };
@@ -282,19 +284,32 @@ static void put_device(json_t *profile, const char *name, json_t *device)
     json_object_set_new(json_object_get(profile, "devices"), existing ? existing : name, device);
 }
 
-static int update_profile(struct form *form, const struct plan *plan, struct error *err)
+static int update_profile_once(struct form *form, const struct plan *plan, struct error *err)
 {
-    json_t *profile;
-    if (!plan->add_root_disk && !plan->add_nic)
-        return STATUS_OK;
-    if (client_call(form->daemon, "Profiles/GetProfile", json_pack("{s:s}", "name", "default"), &profile, err))
+    json_t *profile = NULL;
+    AUTO(free_memory) char *etag = NULL;
+    if (client_call_etag(form->daemon, "Profiles/GetProfile", json_pack("{s:s}", "name", "default"), &profile, &etag,
+                         err))
         return (int)err->code;
+    json_object_set_new(profile, "if_match", json_string(etag));
     if (plan->add_root_disk)
         put_device(profile, "root", json_pack("{s:s,s:s,s:s}", "type", "disk", "path", "/", "pool", plan->pool));
     if (plan->add_nic)
         put_device(profile, "eth0",
                    json_pack("{s:s,s:s,s:s}", "type", "nic", "name", "eth0", "network", plan->network));
     return client_call(form->daemon, "Profiles/UpdateProfile", profile, NULL, err);
+}
+
+static int update_profile(struct form *form, const struct plan *plan, struct error *err)
+{
+    struct conflicts conflicts = {0};
+    int status = STATUS_OK;
+    if (!plan->add_root_disk && !plan->add_nic)
+        return STATUS_OK;
+    do {
+        status = update_profile_once(form, plan, err);
+    } while (conflicts_retry(&conflicts, status, err));
+    return status;
 }
 
 static int enable_clustering(struct form *form, const struct plan *plan, struct error *err)

@@ -2,6 +2,7 @@
 #include "client/cli/commands/access/auth.h"
 
 #include "client/cli/core/call.h"
+#include "client/cli/core/conflicts.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 #include "proto/core/hint.h"
@@ -387,7 +388,7 @@ int run_identity_group_add(struct cli *cli, struct error *err)
     return call_for_identity(cli, "Identities/ExtendIdentity", json_pack("{s:[s]}", "groups", cli->argv[1]), NULL, err);
 }
 
-int run_identity_group_remove(struct cli *cli, struct error *err)
+static int remove_identity_group(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     json_t *identity = NULL;
@@ -404,6 +405,16 @@ int run_identity_group_remove(struct cli *cli, struct error *err)
         return (int)err->code;
     }
     return cli_call(cli, client, "Identities/UpdateIdentity", identity, NULL, err);
+}
+
+int run_identity_group_remove(struct cli *cli, struct error *err)
+{
+    struct conflicts conflicts = {0};
+    int status = STATUS_OK;
+    do {
+        status = remove_identity_group(cli, err);
+    } while (conflicts_retry(&conflicts, status, err));
+    return status;
 }
 
 static int change_identity(struct cli *cli, const char *method, json_t *fields, const char *result, struct error *err)

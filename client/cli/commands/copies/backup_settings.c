@@ -3,6 +3,7 @@
 #include "client/cli/commands/copies/backup.h"
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/conflicts.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
@@ -254,9 +255,13 @@ int run_backup_target_edit(struct cli *cli, struct error *err)
         return (int)err->code;
     }
     json_object_set_new(request, "force", json_boolean(cli_switch(cli, "force")));
-    int status = cli->argc > 1 ? add_changes(cli, request, err) : edit_config(cli, client, request, err);
+    const bool merges = cli->argc > 1;
+    struct conflicts conflicts = {0};
+    int status = merges ? add_changes(cli, request, err) : edit_config(cli, client, request, err);
     if (status == STATUS_OK) {
-        status = client_call(client, SERVICE "/UpdateBackupTarget", json_incref(request), &report, err);
+        do {
+            status = client_call(client, SERVICE "/UpdateBackupTarget", json_incref(request), &report, err);
+        } while (merges && conflicts_retry(&conflicts, status, err));
     }
     print_notes(report);
     json_decref(report);

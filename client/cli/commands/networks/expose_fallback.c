@@ -2,6 +2,7 @@
 #include "client/cli/commands/networks/expose.h"
 
 #include "client/cli/core/call.h"
+#include "client/cli/core/conflicts.h"
 #include "client/cli/core/remote.h"
 #include "server/model/networks/exposure_rules.h"
 
@@ -83,7 +84,7 @@ static int store_balancer(struct fallback *in, const json_t *stored, const char 
     return *change != NULL ? STATUS_OK : (int)err->code;
 }
 
-static int change_balancer(struct fallback *in, json_t **change, struct error *err)
+static int change_balancer_once(struct fallback *in, json_t **change, struct error *err)
 {
     const char *address = in->request->listen_address;
     json_t *stored = NULL;
@@ -100,6 +101,16 @@ static int change_balancer(struct fallback *in, json_t **change, struct error *e
     }
     json_decref(stored);
     free(etag);
+    return status;
+}
+
+static int change_balancer(struct fallback *in, json_t **change, struct error *err)
+{
+    struct conflicts conflicts = {.may_create = true};
+    int status = STATUS_OK;
+    do {
+        status = change_balancer_once(in, change, err);
+    } while (conflicts_retry(&conflicts, status, err));
     return status;
 }
 
