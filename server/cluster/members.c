@@ -3,10 +3,12 @@
 #include "agents.h"
 
 #include "cluster.h"
+#include "offline.h"
 #include "proto/core/hint.h"
 #include "proto/rpc/codec.h"
 #include "server/core/base/rehearsal.h"
 #include "server/core/base/state.h"
+#include "server/core/operations/job_report.h"
 #include <inttypes.h>
 #include <pthread.h>
 #include <string.h>
@@ -17,6 +19,37 @@ enum { AGENT_RECONNECT_MS = 2000, AGENT_RETRY_MS = 100, PENDING_POLL_MS = 10 };
 bool member_connected(uint64_t id)
 {
     return id == daemon_id(the_daemon) || (member_online(the_daemon, id) && attach_member_ready(id));
+}
+
+struct watched_call {
+    uint64_t member;
+    bool (*wanted)(void); /* the caller's, or NULL */
+    struct error lost;    /* set if the member has gone offline */
+};
+
+static _Thread_local struct watched_call *watched; /* rpc_options.wanted has no argument */
+
+static bool is_wanted_and_online(void)
+{
+    return member_check_online(watched->member, &watched->lost) == STATUS_OK && (watched->wanted == NULL || watched->wanted());
+}
+
+/* A connection can outlive its member's service, as after a fault in one direction. */
+static int call_while_online(struct rpc_channel *channel, uint64_t member, const char *service, const char *method, const ProtobufCMessage *request,
+                             ProtobufCMessage **response, struct arena *arena, struct rpc_options options, struct error *err)
+{
+    struct watched_call call = {.member = member, .wanted = options.wanted, .lost = ERROR_INIT}, *outer = watched;
+    const uint64_t awaited = job_note_awaited_member(member);
+    options.wanted = is_wanted_and_online;
+    watched = &call;
+    const int status = rpc_unary(channel, service, method, request, response, arena, &options, err);
+    watched = outer;
+    job_note_awaited_member(awaited);
+    if (status != STATUS_CANCELLED || call.lost.code == STATUS_OK) {
+        return status;
+    }
+    *err = call.lost;
+    return (int)err->code;
 }
 
 int member_call(struct daemon *daemon, uint64_t member, const char *service, const char *method,
@@ -35,12 +68,8 @@ int member_call(struct daemon *daemon, uint64_t member, const char *service, con
         !str_eq(method, "GetChassis")) { /* validation needs these, which only read */
         return error_set(err, STATUS_FAILED_PRECONDITION, "A rehearsal cannot call cluster members");
     }
-    if (!member_online(daemon, member)) {
-        const struct view *view = view_get();
-        const Covey__Internal__V1__ViewMember *m = view_member_by_id(view, member);
-        int status = error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline", m != NULL ? m->name : "(unknown)");
-        view_unref(view);
-        return status;
+    if (member_check_online(member, err) != STATUS_OK) {
+        return (int)err->code;
     }
     struct rpc_channel *channel = member_channel(daemon, member, err);
     if (channel == NULL) {
@@ -50,7 +79,7 @@ int member_call(struct daemon *daemon, uint64_t member, const char *service, con
     int status;
     for (;;) { /* agent calls may be repeated; a member that has just come back may not be connected again yet */
         *err = (struct error)ERROR_INIT; /* a successful call must not leave the error of an earlier attempt */
-        status = rpc_unary(channel, service, method, request, response, arena, &options, err);
+        status = call_while_online(channel, member, service, method, request, response, arena, options, err);
         if (status != STATUS_UNAVAILABLE || err->not_leader || time_mono_ms() >= end || !member_online(daemon, member)) {
             break;
         }

@@ -8,5 +8,7 @@
 
 /* Sets UNAVAILABLE with this text, and a hint that names the member. */
 int member_refuse_offline(struct error *err, uint64_t member, const char *text);
+/* Fails with UNAVAILABLE and "Cluster member NAME is offline". A loop that waits for a member asks this each time. */
+int member_check_online(uint64_t member, struct error *err);
 
 #endif

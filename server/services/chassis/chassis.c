@@ -16,28 +16,17 @@ enum {
     ACL_LOG_BYTES_MAX = 256 << 20, /* of all members together; about two million packets */
 };
 
-static _Thread_local uint64_t called_member; /* rpc_options.wanted has no argument */
-
-static bool called_member_is_online(void)
+static int send_naming_member(const struct agent_route *route, const char *service, const char *method,
+                              const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err)
 {
-    return member_online(the_daemon, called_member);
-}
-
-static int send_while_online(const struct agent_route *route, const char *service, const char *method,
-                             const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err)
-{
-    const struct rpc_options options = {.timeout_ms = route->timeout_ms, .wanted = called_member_is_online};
+    const struct rpc_options options = {.timeout_ms = route->timeout_ms};
     const uint64_t member = route->member;
     struct error failure = ERROR_INIT;
-    called_member = member;
     if (member_call(the_daemon, member, service, method, request, response, route->arena, options, &failure) ==
         STATUS_OK) {
         return STATUS_OK;
     }
     *err = failure;
-    if (err->code == STATUS_CANCELLED && !called_member_is_online()) {
-        error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "The member went offline");
-    }
     const struct view *view = view_get();
     const Covey__Internal__V1__ViewMember *named = view_member_by_id(view, member);
     if (named != NULL && view->message->n_members > 1) {
@@ -49,7 +38,8 @@ static int send_while_online(const struct agent_route *route, const char *servic
 
 static struct agent_route to_chassis(uint64_t member, struct arena *arena)
 {
-    return (struct agent_route){.send = send_while_online, .member = member, .arena = arena, .timeout_ms = CALL_MS_MAX};
+    return (struct agent_route){
+        .send = send_naming_member, .member = member, .arena = arena, .timeout_ms = CALL_MS_MAX};
 }
 
 /* The UUID in OVN's names. It is "" until the schema step of OVN networks has been applied. */

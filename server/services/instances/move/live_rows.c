@@ -215,7 +215,7 @@ static int deliver(const struct settlement *in, struct side side, bool keep, str
     if (keep && !in->current && in->kept.member != in->obsolete.member) { /* this copy is obsolete too */
         request.switched = !request.switched;
     }
-    if (live_move_agent_settle_machine(to_network_agent(side.member, in->arena, SETTLE_MS), &request, &response, err) !=
+    if (live_move_agent_settle_machine(to_agent(side.member, in->arena, SETTLE_MS), &request, &response, err) !=
         STATUS_OK) {
         return (int)err->code;
     }

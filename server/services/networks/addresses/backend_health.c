@@ -54,7 +54,7 @@ static void ask_member(void *ud, size_t index, struct arena *arena)
     const Covey__Internal__V1__ViewMember *member = inquiry->view->message->members[index];
     Covey__Internal__V1__ListBackendsResponse *response = NULL;
     if (member->state == MEMBER_PENDING ||
-        backend_agent_list_backends(to_network_agent(member->id, arena, BACKEND_CALL_MS), inquiry->request, &response,
+        backend_agent_list_backends(to_agent(member->id, arena, BACKEND_CALL_MS), inquiry->request, &response,
                                     ERROR_IGNORED) != STATUS_OK) {
         return;
     }

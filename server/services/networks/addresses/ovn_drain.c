@@ -53,8 +53,8 @@ static const Inspection *inspect(const struct backend_uses *uses, const struct b
             add_port(&request.tcp_ports, &request.n_tcp_ports, endpoint->port, uses->arena);
         }
     }
-    const int status = backend_agent_inspect_backend(to_network_agent(uses->member, uses->arena, BACKEND_CALL_MS),
-                                                     &request, &response, ERROR_IGNORED);
+    const int status = backend_agent_inspect_backend(to_agent(uses->member, uses->arena, BACKEND_CALL_MS), &request,
+                                                     &response, ERROR_IGNORED);
     return status == STATUS_OK ? response : NULL;
 }
 

@@ -13,40 +13,11 @@
 
 /* ---- calls ---- */
 
-static _Thread_local uint64_t called_member; /* rpc_options.wanted has no argument */
-
-static bool called_member_is_online(void)
-{
-    return member_online(the_daemon, called_member);
-}
-
-static int send_while_online(const struct agent_route *route, const char *service, const char *method,
-                             const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err)
-{
-    const struct rpc_options options = {.timeout_ms = route->timeout_ms, .wanted = called_member_is_online};
-    called_member = route->member;
-    const int status =
-        member_call(the_daemon, route->member, service, method, request, response, route->arena, options, err);
-    if (status == STATUS_OK) {
-        *err = (struct error)ERROR_INIT; /* It may hold the error of an attempt that was repeated. */
-    }
-    if (status == STATUS_CANCELLED && !called_member_is_online()) {
-        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "The cluster member went offline");
-    }
-    return status;
-}
-
-struct agent_route to_network_agent(uint64_t member, struct arena *arena, int64_t timeout_ms)
-{
-    return (struct agent_route){.send = send_while_online, .member = member, .arena = arena, .timeout_ms = timeout_ms};
-}
-
 int network_call_agent(uint64_t member, const char *method, const ProtobufCMessage *request, struct arena *arena,
                        struct error *err)
 {
     ProtobufCMessage *response = NULL;
-    const struct agent_route route = to_network_agent(member, arena, NETWORK_AGENT_TIMEOUT_MS);
-    return send_while_online(&route, "covey.internal.v1.Agent", method, request, &response, err);
+    return agent_call(the_daemon, member, method, request, &response, arena, NETWORK_AGENT_TIMEOUT_MS, err);
 }
 
 int network_defer_if_unreachable(uint64_t member, struct error *err)

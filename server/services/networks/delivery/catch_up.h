@@ -3,13 +3,11 @@
 #ifndef COVEY_SERVER_SERVICES_NETWORKS_DELIVERY_CATCH_UP_H
 #define COVEY_SERVER_SERVICES_NETWORKS_DELIVERY_CATCH_UP_H
 
-#include "proto/rpc/agent_route.h"
+#include "server/cluster/agents.h"
 #include "server/core/base/daemon.h"
 #include "server/core/base/settings.h"
 
-/* The route of a call that gives up with UNAVAILABLE as soon as the member is offline. */
-struct agent_route to_network_agent(uint64_t member, struct arena *arena, int64_t timeout_ms);
-/* An untyped call of covey.internal.v1.Agent on that route, for the files in tests/lint.old. */
+/* An untyped call of covey.internal.v1.Agent, for the files in tests/lint.old. */
 int network_call_agent(uint64_t member, const char *method, const ProtobufCMessage *request, struct arena *arena,
                        struct error *err);
 /* If `err` says that the member could not be reached, records that it has missed a change and clears `err`. Returns

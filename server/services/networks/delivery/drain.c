@@ -66,7 +66,7 @@ static void drain_on_member(void *ud, size_t index, struct arena *arena)
     request.backends = &drain->backends;
     request.hold_ms = drain->hold_ms;
     request.term = drain->term;
-    if (backend_agent_drain_backends(to_network_agent(member->id, arena, BACKEND_CALL_MS), &request, &response, &err) ==
+    if (backend_agent_drain_backends(to_agent(member->id, arena, BACKEND_CALL_MS), &request, &response, &err) ==
         STATUS_OK) {
         member->wait_ms = response->wait_ms;
     } else {
@@ -98,7 +98,7 @@ static void release_on_member(void *ud, size_t index, struct arena *arena)
     struct drain *drain = ud;
     struct drain_member *member = &drain->members[index];
     struct error err = ERROR_INIT;
-    if (!member->failed && backend_agent_release_backends(to_network_agent(member->id, arena, BACKEND_CALL_MS),
+    if (!member->failed && backend_agent_release_backends(to_agent(member->id, arena, BACKEND_CALL_MS),
                                                           &drain->backends, NULL, &err) != STATUS_OK) {
         note_failure(member, &err);
     }
@@ -118,7 +118,7 @@ static void end_stale_on_member(void *ud, size_t index, struct arena *arena)
     Covey__Internal__V1__EndStaleDrainsRequest request = COVEY__INTERNAL__V1__END_STALE_DRAINS_REQUEST__INIT;
     request.term = drain->term;
     /* On a member that is older or does not answer, the time limit ends the draining. */
-    backend_agent_end_stale_drains(to_network_agent(drain->members[index].id, arena, BACKEND_CALL_MS), &request, NULL,
+    backend_agent_end_stale_drains(to_agent(drain->members[index].id, arena, BACKEND_CALL_MS), &request, NULL,
                                    ERROR_IGNORED);
 }
 

@@ -241,11 +241,10 @@ static int renew_key(const char *network, uint64_t sender, uint64_t receiver, st
     Covey__Internal__V1__OverlayKey *key = NULL;
     request.network = (char *)network;
     request.sender = sender;
-    if (overlay_agent_create_overlay_key(to_network_agent(receiver, arena, KEY_CALL_MS), &request, &key, err) !=
-        STATUS_OK) {
+    if (overlay_agent_create_overlay_key(to_agent(receiver, arena, KEY_CALL_MS), &request, &key, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return overlay_agent_use_overlay_key(to_network_agent(sender, arena, KEY_CALL_MS), key, NULL, err);
+    return overlay_agent_use_overlay_key(to_agent(sender, arena, KEY_CALL_MS), key, NULL, err);
 }
 
 static bool is_connected(uint64_t member)
@@ -306,9 +305,9 @@ static int send_update(struct shipment *shipment, enum urgency urgency, const Up
     }
     shipment->update.sender = delivery.sender;
     shipment->update.sequence = ++shipment->recipient->sequence;
-    const int status = overlay_agent_update_overlay(
-        to_network_agent(shipment->recipient->member, shipment->arena, NETWORK_AGENT_TIMEOUT_MS), &shipment->update,
-        &response, err);
+    const int status =
+        overlay_agent_update_overlay(to_agent(shipment->recipient->member, shipment->arena, NETWORK_AGENT_TIMEOUT_MS),
+                                     &shipment->update, &response, err);
     *out = response;
     return status;
 }

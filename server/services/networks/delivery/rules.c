@@ -252,7 +252,7 @@ static int send_rules(uint64_t member, struct arena *arena, struct error *err)
     if (status != STATUS_OK || !in.known) {
         return status;
     }
-    return agent_set_network_rules(to_network_agent(member, arena, NETWORK_AGENT_TIMEOUT_MS), &in.rules, NULL, err);
+    return agent_set_network_rules(to_agent(member, arena, NETWORK_AGENT_TIMEOUT_MS), &in.rules, NULL, err);
 }
 
 static int send_change(uint64_t member, const Change *selection, struct arena *arena, struct error *err)
@@ -264,8 +264,7 @@ static int send_change(uint64_t member, const Change *selection, struct arena *a
         return status;
     }
     change.rules = &in.rules;
-    status =
-        rules_agent_change_network_rules(to_network_agent(member, arena, NETWORK_AGENT_TIMEOUT_MS), &change, NULL, err);
+    status = rules_agent_change_network_rules(to_agent(member, arena, NETWORK_AGENT_TIMEOUT_MS), &change, NULL, err);
     if (status != STATUS_UNIMPLEMENTED) {
         return status;
     }

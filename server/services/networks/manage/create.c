@@ -33,7 +33,7 @@ static int check_interfaces(struct phased_task *task, struct arena *arena, struc
 {
     struct error answer = ERROR_INIT;
     const int status =
-        interface_agent_check_new_network(to_network_agent(task->member, arena, NETWORK_AGENT_TIMEOUT_MS),
+        interface_agent_check_new_network(to_agent(task->member, arena, NETWORK_AGENT_TIMEOUT_MS),
                                           (const Covey__Internal__V1__NetworkSpec *)task->spec, NULL, &answer);
     if (status != STATUS_FAILED_PRECONDITION && status != STATUS_INVALID_ARGUMENT) {
         return STATUS_OK;
