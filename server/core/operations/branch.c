@@ -1,6 +1,7 @@
 /* See branch.h. */
 #include "branch.h"
 
+#include "job_interrupts.h"
 #include "job_owner.h"
 #include "operations_private.h"
 #include "server/core/events/events.h"
@@ -13,12 +14,13 @@ struct op_branch {
     pthread_t thread;
     void (*run)(struct op *branch, void *ud);
     void *ud;
+    bool holds_events; /* as its operation does */
 };
 
 static void *branch_main(void *ud)
 {
     struct op_branch *branch = ud;
-    events_hold(&branch->op.held);
+    events_hold(branch->holds_events ? &branch->op.held : NULL);
     review_set_for_thread(op__review(&branch->op));
     job_owner_set_operation(&branch->op);
     branch->run(&branch->op, branch->ud);
@@ -30,7 +32,7 @@ static void *branch_main(void *ud)
 int op_branch_start(struct op *op, void (*run)(struct op *branch, void *ud), void *ud, struct op_branch **out,
                     struct error *err)
 {
-    covey_assert(op->parent == NULL && events_held_by(&op->held));
+    covey_assert(op->parent == NULL);
     struct op_branch *branch = xmalloc(sizeof *branch);
     *branch = (struct op_branch){.op = {.parent = op,
                                         .kind = op->kind,
@@ -41,7 +43,8 @@ int op_branch_start(struct op *op, void (*run)(struct op *branch, void *ud), voi
                                         .request_len = op->request_len,
                                         .taken_up = op->taken_up},
                                  .run = run,
-                                 .ud = ud};
+                                 .ud = ud,
+                                 .holds_events = events_held_by(&op->held)};
     memcpy(branch->op.uuid, op->uuid, sizeof op->uuid);
     arena_init(&branch->op.arena);
     pthread_attr_t attributes;
@@ -56,6 +59,14 @@ int op_branch_start(struct op *op, void (*run)(struct op *branch, void *ud), voi
     }
     *out = branch;
     return STATUS_OK;
+}
+
+void op_branch_cancel(struct op_branch *branch)
+{
+    pthread_mutex_lock(&ops.lock);
+    branch->op.cancelled = true;
+    pthread_mutex_unlock(&ops.lock);
+    job__cancel_waits(branch->op.uuid);
 }
 
 void op_branch_destroy(struct op_branch *branch)

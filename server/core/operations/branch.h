@@ -11,6 +11,8 @@ struct op_branch;
 /* Calls `run` on a new thread. On the operation's worker, which must destroy the branch before its run returns. */
 int op_branch_start(struct op *op, void (*run)(struct op *branch, void *ud), void *ud, struct op_branch **out,
                     struct error *err);
+/* Cancels this branch alone, and ends its present wait for a job. */
+void op_branch_cancel(struct op_branch *branch);
 /* Waits until `run` has returned, and frees the branch's arena. Its remaining events pass to the operation. */
 void op_branch_destroy(struct op_branch *branch);
 

@@ -43,6 +43,21 @@ int op_end_cancellation(struct op *op, struct error *err)
     return status;
 }
 
+void op_ignore_cancellation(struct op *branch)
+{
+    covey_assert(branch->parent != NULL);
+    pthread_mutex_lock(&ops.lock);
+    branch->is_past_switch = true;
+    pthread_mutex_unlock(&ops.lock);
+}
+
+void op_release_daemon(struct op *op)
+{
+    pthread_mutex_lock(&ops.lock);
+    (op->parent != NULL ? op->parent : op)->releases_daemon = true;
+    pthread_mutex_unlock(&ops.lock);
+}
+
 bool op__may_cancel_locked(const struct op *op)
 {
     return op->kind != NULL && op->kind->may_cancel && !op->is_past_switch;

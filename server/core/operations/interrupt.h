@@ -9,6 +9,10 @@
 int op_end_cancellation(struct op *op, struct error *err);
 /* Fails with CANCELLED if op_cancelled(). The text names an emergency, as in "Interrupted by a forced stop". */
 int op_check_cancelled(const struct op *op, struct error *err);
+/* For a branch that undoes the work of a cancelled operation: op_cancelled() is false from now on. */
+void op_ignore_cancellation(struct op *branch);
+/* A daemon that stops no longer waits for the operation, whose wait may never end. The next leader resumes it. */
+void op_release_daemon(struct op *op);
 
 /* ---- for this directory ---- */
 

@@ -68,6 +68,7 @@ struct op {
     bool is_past_switch;   /* op_end_cancellation() */
     const char *interrupted_by; /* the cause that op__interrupt() has given, or NULL */
     bool end_blocked;      /* its work is done but the end cannot be stored: a daemon that stops does not wait for it */
+    bool releases_daemon;  /* op_release_daemon() */
     bool taken_up;         /* loaded from its row */
     bool asked_afar;       /* through another member, which may be cut off: it asks again */
     bool in_history;       /* its end is stored there */

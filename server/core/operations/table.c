@@ -139,7 +139,7 @@ size_t operations_running(void)
     struct op *op, *next;
     pthread_mutex_lock(&ops.lock);
     HASH_ITER(hh, ops.table, op, next) {
-        count += op->running && !op->end_blocked && (op->kind == NULL || !op->kind->ends_at_stop);
+        count += op->running && !op->end_blocked && !op->releases_daemon && (op->kind == NULL || !op->kind->ends_at_stop);
     }
     pthread_mutex_unlock(&ops.lock);
     return count;

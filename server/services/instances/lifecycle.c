@@ -4,6 +4,7 @@
 #include "server/core/base/features.h"
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/instances/run/automatic_start.h"
+#include "server/services/instances/run/bulk.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/mobility.h"
@@ -20,11 +21,13 @@
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
 #include "server/cluster/members.h"
+#include "server/cluster/offline.h"
+#include "server/core/operations/interrupt.h"
+#include "server/core/operations/job_report.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/unhealthy.h"
 
 #include <inttypes.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -45,27 +48,34 @@ struct change { /* one state change; stored as a StoredStateChange */
     bool accepted;     /* the desired power state was written with the operation */
     bool stateful;     /* a stop saves the state; a start needs it */
     bool discards_state; /* a start boots a machine that has saved state */
-    bool of_all;       /* part of a request for all instances; not stored */
+    struct bulk_turn *of_all; /* not NULL: part of a request for all instances; not stored */
 };
 
 /* ---- one change ---- */
 
-/* Without a time limit: until the instance is gone, somebody cancels, or another member leads and does this again. */
+/* Without a time limit: until the instance is gone, somebody cancels, its member is offline, or another member leads and does this again. */
 static int wait_patiently(struct op *op, const struct instance *instance, int64_t first_pid,
                           Covey__Internal__V1__StopInstanceRequest again, struct error *err)
 {
     enum { AGAIN_MS = 5 * 1000 };
     again.timeout_ms = 1; /* 0 would kill the instance */
+    const int64_t overdue_at = time_mono_ms() + instance_shutdown_s(&instance->expanded.config) * 1000;
     for (int64_t again_at = time_mono_ms() + AGAIN_MS;;) {
         int64_t pid = 0, code = instance_status(the_daemon, instance->member, instance->project, instance->name, &pid);
-        if (op_cancelled(op)) {
-            return error_set(err, STATUS_CANCELLED, "The stop was cancelled");
+        if (op_check_cancelled(op, err) != STATUS_OK) {
+            return (int)err->code;
         }
         if (!daemon_leads(the_daemon)) {
             return error_not_leader(err, daemon_leader_id(the_daemon));
         }
         if (code == CODE_STOPPED) {
             return STATUS_OK;
+        }
+        if (member_check_online(instance->member, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (time_mono_ms() >= overdue_at) { /* a guest that hangs must not hold up the leader's own shutdown */
+            op_release_daemon(op);
         }
         if (pid > 0 && first_pid > 0 && pid != first_pid) {
             return error_set(err, STATUS_FAILED_PRECONDITION, "The instance restarted instead of stopping");
@@ -106,15 +116,20 @@ static int do_stop(struct op *op, const struct change *change, const struct inst
     int64_t wait_ms = request.force ? INSTANCE_STOP_SLACK_MS : request.timeout_ms + INSTANCE_STOP_SLACK_MS, pid = 0;
     wait_ms += machine_extra_ms(spec, instance->member);
     instance_status(the_daemon, instance->member, instance->project, instance->name, &pid);
+    struct bulk_turn *idle = request.force || change->stateful ? NULL : change->of_all;
+    bulk_begin_wait(idle);
     int status = change->stateful ? saved_state_stop(instance, request, power_route(instance->member, spec, arena, SAVED_STATE_MS), err)
                                   : power_call(instance->member, "StopInstance", &request.base, spec, &answer, arena, wait_ms, err);
     if (status == STATUS_DEADLINE_EXCEEDED && is_patient(change)) {
         *err = (struct error)ERROR_INIT;
+        job_note_awaited_member(instance->member);
         status = wait_patiently(op, instance, pid, request, err);
+        job_note_awaited_member(0);
         if (status == STATUS_OK) { /* the host dropped its record of the request when its own wait ended */
             agent_call(the_daemon, instance->member, "StopInstance", &request.base, &answer, arena, wait_ms, ERROR_IGNORED);
         }
     }
+    bulk_end_wait(idle);
     if (status == STATUS_OK) {
         instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);
     }
@@ -345,7 +360,10 @@ static int change_run(struct op *op, const void *ud, struct arena *arena, struct
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     AUTO(job_end) struct job *job = NULL;
     int status = instance_find(change->project, change->name, arena, &instance, &spec, err);
-    if (status != STATUS_OK || (status = job_begin_one(job_kind_of(change, instance), instance->id, JOB_WAIT_USER, &job, err)) != STATUS_OK) {
+    bulk_begin_wait(change->of_all);
+    status = status == STATUS_OK ? job_begin_one(job_kind_of(change, instance), instance->id, JOB_WAIT_USER, &job, err) : status;
+    bulk_end_wait(change->of_all);
+    if (status != STATUS_OK) {
         return status;
     }
     int64_t id = instance->id;
@@ -483,9 +501,7 @@ struct all {
     struct op *op;
     const struct change *change;
     struct instance *items;
-    size_t count, next, failed;
-    pthread_mutex_t lock; /* protects next, failed, first */
-    struct error first;
+    size_t count;
 };
 
 static int read_all(struct sql *sql, void *ud, struct error *err)
@@ -535,65 +551,24 @@ static bool is_affected(const struct instance *one, const void *ud)
            (wanted(action, code) || may_differ || loops || (!one->ephemeral && stops_stopped(action, one, code)));
 }
 
-static void *all_worker(void *ud)
+static int change_one_of_all(struct op *branch, struct bulk_turn *turn, const struct instance *one, const void *ud, struct error *err)
 {
-    struct all *all = ud;
-    for (;;) {
-        pthread_mutex_lock(&all->lock);
-        const struct instance *one = all->next < all->count ? &all->items[all->next++] : NULL;
-        pthread_mutex_unlock(&all->lock);
-        if (one == NULL) {
-            return NULL;
-        }
-        if (!is_affected(one, all->change)) {
-            continue;
-        }
-        struct arena arena;
-        struct error err = ERROR_INIT;
-        struct change change = *all->change;
-        change.name = one->name;
-        change.id = one->id;
-        change.ephemeral = one->ephemeral;
-        arena_init(&arena);
-        if (change_run_and_record(all->op, &change, &arena, &err) != STATUS_OK) {
-            pthread_mutex_lock(&all->lock);
-            if (all->failed++ == 0) {
-                all->first = err;
-                error_prefix(&all->first, "Instance \"%s\"", one->name);
-            }
-            pthread_mutex_unlock(&all->lock);
-        }
-        arena_clear(&arena);
-    }
+    struct change change = *(const struct change *)ud;
+    change.name = one->name;
+    change.id = one->id;
+    change.ephemeral = one->ephemeral;
+    change.of_all = turn;
+    return is_affected(one, ud) ? change_run_and_record(branch, &change, op_arena(branch), err) : STATUS_OK;
 }
 
 static int all_run(struct op *op, struct error *err)
 {
-    struct change change = {.of_all = true};
-    struct all all = {.op = op, .change = &change, .lock = PTHREAD_MUTEX_INITIALIZER, .first = ERROR_INIT};
+    struct change change = {0};
+    struct all all = {.op = op, .change = &change};
     int status = change_unpack(op, &change, err);
     status = status == STATUS_OK ? daemon_read(the_daemon, DB_LINEARIZABLE, read_all, &all, NULL, err) : status;
     status = status == STATUS_OK ? instances_select_once(op, all.items, &all.count, is_affected, &change, err) : status;
-    if (status != STATUS_OK) {
-        return status;
-    }
-    pthread_t threads[INSTANCE_BULK_PARALLEL];
-    size_t count = 0;
-    while (count < INSTANCE_BULK_PARALLEL - 1 && count + 1 < all.count &&
-           pthread_create(&threads[count], NULL, all_worker, &all) == 0) {
-        count++;
-    }
-    all_worker(&all);
-    for (size_t i = 0; i < count; i++) {
-        pthread_join(threads[i], NULL);
-    }
-    if (all.failed > 0) {
-        *err = all.first;
-        if (all.failed > 1) {
-            error_prefix(err, "%zu instances failed, the first", all.failed);
-        }
-    }
-    return all.failed > 0 ? (int)all.first.code : STATUS_OK;
+    return status == STATUS_OK ? bulk_run(op, all.items, all.count, change_one_of_all, &change, err) : status;
 }
 
 static const struct op_kind one_kinds[ACTION_COUNT] = {

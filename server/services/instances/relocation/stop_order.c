@@ -2,6 +2,8 @@
 #include "stop_order.h"
 
 #include "server/cluster/members.h"
+#include "server/cluster/offline.h"
+#include "server/core/operations/interrupt.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/networks/addresses/backends.h"
 #include "server/services/placement/candidates.h"
@@ -230,8 +232,8 @@ static int poll_backend(struct held *held, const struct predecessor *backend, st
 
 static int may_stop(struct held *held, struct error *err)
 {
-    if (op_cancelled(held->op)) {
-        return error_set(err, STATUS_CANCELLED, "The operation was cancelled");
+    if (op_check_cancelled(held->op, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return held->owner != NULL ? held->owner->may_stop(held, err) : STATUS_OK;
 }
@@ -253,6 +255,9 @@ static int await_predecessors(struct held *held, struct error *err)
         }
         if (!daemon_leads(the_daemon)) {
             return error_not_leader(err, daemon_leader_id(the_daemon));
+        }
+        if (member_check_online(held->instance->member, err) != STATUS_OK) {
+            return (int)err->code;
         }
         if (announced != earlier.instance) {
             announced = earlier.instance;
