@@ -99,7 +99,7 @@ int held_find_target(struct transfer *transfer, struct target_choice *choice, st
         if (choose_for_state(transfer, choice, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (query->member != 0 || away == 0 || time_mono_ms() >= until) {
+        if (query->member != 0 || away == 0 || time_mono_ms() >= until || op_cancelled(transfer->op)) {
             outcomes_explain(&transfer->outcomes, choice->instance,
                              query->member == 0 ? placement_refusals(query, choice->arena) : "");
             return STATUS_OK;
@@ -290,6 +290,12 @@ static int start_moved(struct transfer *transfer, struct held *held, struct erro
     return STATUS_OK;
 }
 
+/* The reconciler starts the instance if its holder does not. */
+static enum busy_action skip_busy(const struct transfer *transfer, const struct instance *instance)
+{
+    return BUSY_SKIP;
+}
+
 int departure_start_moved(struct transfer *transfer, struct error *err)
 {
     int64_t *list = NULL;
@@ -297,5 +303,8 @@ int departure_start_moved(struct transfer *transfer, struct error *err)
     if (transfer_list(transfer, true, &list, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return transfer_each(transfer, list, count, start_moved, err);
+    transfer->if_busy = skip_busy;
+    const int status = transfer_each(transfer, list, count, start_moved, err);
+    transfer->if_busy = NULL;
+    return status;
 }

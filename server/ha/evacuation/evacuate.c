@@ -47,7 +47,7 @@ int evacuate_run(struct op *op, struct error *err)
     }
     if (!relocation_resumes_after(err) && transfer.cause == TRANSFER_REQUESTED) { /* failed, now or in an earlier run: what was stopped here runs again; a member that is away does that itself from now on */
         struct error ignored = ERROR_INIT;
-        transfer.persists = true;
+        transfer.persists = transfer.undoes = true;
         homecoming_restart(&transfer, &ignored);
     }
     return transfer_end(&transfer, status, err);

@@ -98,6 +98,24 @@ static int restart_one(struct transfer *transfer, struct held *held, struct erro
     return marked && code != CODE_ERROR ? held_forget_home(held, err) : STATUS_OK;
 }
 
+static bool is_left_stopped(const struct transfer *transfer, const struct instance *instance)
+{
+    return str_eq(settings_get(&instance->own.config, EVACUATION_ORIGIN), transfer->name) ||
+           (transfer->cause != TRANSFER_AFTER_SHUTDOWN && !transfer->undoes &&
+            power_should_run(instance->power.state) &&
+            !code_alive(instance_status(the_daemon, instance->member, instance->project, instance->name, NULL)));
+}
+
+static enum busy_action postpone_if_stopped(const struct transfer *transfer, const struct instance *instance)
+{
+    return is_left_stopped(transfer, instance) ? BUSY_POSTPONE : BUSY_SKIP;
+}
+
+static enum busy_action wait_if_stopped(const struct transfer *transfer, const struct instance *instance)
+{
+    return is_left_stopped(transfer, instance) ? BUSY_WAIT : BUSY_SKIP;
+}
+
 int homecoming_restart(struct transfer *transfer, struct error *err)
 {
     int64_t *list = NULL;
@@ -105,7 +123,11 @@ int homecoming_restart(struct transfer *transfer, struct error *err)
     if (transfer_list(transfer, false, &list, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return transfer_each(transfer, list, count, restart_one, err);
+    /* In a restore's first call, a busy instance must not hold up those that return. */
+    transfer->if_busy = transfer->postponed || transfer->undoes ? wait_if_stopped : postpone_if_stopped;
+    const int status = transfer_each(transfer, list, count, restart_one, err);
+    transfer->if_busy = NULL;
+    return status;
 }
 
 static int write_released(struct sql *sql, void *ud, struct buf *result, struct error *err)

@@ -78,7 +78,8 @@ static int evacuate(bool (*is_interrupted)(void), struct arena *arena, struct er
             return STATUS_OK;
         }
         if (status == STATUS_OK && operation->status_code >= OP_FAILURE) {
-            return error_set(err, STATUS_ABORTED, "%s", operation->err);
+            return error_set(err, STATUS_ABORTED, "%s",
+                             operation->status_code == OP_CANCELLED ? "The evacuation was cancelled" : operation->err);
         }
         if (is_interrupted()) {
             return error_set(err, STATUS_CANCELLED, "A second signal has interrupted the evacuation");

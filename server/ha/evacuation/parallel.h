@@ -2,7 +2,8 @@
  * (start_order.h) and up to cluster.evacuation_parallelism at a time.
  *
  * Each step has a thread and its own copy of the transfer. The next step begins only when the previous one has
- * shown progress, so their decisions are made in the order of the plan. */
+ * shown progress, so their decisions are made in the order of the plan. A step whose instance is busy soon loses its
+ * place in both orders, and waits aside (enum busy_action). */
 #ifndef COVEY_SERVER_EVACUATION_PARALLEL_H
 #define COVEY_SERVER_EVACUATION_PARALLEL_H
 

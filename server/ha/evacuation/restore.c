@@ -37,8 +37,8 @@ int restore_run(struct op *op, struct error *err)
         status = status == STATUS_OK ? transfer_list(&transfer, true, &list, &count, err) : status;
         status = status == STATUS_OK ? transfer_each(&transfer, list, count, homecoming_run, err) : status;
         status = status == STATUS_OK && transfer.postponed ? homecoming_restart(&transfer, err) : status;
-        /* The faults of single instances do not keep the member from serving the others. */
-        stays_in_service = status == STATUS_OK && transfer.failures.count > 0 && !relocation_target_is_lost(transfer.member);
+        /* The faults of single instances do not keep the member from serving the others. Nor does a cancellation, because instances may run there already. */
+        stays_in_service = (op_cancelled(op) || (status == STATUS_OK && transfer.failures.count > 0)) && !relocation_target_is_lost(transfer.member);
         status = status == STATUS_OK ? transfer_check_failures(&transfer, err) : status;
         status = status == STATUS_OK && transfer.cause == TRANSFER_AFTER_SHUTDOWN ? unattended_finish(&transfer, err) : status;
         if (status != STATUS_OK && !relocation_resumes_after(err)) {

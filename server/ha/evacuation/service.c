@@ -10,8 +10,8 @@
 #include "server/cluster/noun.h"
 #include "server/services/ceph/ceph.h"
 
-const struct op_kind evacuate_kind = {.type = KIND_EVACUATE, .description = "Evacuating cluster member", .class = OP_TASK, .run = evacuate_run};
-const struct op_kind restore_kind = {.type = KIND_RESTORE, .description = "Restoring cluster member", .class = OP_TASK, .run = restore_run};
+const struct op_kind evacuate_kind = {.type = KIND_EVACUATE, .description = "Evacuating cluster member", .class = OP_TASK, .may_cancel = true, .run = evacuate_run};
+const struct op_kind restore_kind = {.type = KIND_RESTORE, .description = "Restoring cluster member", .class = OP_TASK, .may_cancel = true, .run = restore_run};
 
 static int check_action(const char *action, const char *mode, bool *evacuate, struct error *err)
 {

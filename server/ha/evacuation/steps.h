@@ -17,6 +17,14 @@ struct transfer_failures {
     size_t count;
 };
 
+/* What a step of transfer_each() does about an instance that another job holds. The other steps go on meanwhile. */
+enum busy_action {
+    BUSY_WAIT,      /* as automatic work does, and then fail */
+    BUSY_INTERRUPT, /* the same, but the holder is cancelled if that is possible */
+    BUSY_SKIP,      /* wait a few seconds, or as long as other steps run */
+    BUSY_POSTPONE,  /* the same, and set `postponed` if the wait was in vain */
+};
+
 struct transfer {
     struct op *op; /* NULL in a plan */
     struct outcomes outcomes; /* its arena also serves the transfer's lists */
@@ -25,7 +33,8 @@ struct transfer {
     const char *progress;    /* key of the metadata that tells what it does; NULL: evacuation_progress */
     bool again;              /* an earlier run, perhaps on another leader, has begun it */
     const char *remote_pools; /* set by transfer_find_pools() */
-    bool postponed;           /* an instance was not restarted, because one on another member uses its volume */
+    bool postponed;           /* an instance was not restarted, because it was busy, or one on another member uses its volume */
+    bool undoes;              /* transfer_each() ignores the cancellation of the operation */
     bool abandoned;           /* the member is dead, and shut out of pools that all members see */
     bool persists;            /* transfer_each() goes on even without the member, and however many starts fail */
     struct transfer_failures failures; /* of all calls of transfer_each() so far */
@@ -33,6 +42,7 @@ struct transfer {
     int64_t began_ms;         /* of this run */
     struct step_run *run;     /* in a step of transfer_each(), else NULL */
     size_t index;             /* of that step's instance in the list */
+    enum busy_action (*if_busy)(const struct transfer *transfer, const struct instance *instance); /* NULL: BUSY_WAIT */
     void *ud;                 /* for the steps */
 };
 

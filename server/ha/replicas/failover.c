@@ -126,6 +126,12 @@ static int take_one(struct transfer *transfer, struct held *held, struct error *
     return transfer_defer(transfer) ? STATUS_OK : start_elsewhere(transfer, held, err);
 }
 
+/* An instance that has arrived belongs to its users again, and the reconciler sees to a start that is still due. */
+static enum busy_action take_from_holder(const struct transfer *transfer, const struct instance *instance)
+{
+    return instance->member == transfer->member ? BUSY_INTERRUPT : BUSY_SKIP;
+}
+
 /* ---- the operation ---- */
 
 struct failover {
@@ -149,6 +155,7 @@ static void failover_init(struct failover *out, struct op *op, const struct fail
                                       .progress = "takeover_progress",
                                       .abandoned = true,
                                       .persists = true,
+                                      .if_busy = take_from_holder,
                                       .ud = &out->model};
     view_unref(view);
 }
