@@ -67,6 +67,12 @@ static bool may_pass_holders(const struct host_job *job, const struct instance *
     return holder == NULL;
 }
 
+/* The work on a stopped instance's root can take hours. */
+static bool has_nothing_to_stop(const struct host_job *job, const struct instance *one)
+{
+    return job->kind == HOST_JOB_FORCE_STOP && one->jobs != NULL && kinds[one->jobs->kind].needs_stopped;
+}
+
 static int await_turn(const struct host_job *job, const struct host_job_request *request, struct error *err)
 {
     struct host *host = job->host;
@@ -74,6 +80,9 @@ static int await_turn(const struct host_job *job, const struct host_job_request 
         const struct instance *one = instances__find(host, job->key);
         if (one == NULL && !kinds[job->kind].adds) {
             return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
+        }
+        if (one != NULL && has_nothing_to_stop(job, one)) {
+            return error_because(err, CAUSE_NOT_RUNNING, STATUS_NOT_FOUND, "The instance is already stopped");
         }
         if (host->stopping) {
             return error_set(err, STATUS_UNAVAILABLE, "This member is shutting down");

@@ -22,7 +22,7 @@ enum host_job_kind {
     HOST_JOB_CREATE,     /* gives the name to a root volume, or settles a live move */
     HOST_JOB_START,      /* includes the change of file owners before it */
     HOST_JOB_STOP,       /* also the first half of a restart, even by force */
-    HOST_JOB_FORCE_STOP, /* runs beside HOST_JOB_COPY */
+    HOST_JOB_FORCE_STOP, /* runs beside HOST_JOB_COPY; finds no instance during HOST_JOB_ROOT */
     HOST_JOB_ROOT,       /* replaces, sends or removes the root; fails unless the instance is stopped */
     HOST_JOB_COPY,       /* reads the instance's volumes, and copes with a forced stop */
     HOST_JOB_PAUSE,      /* keeps the instance from writing, and ends or is offered when a stop needs it */

@@ -1,8 +1,10 @@
 /* See helper.h. */
 #include "helper.h"
 
+#include "helper_cancel.h"
 #include "host_context.h"
 #include "proto/core/program.h"
+#include "proto/rpc/rpc.h"
 #include "step.h"
 #include "tools.h"
 #include <errno.h>
@@ -91,14 +93,49 @@ static bool is_archive_command(const char *command)
     return str_prefix(command, "restic-") || str_prefix(command, "disk-");
 }
 
+static _Thread_local struct rpc_call *followed_call;
+
+struct rpc_call *helpers_follow(struct rpc_call *call)
+{
+    followed_call = call;
+    return call;
+}
+
+void helpers_unfollow(struct rpc_call **followed)
+{
+    followed_call = *followed = NULL;
+}
+
+struct rpc_call *helpers_followed_call(void)
+{
+    return followed_call;
+}
+
+static bool is_call_open(int64_t started_ms)
+{
+    return followed_call == NULL || !rpc_call_cancelled(followed_call);
+}
+
+static bool handles_whole_volume(const char *command)
+{
+    static const char *const names[] = {"pack", "restore", "send-changes", "apply-changes", "record-changes", "digest"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        if (str_eq(command, names[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int host__helper(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,
                  struct error *err)
 {
     static const char *const env[] = {HOST_TOOLS_ENV, "LC_ALL=C.UTF-8", NULL};
     const bool archives = is_archive_command(command);
     const char *argv[] = {archives ? host->archive_helper : host->helper, command, NULL};
-    return host__program(archives ? "covey-archive" : "covey-instance", argv, env, in,
-                         (struct process_limit){.timeout_ms = timeout_ms}, out, err);
+    const struct process_limit limit = {.timeout_ms = timeout_ms,
+                                        .may_continue = handles_whole_volume(command) ? is_call_open : NULL};
+    return host__program(archives ? "covey-archive" : "covey-instance", argv, env, in, limit, out, err);
 }
 
 int host__program(const char *name, const char *const argv[], const char *const env[], json_t *in,

@@ -2,6 +2,7 @@
 #include "worker.h"
 
 #include "helper.h"
+#include "helper_cancel.h"
 #include "server/agent/system/limits.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -12,6 +13,7 @@
 static void *worker_main(void *ud)
 {
     struct worker *worker = ud;
+    helpers_follow(worker->followed);
     worker->status =
         worker->run(worker->host, worker->command, worker->in, HELPER_TRANSFER_MS_MAX, &worker->out, &worker->err);
     close(worker->theirs);
@@ -30,6 +32,7 @@ int worker__start_program(struct worker *worker, worker_program run, struct host
     int ends[2];
     *worker = (struct worker){
         .host = host, .run = run, .command = command, .in = in, .theirs = -1, .ours = -1, .err = ERROR_INIT};
+    worker->followed = helpers_followed_call();
     if (!in) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8");
     }

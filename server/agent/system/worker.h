@@ -13,6 +13,7 @@ struct worker {
     worker_program run;
     const char *command;
     json_t *in, *out;
+    struct rpc_call *followed; /* see helper_cancel.h */
     pthread_t thread;
     int theirs, ours; /* `theirs` is closed when the helper exits, which wakes a thread that waits on `ours` */
     int status;

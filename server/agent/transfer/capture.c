@@ -8,6 +8,7 @@
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volume_scan.h"
+#include "server/agent/system/helper_cancel.h"
 #include "server/model/backups/consistency.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -499,7 +500,8 @@ void capture__end(struct capture *capture)
 
 int capture__one(struct capture_part part, const char **consistency, struct error *err)
 {
-    struct capture capture = {.host = part.source->pool.host, .parts = &part, .count = 1};
+    struct capture capture = {
+        .host = part.source->pool.host, .parts = &part, .count = 1, .call = helpers_followed_call()};
     const int status = capture__begin(&capture, err) == STATUS_OK ? capture__run(&capture, err) : (int)err->code;
     *consistency = capture.consistency;
     capture__end(&capture);

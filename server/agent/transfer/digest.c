@@ -3,6 +3,7 @@
 
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/system/helper.h"
+#include "server/agent/system/helper_cancel.h"
 #include "server/agent/system/host_context.h"
 
 enum { DIGEST_MS = 24 * 3600 * 1000 }; /* for a volume of any size */
@@ -27,6 +28,7 @@ static int run_helper(void *ud, const char *path, struct error *err)
 int digest__volume(struct rpc_call *call, const VolumeSpec *request, Covey__Internal__V1__VolumeDigest **response,
                    struct error *err, void *ud)
 {
+    AUTO(helpers_unfollow) struct rpc_call *followed = helpers_follow(call);
     struct digest_job job = {.host = ud, .volume = request};
     const int status = volumes__read_live(job.host, request, run_helper, &job, err);
     const char *digest = json_string_value(json_object_get(job.answer, "digest"));

@@ -14,6 +14,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/restic/records.h"
 #include "server/agent/storage/idmaps.h"
+#include "server/agent/system/helper_cancel.h"
 #include "server/agent/system/host_context.h"
 #include "server/model/instances/image_requirements.h"
 #include "server/model/instances/instance_type.h"
@@ -61,6 +62,7 @@ static int create_root(struct host *host, const Covey__Internal__V1__CreateInsta
 static int create_instance(struct rpc_call *call, const Covey__Internal__V1__CreateInstanceRequest *request,
                            Covey__Internal__V1__InstanceKeys **response, struct error *err, void *ud)
 {
+    AUTO(helpers_unfollow) struct rpc_call *followed = helpers_follow(call);
     const InstanceSpec *spec = request->spec;
     unsigned omitted = 0;
     if (instances__check_spec(spec, err) != STATUS_OK || instances__validate(ud, spec, err) != STATUS_OK ||
@@ -76,12 +78,14 @@ static int create_instance(struct rpc_call *call, const Covey__Internal__V1__Cre
 static int fetch_instance(struct rpc_call *call, const InstanceSpec *request,
                           Covey__Internal__V1__InstanceChunk **response, struct error *err, void *ud)
 {
+    AUTO(helpers_unfollow) struct rpc_call *followed = helpers_follow(call);
     return transfer__fetch(ud, request, call, err);
 }
 
 static int pull_instance(struct rpc_call *call, const Covey__Internal__V1__PullInstanceRequest *request,
                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
+    AUTO(helpers_unfollow) struct rpc_call *followed = helpers_follow(call);
     return transfer__pull(ud, request, call, err);
 }
 
@@ -121,6 +125,7 @@ static int get_volume_usage(struct rpc_call *call, const VolumeSpec *request,
 static int snapshot_volume(struct rpc_call *call, const Covey__Internal__V1__SnapshotVolumeRequest *request,
                            Covey__Internal__V1__SnapshotVolumeResponse **response, struct error *err, void *ud)
 {
+    AUTO(helpers_unfollow) struct rpc_call *followed = helpers_follow(call);
     *response = arena_alloc(rpc_arena(call), sizeof **response);
     return volumes__snapshot(ud, request, call, *response, err);
 }
@@ -140,30 +145,35 @@ static int restore_volume(struct rpc_call *call, const Covey__Internal__V1__Rest
 static int copy_volume(struct rpc_call *call, const Covey__Internal__V1__CopyVolumeRequest *request,
                        Covey__V1__Empty **response, struct error *err, void *ud)
 {
+    AUTO(helpers_unfollow) struct rpc_call *followed = helpers_follow(call);
     return volumes__copy(ud, request, err);
 }
 
 static int fetch_volume(struct rpc_call *call, const VolumeSpec *request, Covey__Internal__V1__InstanceChunk **response,
                         struct error *err, void *ud)
 {
+    AUTO(helpers_unfollow) struct rpc_call *followed = helpers_follow(call);
     return transfer__fetch_volume(ud, request, call, err);
 }
 
 static int pull_volume(struct rpc_call *call, const Covey__Internal__V1__PullVolumeRequest *request,
                        Covey__V1__Empty **response, struct error *err, void *ud)
 {
+    AUTO(helpers_unfollow) struct rpc_call *followed = helpers_follow(call);
     return transfer__pull_volume(ud, request, call, err);
 }
 
 static int sync_volume(struct rpc_call *call, const Covey__Internal__V1__VolumeFrame *request,
                        Covey__Internal__V1__VolumeFrame **response, struct error *err, void *ud)
 {
+    AUTO(helpers_unfollow) struct rpc_call *followed = helpers_follow(call);
     return sync__serve(ud, call, err);
 }
 
 static int copy_pass(struct rpc_call *call, const Covey__Internal__V1__CopyPassRequest *request,
                      Covey__Internal__V1__CopyPassResponse **response, struct error *err, void *ud)
 {
+    AUTO(helpers_unfollow) struct rpc_call *followed = helpers_follow(call);
     *response = arena_alloc(rpc_arena(call), sizeof **response);
     covey__internal__v1__copy_pass_response__init(*response);
     return passes__copy(ud, request, call, *response, err);
@@ -172,6 +182,7 @@ static int copy_pass(struct rpc_call *call, const Covey__Internal__V1__CopyPassR
 static int fetch_changes(struct rpc_call *call, const Covey__Internal__V1__FetchChangesRequest *request,
                          Covey__Internal__V1__InstanceChunk **response, struct error *err, void *ud)
 {
+    AUTO(helpers_unfollow) struct rpc_call *followed = helpers_follow(call);
     return passes__serve(ud, call, err);
 }
 
