@@ -18,8 +18,14 @@ static const char *condition_of(enum job_relation relation, bool waits)
     if (relation == JOB_COEXISTS_ON_MEMBER) {
         return waits ? " for another member" : " for the same member";
     }
-    if (relation == JOB_COEXISTS_IN_SHUTDOWN) {
-        return waits ? " outside its shutdown" : " during its shutdown";
+    if (relation == JOB_COEXISTS_FOR_INSTANCE) {
+        return waits ? " for another instance" : " for the same instance";
+    }
+    if (relation == JOB_COEXISTS_IN_COPY) {
+        return waits ? " outside its copy phase" : " in its copy phase";
+    }
+    if (relation == JOB_COEXISTS_UNLESS_ALONE) {
+        return waits ? " while that runs alone" : " unless that runs alone";
     }
     return "";
 }

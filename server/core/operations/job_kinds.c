@@ -15,7 +15,8 @@ static const struct job_kind_info kinds[JOB_KINDS] = {
     [JOB_FORCE_RESTART] = {"force-restart", "restart", "kills the instance, and starts it", true},
     [JOB_FREEZE] = {"freeze", "freeze", "pauses the instance"},
     [JOB_UNFREEZE] = {"unfreeze", "unfreeze", "resumes the instance"},
-    [JOB_UPDATE] = {"update", "update", "changes limits, devices or the size of the root"},
+    [JOB_UPDATE] = {"update", "update", "changes disks, the size of the root, and anything else"},
+    [JOB_ADJUST] = {"adjust", "update", "changes limits, or devices other than disks"},
     [JOB_APPLY] = {"apply", "update", "makes the instance and its record agree, for the reconciler",
                    .is_automatic = true},
     [JOB_RENAME] = {"rename", "rename", "renames the instance"},
@@ -72,6 +73,7 @@ _Static_assert(JOB_KINDS < 64, "a set of kinds is one word");
 /* These only read the instance, and must cope with its crash anyway. A replica is not among them, because a torn one
  * would replace the last good one. */
 #define READERS (SNAPSHOTS | KIND(COPY) | KIND(SEND) | KIND(PUBLISH) | KIND(BACKUP))
+#define TRANSFERS (KIND(MIGRATE) | KIND(COPY) | KIND(SEND) | KIND(PUBLISH))
 #define INSPECTIONS (KIND(INSPECT) | KIND(DUE_START))
 #define KEEP_LOCATION                                                                                                  \
     (KIND(CREATE) | KIND(START) | STOPS | RESTARTS | KIND(FREEZE) | KIND(UNFREEZE) | SNAPSHOTS | INSPECTIONS)
@@ -86,8 +88,11 @@ static const struct rule {
 } rules[] = {
     {FORCED_STOPS | KIND(FORCE_RESTART), STOPS, JOB_COEXISTS, true},
     {FORCED_STOPS, INSPECTIONS, JOB_COEXISTS, true},
-    {KIND(FORCE_STOP), KIND(RESTART) | READERS, JOB_COEXISTS, true},
-    {KIND(FORCE_STOP), KIND(MIGRATE) | KIND(RESTORE) | KIND(RECOVER), JOB_COEXISTS_IN_SHUTDOWN, true},
+    {KIND(FORCE_STOP), KIND(RESTART) | READERS | KIND(REFRESH), JOB_COEXISTS, true},
+    {KIND(FORCE_STOP), KIND(MIGRATE) | KIND(RESTORE) | KIND(RECOVER), JOB_COEXISTS_UNLESS_ALONE, true},
+    {KIND(ADJUST) | KIND(FREEZE) | KIND(UNFREEZE), TRANSFERS, JOB_COEXISTS_IN_COPY, true},
+    /* For changes of profiles. The switch of a move repeats a change of the size that this has made meanwhile. */
+    {KIND(APPLY), KIND(MIGRATE), JOB_COEXISTS_IN_COPY, true},
     {INSPECTIONS, INSPECTIONS | KIND(CHECK), JOB_COEXISTS},
     /* The same sweep finds a pending change. The start itself waits for that, and so keeps its place in the order. */
     {KIND(DUE_START), KIND(APPLY), JOB_COEXISTS},
@@ -96,6 +101,7 @@ static const struct rule {
     {KIND(LEASE), KIND(LEASE) | KEEP_LOCATION, JOB_COEXISTS},
 
     {KIND(VOLUME_COPY), KIND(VOLUME_COPY), JOB_COEXISTS},
+    {KIND(VOLUME_ATTACH), KIND(VOLUME_MOVE), JOB_COEXISTS_FOR_INSTANCE, true},
     {KIND(VOLUME_UPDATE), ANY & ~KIND(VOLUME_UPDATE), JOB_COEXISTS},
     {KIND(VOLUME_CHANGE_OWNERS), KIND(VOLUME_CHANGE_OWNERS) | KIND(VOLUME_VISIT), JOB_COEXISTS_ON_MEMBER},
     {KIND(VOLUME_CHANGE_OWNERS), KIND(VOLUME_KEEP_OWNERS), JOB_WAITS},
@@ -131,4 +137,18 @@ enum job_relation job_kind_relation(enum job_kind requested, enum job_kind held)
         }
     }
     return JOB_WAITS;
+}
+
+enum job_phase job_kind_first_phase(enum job_kind kind)
+{
+    const bool is_on_instance = job_kind_object(kind) == JOB_ON_INSTANCE;
+    return is_on_instance && job_kind_relation(JOB_FORCE_STOP, kind) == JOB_COEXISTS_UNLESS_ALONE ? JOB_PHASE_STOP
+                                                                                                  : JOB_PHASE_ALONE;
+}
+
+/* A stop must not cost the user an instance that is being created or recovered. */
+bool job_kind_interrupts(enum job_kind emergency, enum job_kind held)
+{
+    static const struct rule spared = {FORCED_STOPS | KIND(FORCE_RESTART), KIND(CREATE) | KIND(RECOVER)};
+    return !matches(&spared, emergency, held);
 }

@@ -19,6 +19,7 @@ enum job_kind {
     JOB_FREEZE,
     JOB_UNFREEZE,
     JOB_UPDATE,
+    JOB_ADJUST,
     JOB_APPLY,
     JOB_RENAME,
     JOB_MIGRATE,
@@ -74,8 +75,17 @@ struct job_kind_info {
 enum job_relation {
     JOB_WAITS,
     JOB_COEXISTS,
-    JOB_COEXISTS_ON_MEMBER,   /* if both claims name the same member */
-    JOB_COEXISTS_IN_SHUTDOWN, /* while the holder only waits for the guest; see job_begin_shutdown() */
+    JOB_COEXISTS_ON_MEMBER,    /* if both claims name the same member */
+    JOB_COEXISTS_FOR_INSTANCE, /* if both claims name the same instance */
+    JOB_COEXISTS_IN_COPY,      /* while the holder is in JOB_PHASE_COPY */
+    JOB_COEXISTS_UNLESS_ALONE, /* while the holder is not in JOB_PHASE_ALONE */
+};
+
+/* What a long job admits beside itself at the moment. Each phase admits more than the one before. */
+enum job_phase {
+    JOB_PHASE_ALONE, /* it starts its instance, moves it live, or has no phases */
+    JOB_PHASE_STOP,  /* it copes with a forced stop, and starts nothing */
+    JOB_PHASE_COPY,  /* it only reads data, and also copes with pauses and with changes other than those of disks */
 };
 
 const struct job_kind_info *job_kind_info(enum job_kind kind);
@@ -83,5 +93,9 @@ enum job_object job_kind_object(enum job_kind kind);
 /* Both kinds must be for the same type of object. The order matters: a forced stop begins during a stop, but a stop
  * waits for a forced one. */
 enum job_relation job_kind_relation(enum job_kind requested, enum job_kind held);
+/* The phase in which a job of this kind begins. */
+enum job_phase job_kind_first_phase(enum job_kind kind);
+/* Whether an emergency that has to wait for the holder may cancel the holder's work. */
+bool job_kind_interrupts(enum job_kind emergency, enum job_kind held);
 
 #endif

@@ -34,7 +34,8 @@ struct entry {
 struct job {
     enum rank rank;
     uint64_t arrival;
-    bool is_granted, is_in_shutdown;
+    enum job_phase phase;
+    bool is_granted;
     bool awaits_automatic;      /* a user's wait, whose last check found automatic work in the way */
     int64_t began_ms, until_ms; /* of its wait */
     int64_t granted_ms;
@@ -121,8 +122,12 @@ static bool must_wait(const struct entry *requested, const struct entry *held)
         return false;
     case JOB_COEXISTS_ON_MEMBER:
         return requested->claim.member != held->claim.member;
-    case JOB_COEXISTS_IN_SHUTDOWN:
-        return !held->job->is_in_shutdown;
+    case JOB_COEXISTS_FOR_INSTANCE:
+        return str_empty(requested->claim.instance) || !str_eq(requested->claim.instance, held->claim.instance);
+    case JOB_COEXISTS_IN_COPY:
+        return held->job->phase != JOB_PHASE_COPY;
+    case JOB_COEXISTS_UNLESS_ALONE:
+        return held->job->phase == JOB_PHASE_ALONE;
     case JOB_WAITS:
     default:
         return true;
@@ -132,6 +137,17 @@ static bool must_wait(const struct entry *requested, const struct entry *held)
 static bool goes_before(const struct job *first, const struct job *second)
 {
     return first->rank != second->rank ? first->rank < second->rank : first->arrival < second->arrival;
+}
+
+/* A claim that waits for the end of a copy must not hold up those that the copy admits. */
+static bool awaits_copy(const struct entry *waiting)
+{
+    for (const struct entry *held = waiting->object->entries; held != NULL; held = held->next) {
+        if (held->job->phase == JOB_PHASE_COPY && must_wait(waiting, held)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static bool blocks(const struct entry *other, const struct entry *own, int64_t now_ms)
@@ -146,7 +162,8 @@ static bool blocks(const struct entry *other, const struct entry *own, int64_t n
     if (now_ms >= other->job->until_ms && !other->job->awaits_automatic) {
         return false;
     }
-    return own->job->rank != RANK_URGENT && goes_before(other->job, own->job) && must_wait(other, own);
+    return own->job->rank != RANK_URGENT && goes_before(other->job, own->job) && must_wait(other, own) &&
+           (!awaits_copy(other) || awaits_copy(own));
 }
 
 /* Returns NULL if the job can begin. Prefers a running job, which explains the wait better than a waiting one. */
@@ -207,6 +224,7 @@ static const struct job *interrupt_blocker(const struct job *job, const struct j
             const struct job *holder = other->job;
             if (holder->is_granted && holder != request->within && holder->owner.op != NULL &&
                 holder->owner.op != job->owner.op && must_wait(own, other) &&
+                job_kind_interrupts(own->claim.kind, other->claim.kind) &&
                 op__interrupt(holder->owner.op, job->interrupts)) {
                 return holder;
             }
@@ -412,6 +430,7 @@ static int begin(struct job_request *request, const char *interrupts, struct job
     job->thread = pthread_self();
     job_owner_of_thread(&job->owner);
     job->count = request->count;
+    job->phase = request->count == 1 ? job_kind_first_phase(request->claims->kind) : JOB_PHASE_ALONE;
     pthread_cond_init(&job->changed, NULL);
     for (size_t i = 0; i < job->count; i++) {
         job->entries[i] = (struct entry){.claim = request->claims[i], .job = job};
@@ -484,23 +503,17 @@ void job_release(struct job *job, enum job_kind kind)
     pthread_mutex_unlock(&table.lock);
 }
 
-void job_begin_shutdown(struct job *job)
+int job_enter_phase(struct job *job, enum job_phase phase, int64_t instance, struct error *err)
 {
     pthread_mutex_lock(&table.lock);
-    job->is_in_shutdown = true;
+    const bool admits_fewer = phase < job->phase;
+    job->phase = phase;
     wake_waiters_of(job);
     pthread_mutex_unlock(&table.lock);
-}
-
-int job_end_shutdown(struct job *job, int64_t instance, struct error *err)
-{
     AUTO(job_end) struct job *alone = NULL;
     struct job_claim claim = {.kind = JOB_INSPECT, .id = instance};
     struct job_request request = {.claims = &claim, .count = 1, .wait = JOB_WAIT_AUTOMATIC, .within = job};
-    pthread_mutex_lock(&table.lock);
-    job->is_in_shutdown = false;
-    pthread_mutex_unlock(&table.lock);
-    return job_begin(&request, &alone, err);
+    return admits_fewer ? job_begin(&request, &alone, err) : STATUS_OK;
 }
 
 bool job_has(const struct job *job, enum job_kind kind, int64_t id)
@@ -538,8 +551,8 @@ void job__cancel_waits(const char *operation)
 {
     pthread_mutex_lock(&table.lock);
     for (struct job *job = table.jobs; job != NULL; job = job->next) {
-        if (!job->is_granted && !job->is_cleanup && str_eq(job->owner.operation, operation) &&
-            job->owner.op != NULL && op_cancelled(job->owner.op)) {
+        if (!job->is_granted && !job->is_cleanup && str_eq(job->owner.operation, operation) && job->owner.op != NULL &&
+            op_cancelled(job->owner.op)) {
             job->is_wait_cancelled = true;
             pthread_cond_signal(&job->changed);
         }
@@ -572,7 +585,7 @@ static struct job_report report_of(const struct job *job, int64_t now_ms, struct
                                 .is_running = job->is_granted,
                                 .age_ms = age_of(job, now_ms),
                                 .blocker = job->is_granted ? 0 : job->blocker,
-                                .is_in_shutdown = job->is_in_shutdown,
+                                .is_in_shutdown = job->phase == JOB_PHASE_STOP,
                                 .awaited_member = job->awaited_member,
                                 .delay_ms = delays_now(job, now_ms) ? job->delay.last_ms - job->delay.first_ms : 0,
                                 .delayed = job->delay.claim};

@@ -29,8 +29,9 @@ struct job;
 
 struct job_claim {
     enum job_kind kind;
-    int64_t id;      /* of the instance or the volume, depending on the kind */
-    uint64_t member; /* only for kinds with JOB_COEXISTS_ON_MEMBER */
+    int64_t id;           /* of the instance or the volume, depending on the kind */
+    uint64_t member;      /* only for kinds with JOB_COEXISTS_ON_MEMBER */
+    const char *instance; /* for JOB_COEXISTS_FOR_INSTANCE: its UUID, borrowed until the job ends; or NULL */
 };
 
 struct job_request {
@@ -59,11 +60,9 @@ struct job *job_try(enum job_kind kind, int64_t id);
 void job_end(struct job **job);
 /* Gives up the claims of one kind early. */
 void job_release(struct job *job, enum job_kind kind);
-/* Admits the kinds with JOB_COEXISTS_IN_SHUTDOWN, while the job does nothing but wait for its guest to shut down. */
-void job_begin_shutdown(struct job *job);
-/* Admits no more of them, and waits like automatic work for those that run on the instance. After a failure, they may
- * still be running. Blocks. */
-int job_end_shutdown(struct job *job, int64_t instance, struct error *err);
+/* Changes which kinds may begin beside the job. If the phase admits fewer, this waits like automatic work for the jobs
+ * that run on the instance. After a failure, they may still be running. Blocks. */
+int job_enter_phase(struct job *job, enum job_phase phase, int64_t instance, struct error *err);
 /* Whether the caller's own job has this claim. */
 bool job_has(const struct job *job, enum job_kind kind, int64_t id);
 

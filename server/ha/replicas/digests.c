@@ -4,19 +4,25 @@
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/features.h"
+#include "server/services/transfer/route.h"
 #include "server/services/volumes/replica_rows.h"
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
-int replica_digest(uint64_t member, const VolumeSpec *volume, const char **digest, struct arena *arena,
-                   struct error *err)
+static int request_digest(struct agent_route route, const VolumeSpec *volume, const char **digest, struct error *err)
 {
     Covey__Internal__V1__VolumeDigest *answer = NULL;
-    if (agent_digest_volume(to_agent_as_leader(member, arena, TRANSFER_MS), volume, &answer, err) != STATUS_OK) {
+    if (agent_digest_volume(route, volume, &answer, err) != STATUS_OK) {
         return (int)err->code;
     }
     *digest = answer->digest;
     return STATUS_OK;
+}
+
+int replica_digest(uint64_t member, const VolumeSpec *volume, const char **digest, struct arena *arena,
+                   struct error *err)
+{
+    return request_digest(to_agent_as_leader(member, arena, TRANSFER_MS), volume, digest, err);
 }
 
 /* Only a replica with a fingerprint gets new dates without being sent. */
@@ -63,7 +69,7 @@ static int write_record(struct sql *sql, void *ud, struct buf *result, struct er
                     "iiis", in->instance, in->taken_ns, in->volume, in->digest);
 }
 
-static void record_digest(uint64_t member, const VolumeSpec *source, struct record record, struct arena *arena)
+static void record_digest(uint64_t member, const VolumeSpec *source, struct record record, struct op *op)
 {
     struct error err = ERROR_INIT;
     bool known = false;
@@ -71,7 +77,10 @@ static void record_digest(uint64_t member, const VolumeSpec *source, struct reco
         return;
     }
     if (daemon_read(the_daemon, DB_LOCAL, read_known, &known, NULL, &err) == STATUS_OK && known &&
-        replica_digest(member, source, &record.digest, arena, &err) != STATUS_OK) {
+        request_digest(to_agent_until_cancelled(op, member, TRANSFER_MS), source, &record.digest, &err) != STATUS_OK) {
+        if (err.code == STATUS_CANCELLED) { /* the earlier replicas stay, and keep their digests */
+            return;
+        }
         log_warn("replicas.digest", "volume=%s error=\"%s\"", source->id, err.text);
         err = (struct error)ERROR_INIT;
         record.digest = "";
@@ -86,9 +95,9 @@ void replica_digests_record(uint64_t member, const VolumeSpec *root, const struc
                             int64_t taken_ns)
 {
     struct record record = {.instance = volumes->instance, .taken_ns = taken_ns};
-    record_digest(member, root, record, op_arena(volumes->op));
+    record_digest(member, root, record, volumes->op);
     for (size_t i = 0; i < volumes->count; i++) {
         record.volume = volumes->items[i].volume->id;
-        record_digest(member, volumes->items[i].source, record, op_arena(volumes->op));
+        record_digest(member, volumes->items[i].source, record, volumes->op);
     }
 }

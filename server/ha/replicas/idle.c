@@ -5,6 +5,7 @@
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/features.h"
+#include "server/services/transfer/route.h"
 #include "server/services/volumes/replica_exact.h"
 #include "verify.h"
 #include <string.h>
@@ -146,12 +147,14 @@ static const char *combine_fingerprint(const struct idle_check *check, const cha
 }
 
 /* Returns NULL without a complete answer. */
-static const Response *detect_changes(uint64_t member, const Request *request, int64_t timeout_ms, struct arena *arena)
+static const Response *detect_changes(struct op *op, uint64_t member, const Request *request, int64_t timeout_ms,
+                                      struct arena *arena)
 {
     Response *response = NULL;
     struct error why = ERROR_INIT;
-    if (replica_agent_detect_changes(to_agent_as_leader(member, arena, timeout_ms), request, &response, &why) !=
-        STATUS_OK) {
+    const struct agent_route route =
+        op != NULL ? to_agent_until_cancelled(op, member, timeout_ms) : to_agent_as_leader(member, arena, timeout_ms);
+    if (replica_agent_detect_changes(route, request, &response, &why) != STATUS_OK) {
         log_info("replicas.idle", "error=\"%s\"", why.text);
         return NULL;
     }
@@ -165,7 +168,7 @@ static void check_sources(struct idle_check *checks, size_t count, int64_t timeo
     for (; request.n_sources < count; request.n_sources++) {
         request.sources[request.n_sources] = checks[request.n_sources].source;
     }
-    const Response *response = detect_changes(checks[0].instance->member, &request, timeout_ms, arena);
+    const Response *response = detect_changes(checks[0].op, checks[0].instance->member, &request, timeout_ms, arena);
     for (size_t i = 0; response != NULL && i < count; i++) {
         struct idle_check *check = &checks[i];
         check->fingerprint = combine_fingerprint(check, response->sources[i]->fingerprint, arena);
@@ -198,7 +201,7 @@ static void check_copies_on(uint64_t member, struct idle_check *checks, size_t c
             }
         }
     }
-    const Response *response = detect_changes(member, &request, timeout_ms, arena);
+    const Response *response = detect_changes(checks[0].op, member, &request, timeout_ms, arena);
     for (size_t i = 0; i < request.n_copies; i++) {
         if (response == NULL || !response->intact[i]) {
             checks[owners[i]].unchanged = false;

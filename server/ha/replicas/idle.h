@@ -13,6 +13,7 @@ struct idle_check {
     bool unchanged;          /* after the run: the hosts agree */
     const char *fingerprint; /* after the run: to store with replicas that are taken later; "" if there is none */
 
+    struct op *op; /* optional, after loading: its cancellation ends the run */
     const struct instance *instance;
     struct replica_date date;
     char settings[65]; /* a hash of all that the hosts are told about the instance and its volumes */

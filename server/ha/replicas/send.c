@@ -15,9 +15,11 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/features.h"
+#include "server/core/operations/interrupt.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/move/replica_swap.h"
 #include "server/services/instances/move/root_transfer.h"
+#include "server/services/transfer/route.h"
 #include "server/services/volumes/replica_exact.h"
 #include "verify.h"
 #include <stdlib.h>
@@ -190,8 +192,9 @@ static int snapshot_locked(struct sending *in, struct error *err)
     Covey__Internal__V1__SnapshotVolumeResponse *taken = NULL;
     const int64_t timeout_ms = request->volume->machine ? TRANSFER_MS : INSTANCE_CREATE_MS; /* it keeps running */
     if (source_hold_begin(&in->hold, in->instance->member, request, arena, &taken, err) != STATUS_OK ||
-        (in->hold.call == NULL && agent_snapshot_volume(to_agent_as_leader(in->instance->member, arena, timeout_ms),
-                                                        request, &taken, err) != STATUS_OK)) {
+        (in->hold.call == NULL &&
+         agent_snapshot_volume(to_agent_until_cancelled(in->op, in->instance->member, timeout_ms), request, &taken,
+                               err) != STATUS_OK)) {
         return (int)err->code;
     }
     in->consistency = taken->consistency;
@@ -435,7 +438,8 @@ static int send_to(struct sending *in, uint64_t member, struct error *err)
         return (int)err->code;
     }
     crash_point("replica:fetched");
-    if (source_hold_check(&in->hold, op_arena(in->op), err) != STATUS_OK || require_lease(in, err) != STATUS_OK) {
+    if (source_hold_check(&in->hold, op_arena(in->op), err) != STATUS_OK || require_lease(in, err) != STATUS_OK ||
+        op_check_cancelled(in->op, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (transfer_write(&to.transfer, "arrived", write_arrived, &to, err) != STATUS_OK) {
@@ -540,19 +544,21 @@ static int send_to_targets(struct sending *in, struct error *err)
     if (require_lease(in, err) != STATUS_OK) {
         return (int)err->code;
     }
+    in->idle.op = in->op;
     idle_checks_run(&in->idle, 1, TRANSFER_MS, op_arena(in->op));
     if (in->idle.unchanged && !in->request->read_all) {
         return write_step(in, "confirmed", write_confirmed, err);
     }
-    if (check_not_held(in, err) != STATUS_OK || snapshot_source(in, err) != STATUS_OK ||
+    if (op_check_cancelled(in->op, err) != STATUS_OK || check_not_held(in, err) != STATUS_OK ||
+        snapshot_source(in, err) != STATUS_OK || op_check_cancelled(in->op, err) != STATUS_OK ||
         keep_last_contents(in, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct error first = ERROR_INIT;
-    for (size_t i = 0; i < in->targets.count && !transfer_will_resume(&first); i++) {
+    for (size_t i = 0; i < in->targets.count && !transfer_will_resume(&first) && first.code != STATUS_CANCELLED; i++) {
         struct error why = ERROR_INIT;
         if (send_to(in, in->targets.members[i], &why) != STATUS_OK &&
-            (first.code == STATUS_OK || transfer_will_resume(&why))) {
+            (first.code == STATUS_OK || transfer_will_resume(&why) || why.code == STATUS_CANCELLED)) {
             first = why;
         }
     }
@@ -579,6 +585,10 @@ static int send_all(struct sending *in, struct error *err)
     copies_remove_later(instance_uuid(in->instance));
     if (status != STATUS_OK) {
         return status;
+    }
+    if (first.code == STATUS_CANCELLED) { /* that says nothing about the replicas */
+        *err = first;
+        return STATUS_CANCELLED;
     }
     bool is_deleted = false;
     if (first.code != STATUS_OK) { /* if the read fails, the first failure is reported */

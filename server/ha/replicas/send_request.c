@@ -3,8 +3,9 @@
 
 #include "server/core/base/features.h"
 #include "server/core/base/names.h"
+#include "server/core/operations/interrupt.h"
 
-enum { TURN_MS = 24 * 3600 * 1000 };
+enum { TURN_MS = 24 * 3600 * 1000, TURN_POLL_MS = 100 };
 
 int replicas_lock(const char *uuid, struct error *err)
 {
@@ -21,6 +22,16 @@ int replicas_lock(const char *uuid, struct error *err)
     return STATUS_OK;
 }
 
+/* Unlike the wait for the lock itself, this one can be cancelled. */
+static int await_turn(const struct op *op, const char *uuid, struct error *err)
+{
+    const int64_t until_ms = time_mono_ms() + TURN_MS;
+    while (name_locked(REPLICAS_LOCK, uuid) && !op_cancelled(op) && daemon_leads(the_daemon) &&
+           time_mono_ms() < until_ms && background_pause(TURN_POLL_MS)) {
+    }
+    return op_check_cancelled(op, err) == STATUS_OK ? replicas_lock(uuid, err) : (int)err->code;
+}
+
 static int replicate_run(struct op *op, struct error *err)
 {
     const Covey__V1__InstanceReplicasRequest *request = (const Covey__V1__InstanceReplicasRequest *)op_request(
@@ -31,7 +42,7 @@ static int replicate_run(struct op *op, struct error *err)
     struct instance *instance = NULL;
     if (instance_find(project_or_default(request->project), request->instance, op_arena(op), &instance, NULL, err) !=
             STATUS_OK ||
-        replicas_lock(instance_uuid(instance), err) != STATUS_OK) { /* scheduled and requested runs take turns */
+        await_turn(op, instance_uuid(instance), err) != STATUS_OK) { /* scheduled and requested runs take turns */
         return (int)err->code;
     }
     const int status = replicas_send(op, request, instance_uuid(instance), err);
@@ -42,6 +53,7 @@ static int replicate_run(struct op *op, struct error *err)
 static const struct op_kind replicate_kind = {.type = KIND_REPLICATE,
                                               .description = "Replicating instance",
                                               .class = OP_TASK,
+                                              .may_cancel = true,
                                               .ends_at_stop = true,
                                               .run = replicate_run};
 

@@ -160,7 +160,6 @@ static int begin_transfer(struct run *run, struct transfer *transfer, const stru
     struct fetched fetched = {0};
     transfer_init(transfer, run->op);
     snprintf(transfer->id, sizeof transfer->id, "%s", volume);
-    transfer->may_cancel = true;
     transfer->member = run->recovery.member;
     transfer->owner = owner;
     if (fetch(&run->recovery, backup, subject, &fetched, err) != STATUS_OK) {

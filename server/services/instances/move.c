@@ -7,6 +7,8 @@
  * machines are paused during the switch.
  * Thread: an operation's. */
 #include "server/core/base/features.h"
+#include "server/core/operations/interrupt.h"
+#include "server/services/instances/apply/pending.h"
 #include "server/services/instances/move/cargo.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/move/live.h"
@@ -31,6 +33,7 @@ struct move {
     bool done;                   /* by an earlier run */
     bool shared;                 /* the volumes stay in a pool that all members share */
     bool keeps_snapshots;        /* only they stay there, in a live move */
+    unsigned unapplied_size;     /* the pending parts of the root's size when the new root was planned */
     struct instance *now, there; /* as it is, and as it will be */
     Covey__Internal__V1__InstanceSpec *source;
 };
@@ -79,6 +82,7 @@ static int plan_transfer(struct sql *sql, struct move *move, struct error *err)
     root_transfer_to(transfer, &move->there, target);
     transfer->moved = move->source;
     transfer->moves = true;
+    move->unapplied_size = move->now->pending & (CHANGE_SIZE | CHANGE_SHRINK);
     for (size_t i = 0; i < count; i++) {
         transfer_add_snapshot(transfer, root_transfer_snapshot(&snapshots[i], move->source, move->arena));
     }
@@ -194,6 +198,11 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
         (move->to->more != NULL && move->to->more->override_snapshot_profiles &&
          snapshots_adopt_profiles(sql, now->id, move->arena, err) != STATUS_OK) ||
         (move->to->live && live_switch(sql, &move->live, now->id, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    /* The reconciler may have resized the former root during the copy. */
+    if (!move->shared && (move->unapplied_size & ~now->pending) != 0 &&
+        pending_add(sql, now->id, move->unapplied_size, &there->expanded.devices, err) != STATUS_OK) {
         return (int)err->code;
     }
     return there->member != now->member ? record_arrival(sql, move, err) : STATUS_OK;
@@ -335,11 +344,6 @@ int move_copy_in_use(struct move *move, struct error *err)
     return move->done ? STATUS_OK : cargo_copy_in_use(&move->cargo, move->shared ? NULL : &move->transfer, err);
 }
 
-void move_permit_start(const struct move *move, struct instance *instance)
-{
-    instance->job = move->cargo.job;
-}
-
 int move_copy_rest(struct move *move, struct error *err)
 {
     return move->done ? STATUS_OK : move->shared ? hand_over_volumes(move, err) : copy_volumes(move, err);
@@ -385,7 +389,7 @@ static int switch_live(struct move *move, struct error *err)
         return STATUS_OK;
     }
     crash_point("live:begun");
-    if (live_copy(&move->live, &move->there, err) != STATUS_OK ||
+    if (live_copy(&move->live, &move->there, err) != STATUS_OK || op_end_cancellation(move->transfer.op, err) != STATUS_OK ||
         transfer_write(&move->transfer, "move-over", write_switch, move, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -402,7 +406,6 @@ static int restart_after_loss(const struct move *move, struct error *err)
         return (int)err->code;
     }
     spec->operation = (char *)op_uuid(move->transfer.op);
-    move_permit_start(move, instance);
     if (instance_start(move->transfer.op, instance, spec, move->arena, err) != STATUS_OK) {
         err->code = err->code == STATUS_FAILED_PRECONDITION ? STATUS_ABORTED : err->code; /* it is not a refusal */
         return error_prefix(err, "The machine has moved to %s, but its QEMU has exited there", instance->member_name);

@@ -14,8 +14,10 @@
 #include "server/core/base/names.h"
 #include "server/core/scheduler/reconcile.h"
 #include "server/services/pools/pools.h"
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <utlist.h>
 
 enum {
     COPIES_ROUND_MAX = 64, /* rows in one read */
@@ -38,6 +40,52 @@ struct removal_round {
     size_t count;
     bool orphans; /* such rows exist */
 };
+
+struct copies_pin {
+    const char *const *volumes;
+    size_t count;
+    struct copies_pin *next;
+};
+
+static struct {
+    pthread_mutex_t lock; /* protects the list */
+    struct copies_pin *first;
+} pins = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+struct copies_pin *copies_pin(const char *const *volumes, size_t count)
+{
+    struct copies_pin *pin = xmalloc(sizeof *pin);
+    *pin = (struct copies_pin){.volumes = volumes, .count = count};
+    pthread_mutex_lock(&pins.lock);
+    LL_PREPEND(pins.first, pin);
+    pthread_mutex_unlock(&pins.lock);
+    return pin;
+}
+
+void copies_unpin(struct copies_pin **pin)
+{
+    if (*pin == NULL) {
+        return;
+    }
+    pthread_mutex_lock(&pins.lock);
+    LL_DELETE(pins.first, *pin);
+    pthread_mutex_unlock(&pins.lock);
+    free(*pin);
+    *pin = NULL;
+}
+
+static bool is_pinned(const char *volume)
+{
+    bool found = false;
+    pthread_mutex_lock(&pins.lock);
+    for (const struct copies_pin *pin = pins.first; pin != NULL && !found; pin = pin->next) {
+        for (size_t i = 0; i < pin->count && !found; i++) {
+            found = str_eq(pin->volumes[i], volume);
+        }
+    }
+    pthread_mutex_unlock(&pins.lock);
+    return found;
+}
 
 static VolumeSpec *spec_of_row(struct sql_stmt *s, int column, struct arena *arena)
 {
@@ -76,7 +124,7 @@ static int read_removable(struct sql *sql, void *ud, struct error *err)
                      kinds ? "kind" : "0");
     struct sql_stmt *s = sql_query(sql, text, "siii", in->uuid, in->after, (int64_t)in->member, in->pool);
     while (in->count < COPIES_ROUND_MAX && sql_next(s)) {
-        if (member_online(the_daemon, (uint64_t)sql_int(s, 1))) {
+        if (member_online(the_daemon, (uint64_t)sql_int(s, 1)) && !is_pinned(sql_text(s, 4))) {
             in->found[in->count++] = (struct copy){.id = sql_int(s, 0),
                                                    .member = (uint64_t)sql_int(s, 1),
                                                    .pool_id = sql_int(s, 2),

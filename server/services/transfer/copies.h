@@ -52,6 +52,13 @@ void copies_remove_on(const char *uuid, uint64_t member);
 void copies_remove_later(const char *uuid); /* returns at once */
 void copies_remove_from(uint64_t member);   /* all marked volumes of the member */
 void copies_remove_in(int64_t pool);        /* all marked volumes in the pool */
+
+struct copies_pin;
+/* Postpones the removal of these volumes, because this leader is about to read them. Borrows the IDs. Never blocks. */
+struct copies_pin *copies_pin(const char *const *volumes, size_t count);
+/* Sets *pin to NULL, which it may be already. The reconciler then removes what is marked. */
+void copies_unpin(struct copies_pin **pin);
+
 /* At startup: adds the reconciler's step. Volumes of an earlier epoch are left to server/ha/recovery. */
 void copies_register(void);
 

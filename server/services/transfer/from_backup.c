@@ -104,7 +104,7 @@ static int unpack_volume(struct transfer *transfer, struct error *err)
     request.like = newest;
     request.disk = transfer->disk;
     transfer->instance->allows_privileged = transfer->volume.target->allows_privileged;
-    if (transfer__create_root(transfer, &request, err) != STATUS_OK) {
+    if (transfer__create_root(transfer, transfer__route(transfer), &request, err) != STATUS_OK) {
         return (int)err->code;
     }
     warn_of_omissions(transfer, transfer->keys->omitted);

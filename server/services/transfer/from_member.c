@@ -53,11 +53,12 @@ static int fetch_root(struct transfer *transfer, struct error *err)
     if (transfer__follows_snapshot(transfer, &transfer->volume)) {
         return transfer__run_from_snapshot(transfer, &transfer->volume, err);
     }
+    const struct agent_route route = transfer__route_to(transfer, transfer->member, transfer->freezes_source);
     if (transfer->from == transfer->member) {
         Covey__Internal__V1__CreateInstanceRequest request = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
         request.source = transfer->volume.source;
         request.like = transfer->like;
-        return transfer__create_root(transfer, &request, err);
+        return transfer__create_root(transfer, route, &request, err);
     }
     if (transfer__check_source_online(transfer, err) != STATUS_OK) {
         return (int)err->code;
@@ -71,7 +72,7 @@ static int fetch_root(struct transfer *transfer, struct error *err)
     request.keep_base = transfer->keep_base;
     request.compare = transfer->compare;
     request.after = transfer__preceding(transfer, &transfer->volume);
-    return agent_pull_instance(transfer__route(transfer), &request, NULL, err);
+    return agent_pull_instance(route, &request, NULL, err);
 }
 
 /* The disk has arrived first. Each snapshot starts from the next newer state, with which it shares the most. The

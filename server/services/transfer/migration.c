@@ -1,6 +1,7 @@
 /* See migration.h. */
 #include "migration.h"
 
+#include "route.h"
 #include "source.h"
 
 #include "server/cluster/agents.h"
@@ -288,8 +289,8 @@ int migration_send(const struct transfer *transfer, const Covey__V1__MigrationTa
         request.snapshots[request.n_snapshots++] = offer_snapshot(&transfer->snapshots[i], arena);
     }
     Covey__Internal__V1__SendMigrationResponse *sent = NULL;
-    if (agent_send_migration(to_agent_as_leader(transfer->from, arena, TRANSFER_MS), &request, &sent, err) !=
-        STATUS_OK) {
+    if (agent_send_migration(to_agent_until_cancelled(transfer->op, transfer->from, TRANSFER_MS), &request, &sent,
+                             err) != STATUS_OK) {
         return (int)err->code;
     }
     if (sent->omitted != 0) {

@@ -2,26 +2,34 @@
 #include "route.h"
 
 #include "progress.h"
+#include "server/agent/registry/registry.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/cluster/offline.h"
+#include "server/core/operations/interrupt.h"
 
 enum { PROGRESS_MS_MAX = 2000 }; /* for a member's response */
 
 static _Thread_local const struct agent_route *current; /* rpc_options.wanted has no argument */
 static _Thread_local struct restore_route *restoring;   /* the same; NULL for other calls */
 
-static bool may_cancel(void)
-{
-    return restoring == NULL || restoring->may_cancel;
-}
-
 static int check_wanted(const struct agent_route *route, struct error *err)
 {
+    const struct route_source *source = route->ud;
     if (!daemon_leads(the_daemon)) {
         return error_not_leader(err, daemon_leader_id(the_daemon));
     }
-    return may_cancel() && op_cancelled(route->ud) ? error_set(err, STATUS_CANCELLED, "The operation was cancelled")
-                                                   : STATUS_OK;
+    if (op_check_cancelled(source->op, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (source->member != 0 && !member_online(the_daemon, source->member)) {
+        return member_refuse_offline(err, source->member, "The cluster member that has the source is offline");
+    }
+    if (source->instance != NULL &&
+        instance_status(the_daemon, source->member, source->project, source->instance, NULL) == INSTANCE_STOPPED) {
+        return error_set(err, STATUS_ABORTED, "The instance was stopped by force while it was being copied: try again");
+    }
+    return STATUS_OK;
 }
 
 static void report_restore(uint64_t member)
@@ -45,8 +53,7 @@ static bool is_wanted(void)
     if (restoring != NULL && !restoring->has_no_progress) {
         report_restore(current->member);
     }
-    return check_wanted(current, ERROR_IGNORED) == STATUS_OK &&
-           (!may_cancel() || member_online(the_daemon, current->member));
+    return check_wanted(current, ERROR_IGNORED) == STATUS_OK && member_online(the_daemon, current->member);
 }
 
 static int send_while_wanted(const struct agent_route *route, const char *service, const char *method,
@@ -69,10 +76,19 @@ static int send_while_wanted(const struct agent_route *route, const char *servic
     return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "The cluster member went offline");
 }
 
+struct agent_route to_agent_reading(const struct route_source *source, uint64_t member, int64_t timeout_ms)
+{
+    return (struct agent_route){.send = send_while_wanted,
+                                .member = member,
+                                .arena = op_arena(source->op),
+                                .timeout_ms = timeout_ms,
+                                .ud = (void *)source};
+}
+
 struct agent_route to_agent_until_cancelled(struct op *op, uint64_t member, int64_t timeout_ms)
 {
-    return (struct agent_route){
-        .send = send_while_wanted, .member = member, .arena = op_arena(op), .timeout_ms = timeout_ms, .ud = op};
+    const struct route_source none = {.op = op};
+    return to_agent_reading(arena_memdup(op_arena(op), &none, sizeof none), member, timeout_ms);
 }
 
 static int send_restoring(const struct agent_route *route, const char *service, const char *method,

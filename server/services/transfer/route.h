@@ -9,10 +9,19 @@
  * cancelled (CANCELLED). */
 struct agent_route to_agent_until_cancelled(struct op *op, uint64_t member, int64_t timeout_ms);
 
+/* The volume that such a call reads, on any member. */
+struct route_source {
+    struct op *op;
+    uint64_t member;
+    const char *project, *instance; /* optional: a container that is frozen for the call */
+};
+/* The same, and a call also ends as soon as it is doomed: when the source's member goes offline (UNAVAILABLE), or when
+ * the frozen container is stopped (ABORTED). Borrows `source`. */
+struct agent_route to_agent_reading(const struct route_source *source, uint64_t member, int64_t timeout_ms);
+
 struct restore_route {
     struct op *op;
     const char *upload;
-    bool may_cancel; /* selects to_agent_until_cancelled() instead of to_agent_as_leader() */
     /* The state between calls, zero at first. */
     int64_t since_ms;
     bool has_no_progress;

@@ -16,6 +16,8 @@ struct transfer_source {
 
 /* The route of calls to the agent of the member that receives the volume. */
 struct agent_route transfer__route(const struct transfer *transfer);
+/* The same to any member. With `freezes`, the call ends when the source is a running container that is stopped. */
+struct agent_route transfer__route_to(const struct transfer *transfer, uint64_t member, bool freezes);
 
 /* The ID of the destination's snapshot that comes before this part, or "". */
 char *transfer__preceding(const struct transfer *transfer, const struct transfer_part *part);
@@ -31,8 +33,8 @@ int transfer__run_from_snapshot(struct transfer *transfer, const struct transfer
 int transfer__check_source_online(const struct transfer *transfer, struct error *err);
 
 /* Has the destination create the root volume as `request` describes, and sets transfer->keys. */
-int transfer__create_root(struct transfer *transfer, Covey__Internal__V1__CreateInstanceRequest *request,
-                          struct error *err);
+int transfer__create_root(struct transfer *transfer, struct agent_route route,
+                          Covey__Internal__V1__CreateInstanceRequest *request, struct error *err);
 /* Adds the transfer's subject to the error, and returns its code. */
 int transfer__name_failure(const struct transfer *transfer, struct error *err);
 

@@ -2,6 +2,7 @@
 #include "source.h"
 
 #include "route.h"
+#include "server/agent/registry/registry.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include <stdlib.h>
@@ -206,22 +207,31 @@ char *transfer__preceding(const struct transfer *transfer, const struct transfer
     return index > 0 ? transfer->snapshots[index - 1].target->id : "";
 }
 
-struct agent_route transfer__route(const struct transfer *transfer)
+struct agent_route transfer__route_to(const struct transfer *transfer, uint64_t member, bool freezes)
 {
-    if (transfer->restore != NULL) {
-        transfer->restore->may_cancel = transfer->may_cancel;
-        return to_agent_restoring(transfer->restore, transfer->member, TRANSFER_MS);
+    const Covey__Internal__V1__VolumeSpec *volume = transfer->volume.source;
+    struct route_source *source = arena_alloc(op_arena(transfer->op), sizeof *source);
+    *source = (struct route_source){.op = transfer->op, .member = transfer->from};
+    if (freezes && volume->kind == VOLUME_ROOT && !volume->machine) {
+        const int64_t status = instance_status(the_daemon, transfer->from, volume->project, volume->instance, NULL);
+        source->project = volume->project;
+        source->instance = status == INSTANCE_RUNNING || status == INSTANCE_FROZEN ? volume->instance : NULL;
     }
-    return transfer->may_cancel ? to_agent_until_cancelled(transfer->op, transfer->member, TRANSFER_MS)
-                                : to_agent_as_leader(transfer->member, op_arena(transfer->op), TRANSFER_MS);
+    return to_agent_reading(source, member, TRANSFER_MS);
 }
 
-int transfer__create_root(struct transfer *transfer, Covey__Internal__V1__CreateInstanceRequest *request,
-                          struct error *err)
+struct agent_route transfer__route(const struct transfer *transfer)
+{
+    return transfer->restore != NULL ? to_agent_restoring(transfer->restore, transfer->member, TRANSFER_MS)
+                                     : transfer__route_to(transfer, transfer->member, false);
+}
+
+int transfer__create_root(struct transfer *transfer, struct agent_route route,
+                          Covey__Internal__V1__CreateInstanceRequest *request, struct error *err)
 {
     Covey__Internal__V1__InstanceKeys *answer = NULL;
     request->spec = transfer->instance;
-    const int status = agent_create_instance(transfer__route(transfer), request, &answer, err);
+    const int status = agent_create_instance(route, request, &answer, err);
     transfer->keys = answer;
     return status;
 }
@@ -271,19 +281,16 @@ bool transfer_will_resume(const struct error *err)
 
 /* ---- an image as the source ---- */
 
+/* This call is not cancelled, because the member would complete it after the cleanup. A deposed leader must not
+ * continue or undo a hand-over. */
 static int unpack_image(struct transfer *transfer, struct error *err)
 {
     Covey__Internal__V1__CreateInstanceRequest request = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
-    Covey__Internal__V1__InstanceKeys *answer = NULL;
-    request.spec = transfer->instance;
+    struct arena *arena = op_arena(transfer->op);
+    const struct agent_route route = transfer->moved != NULL ? to_agent_as_leader(transfer->member, arena, TRANSFER_MS)
+                                                             : to_agent(transfer->member, arena, UNPACK_IMAGE_MS);
     request.image = (char *)transfer->image;
-    if (transfer->moved != NULL) { /* a deposed leader must not continue or undo a hand-over */
-        return transfer__create_root(transfer, &request, err);
-    }
-    const int status = agent_create_instance(to_agent(transfer->member, op_arena(transfer->op), UNPACK_IMAGE_MS),
-                                             &request, &answer, err);
-    transfer->keys = answer;
-    return status;
+    return transfer__create_root(transfer, route, &request, err);
 }
 
 void transfer_from_image(struct transfer *transfer, const char *fingerprint)

@@ -8,6 +8,8 @@
  *   5. transfer_finish().
  *
  * Every attempt creates volumes with new IDs. Whichever member dies, rows therefore name only complete volumes.
+ * The calls of step 3 end when the operation is cancelled, or a member goes offline. Before step 4, the caller ends the
+ * time in which it can be cancelled (server/core/operations/interrupt.h).
  * All memory belongs to the operation's arena. */
 #ifndef COVEY_SERVER_TRANSFER_TRANSFER_H
 #define COVEY_SERVER_TRANSFER_TRANSFER_H
@@ -47,7 +49,6 @@ struct transfer {
     struct transfer_part *kept; /* see transfer_keep_snapshots() */
     size_t kept_count;
     const char *subject; /* optional: precedes the errors of its copy, if the operation has several volumes */
-    bool may_cancel;     /* its calls end when the operation is cancelled, or the destination goes offline */
 
     /* The destination. */
     uint64_t member;
@@ -65,7 +66,8 @@ struct transfer {
     uint64_t from;
     const char *from_address, *from_name;
     Covey__Internal__V1__InstanceSpec *moved; /* optional: the instance that moves, so that its logs travel too */
-    bool moves; /* the volume is locked for a move, so only its present user can write to it */
+    bool moves;          /* the volume is locked for a move, so only its present user can write to it */
+    bool freezes_source; /* reading the volume freezes its container, if that runs; see source_claim.h */
     const char *image;
     const char *upload;
     Covey__Internal__V1__UploadedDisk *disk; /* in that upload, if it is no backup */

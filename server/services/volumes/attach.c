@@ -22,7 +22,7 @@ struct disk {
 
 struct attaching {
     struct arena *arena;
-    const char *project;
+    const char *project, *uuid; /* of the instance */
     struct device_set devices;
     uint64_t member;
     enum job_wait wait;
@@ -140,7 +140,9 @@ static int claim_volumes(struct attaching *in, const struct job *within, struct 
 {
     struct job_request request = {.wait = in->wait, .is_nested = true, .within = within};
     for (size_t i = 0; i < in->count; i++) {
-        job_request_add(&request, (struct job_claim){.kind = JOB_VOLUME_ATTACH, .id = in->disks[i].id}, in->arena);
+        job_request_add(&request,
+                        (struct job_claim){.kind = JOB_VOLUME_ATTACH, .id = in->disks[i].id, .instance = in->uuid},
+                        in->arena);
     }
     for (unsigned tries = 0;; tries++) {
         if (job_begin(&request, job, err) != STATUS_OK ||
@@ -196,6 +198,7 @@ int volumes_attach_begin(const Covey__Internal__V1__InstanceSpec *spec, uint64_t
     /* An automatic start is repeated, and must not keep a stop waiting meanwhile. */
     struct attaching in = {.arena = arena,
                            .project = spec->project,
+                           .uuid = spec->uuid,
                            .member = member,
                            .wait = spec->automatic_start ? JOB_WAIT_NONE : JOB_WAIT_USER};
     for (size_t i = 0; i < spec->n_volumes; i++) {

@@ -211,8 +211,11 @@ static int copy_run(struct op *op, struct error *err)
     return task.request != NULL ? volume_task_run(op, &task, err) : (int)err->code;
 }
 
-static const struct op_kind copy_kind = {
-    .type = KIND_VOLUME_COPY, .description = "Copying storage volume", .class = OP_TASK, .run = copy_run};
+static const struct op_kind copy_kind = {.type = KIND_VOLUME_COPY,
+                                         .description = "Copying storage volume",
+                                         .class = OP_TASK,
+                                         .may_cancel = true,
+                                         .run = copy_run};
 
 int volume_copy(struct rpc_call *call, const Request *request, Covey__V1__Operation **out, struct error *err)
 {

@@ -118,13 +118,14 @@ int volume_hold(const struct volume *volume, enum job_kind kind, int64_t source,
     return STATUS_OK;
 }
 
-int volumes_hold_attached(const struct volume *const *volumes, size_t count, enum job_kind kind, struct job **out,
-                          struct error *err)
+static int hold_all(const struct volume *const *volumes, size_t count, struct job_claim claim, struct job **out,
+                    struct error *err)
 {
     AUTO(free_memory) struct job_claim *claims = xcalloc(count + 1, sizeof *claims);
     struct job_request request = {.claims = claims, .count = count, .wait = JOB_WAIT_USER, .is_nested = true};
     for (size_t i = 0; i < count; i++) {
-        claims[i] = (struct job_claim){.kind = kind, .id = volumes[i]->id};
+        claims[i] = claim;
+        claims[i].id = volumes[i]->id;
     }
     if (job_begin(&request, out, err) != STATUS_OK) {
         return (int)err->code;
@@ -136,6 +137,18 @@ int volumes_hold_attached(const struct volume *const *volumes, size_t count, enu
         }
     }
     return STATUS_OK;
+}
+
+int volumes_hold_attached(const struct volume *const *volumes, size_t count, enum job_kind kind, struct job **out,
+                          struct error *err)
+{
+    return hold_all(volumes, count, (struct job_claim){.kind = kind}, out, err);
+}
+
+int volumes_hold_for_move(const struct volume *const *volumes, size_t count, const char *instance, struct job **out,
+                          struct error *err)
+{
+    return hold_all(volumes, count, (struct job_claim){.kind = JOB_VOLUME_MOVE, .instance = instance}, out, err);
 }
 
 int volume_check_no_saved_state(struct sql *sql, const struct volume *volume, struct arena *arena, struct error *err)

@@ -315,8 +315,11 @@ static int move_run(struct op *op, struct error *err)
     return task.request != NULL ? volume_task_run(op, &task, err) : (int)err->code;
 }
 
-static const struct op_kind move_kind = {
-    .type = KIND_VOLUME_MOVE, .description = "Moving storage volume", .class = OP_TASK, .run = move_run};
+static const struct op_kind move_kind = {.type = KIND_VOLUME_MOVE,
+                                         .description = "Moving storage volume",
+                                         .class = OP_TASK,
+                                         .may_cancel = true,
+                                         .run = move_run};
 
 int volume_move(struct rpc_call *call, const Request *request, const struct volume_filter *filter,
                 Covey__V1__Operation **out, struct error *err)

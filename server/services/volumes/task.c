@@ -3,8 +3,10 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/operations/interrupt.h"
 #include "server/services/pools/pools.h"
 #include "server/services/transfer/failure.h"
+#include "server/services/transfer/source_claim.h"
 
 static struct copy_owner owner_of(const char *operation, int64_t pool)
 {
@@ -200,7 +202,19 @@ static int measure_disk(struct volume_task *task, struct error *err)
     return agent_resize_volume(to_agent_as_leader(member, task->arena, 0), disk, NULL, err);
 }
 
-static int transfer_and_store(struct volume_task *task, struct error *err)
+static int transfer_data(struct volume_task *task, struct job *job, struct error *err)
+{
+    AUTO(source_claim_end) struct source_claim claim = {0};
+    if (task->source != NULL && !task->steps->moves) {
+        claim = (struct source_claim){&task->transfer, job, JOB_VOLUME_COPY, task->source->id, task->source->pool_id};
+        if (source_claim_shorten(&claim, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return transfer_run(&task->transfer, err);
+}
+
+static int transfer_and_store(struct volume_task *task, struct job *job, struct error *err)
 {
     const struct volume_task_steps *steps = task->steps;
     if (steps->open != NULL && steps->open(task, err) != STATUS_OK) {
@@ -211,12 +225,15 @@ static int transfer_and_store(struct volume_task *task, struct error *err)
         return status;
     }
     crash_point("volume:offered");
-    if ((!task->rows_only && transfer_run(&task->transfer, err) != STATUS_OK) ||
+    if ((!task->rows_only && transfer_data(task, job, err) != STATUS_OK) ||
         (task->source == NULL && task->transfer.volume.target->block && measure_disk(task, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (steps->crash_point != NULL) {
         crash_point(steps->crash_point);
+    }
+    if (op_end_cancellation(task->transfer.op, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return op_write(task->transfer.op, steps->store_step, write_result, task, NULL, err);
 }
@@ -245,7 +262,7 @@ static int claim_and_run(struct volume_task *task, struct error *err)
     if (claim_volumes(task, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = transfer_and_store(task, err);
+    const int status = transfer_and_store(task, job, err);
     transfer_finish(&task->transfer, status == STATUS_OK);
     return status;
 }

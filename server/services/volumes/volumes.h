@@ -90,6 +90,9 @@ int volume_hold(const struct volume *volume, enum job_kind kind, int64_t source,
 /* The same without these checks, for a caller that has claimed the only instance that attaches the volumes. */
 int volumes_hold_attached(const struct volume *const *volumes, size_t count, enum job_kind kind, struct job **out,
                           struct error *err);
+/* The same for volumes that move with that instance, which may still attach them. Borrows its UUID. */
+int volumes_hold_for_move(const struct volume *const *volumes, size_t count, const char *instance, struct job **out,
+                          struct error *err);
 /* FAILED_PRECONDITION if a stopped machine needs the volume's content to continue from its saved state. */
 int volume_check_no_saved_state(struct sql *sql, const struct volume *volume, struct arena *arena, struct error *err);
 

@@ -47,7 +47,9 @@ ON_INSTANCES = {
     "restart": power("restart"),
     "freeze": power("freeze"),
     "unfreeze": power("unfreeze"),
-    "update": Request("PATCH", INSTANCES + "/{}", {"config": {"limits.processes": "500"}}),
+    "update": Request("PATCH", INSTANCES + "/{}",
+                      {"devices": {"host": {"type": "disk", "source": "/usr/share", "path": "/mnt"}}}),
+    "adjust": Request("PATCH", INSTANCES + "/{}", {"config": {"limits.processes": "500"}}),
     "snapshot": Request("POST", INSTANCES + "/{}/snapshots", {}),
     "restore": Request("PUT", INSTANCES + "/{}", {"restore": "first"}),
     "copy": Request("POST", INSTANCES, {"name": "copy-of-{}", "source": COPY | {"source": "{}"}}),
@@ -78,11 +80,12 @@ NOT_ON_VOLUMES = {"recover", "hand-over", "delete", "keep-owners", "change-owner
 
 
 def read_table(title):
-    """Returns the kinds that each kind waits for, and each kind's word in errors."""
+    """Returns the kinds that each kind waits for in their first phase, and each kind's word in errors."""
     section = PAGE.read_text(encoding="utf-8").split(f"### {title}\n")[1].split("###")[0]
     rows = re.findall(r"^\| `([\w-]+)` \|.*\| (.*) \|.*\|.*\| (\w+) \|$", section, re.MULTILINE)
     kinds = {row[0] for row in rows}
-    listed = {kind: set(re.findall(r"`([\w-]+)`", cell)) for kind, cell, _ in rows}
+    later = "while that runs alone|in its copy phase|for the same instance"
+    listed = {kind: set(re.findall(rf"`([\w-]+)`(?! (?:{later}))", cell)) for kind, cell, _ in rows}
     return ({kind: kinds - listed[kind] if cell.startswith("all") else listed[kind] for kind, cell, _ in rows},
             {kind: action for kind, _, action in rows})
 
@@ -122,7 +125,8 @@ def paused(member, pool, noun, requests):
 
 
 def request_all(member, pool, requests, title, is_possible):
-    """Requests that coexist go first, because they would have to queue behind the others."""
+    """Requests that coexist go first, because they would have to queue behind the others. Returns the kinds that
+    a forced stop has to wait for; forced requests are not refused after a user's time."""
     waits_for, actions = read_table(title)
     claims = {kind: {kind, request.also} - {""} for kind, request in requests.items()}
     pairs = [(held, kind) for held in requests for kind in requests if is_possible(held, kind)]
@@ -137,7 +141,8 @@ def request_all(member, pool, requests, title, is_possible):
         if pair not in waiting and (error := request(*pair)):
             wrong[pair] = error
     for is_last in (False, True):
-        results = {pair: pool.submit(request, *pair) for pair in waiting if requests[pair[1]].is_last == is_last}
+        results = {pair: pool.submit(request, *pair) for pair in waiting
+                   if requests[pair[1]].is_last == is_last and not pair[1].startswith("force-")}
         for (held, kind), result in results.items():
             # Updates of a volume may also wait for each other.
             words = {actions[one] for one in claims[held] | claims[kind] & {"update"}}
@@ -148,6 +153,7 @@ def request_all(member, pool, requests, title, is_possible):
                 wrong[held, kind] = result.result()
     assert not wrong, "\n".join(f"{kind} during {held}: {error}" for (held, kind), error in wrong.items())
     assert 0 < len(waiting) < len(pairs)
+    return [held for held, kind in waiting if kind == "force-stop"]
 
 
 def create_server():
@@ -174,7 +180,13 @@ def check_instances(member, pool):
         return ON_INSTANCES[kind].needs != "stopped" or ON_INSTANCES[held].needs != "running"
 
     with paused(member, pool, "instance", ON_INSTANCES):
-        request_all(member, pool, ON_INSTANCES, "Claims on instances", is_possible)
+        awaited = request_all(member, pool, ON_INSTANCES, "Claims on instances", is_possible)
+        stop = ON_INSTANCES["force-stop"]
+        stops = {held: member.rest.put(fill(stop.path, held), stop.body, wait=False)["id"]
+                 for held in awaited if held not in ("rename", "delete")}
+    for held, operation in stops.items():
+        member.rest.wait(f"/1.0/operations/{operation}")
+        assert state(member, held)["status"] == "Stopped", held
     left = [url for url in member.rest.get(INSTANCES) if "second-of" in url]
     assert not left, f"copies that were refused have left {left}"
 

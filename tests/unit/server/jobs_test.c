@@ -121,7 +121,8 @@ static void check_pair(enum job_kind held, enum job_kind requested, uint64_t mem
 {
     const bool same_object = job_kind_object(held) == job_kind_object(requested);
     const enum job_relation relation = same_object ? job_kind_relation(requested, held) : JOB_COEXISTS;
-    const bool waits = relation == JOB_COEXISTS_ON_MEMBER ? member != 0 : relation != JOB_COEXISTS;
+    const bool coexists = relation == JOB_COEXISTS || relation == JOB_COEXISTS_UNLESS_ALONE;
+    const bool waits = relation == JOB_COEXISTS_ON_MEMBER ? member != 0 : !coexists;
     struct job *holder = hold(held, ID);
     struct job_request request = {
         .claims = &(struct job_claim){requested, ID, member}, .count = 1, .wait = JOB_WAIT_NONE};
@@ -154,11 +155,12 @@ static void each_kind_is_requested_during_each_other(void **state)
     }
 }
 
-/* A job that waits for a shutdown does not touch the data. */
+/* A holder decides about its phases, and a move admits only its own instance to a volume. */
 static bool is_excluded(enum job_kind requested, enum job_kind held)
 {
     const enum job_relation relation = job_kind_relation(requested, held);
-    return relation == JOB_WAITS || relation == JOB_COEXISTS_IN_SHUTDOWN;
+    return relation == JOB_WAITS || relation == JOB_COEXISTS_UNLESS_ALONE || relation == JOB_COEXISTS_FOR_INSTANCE ||
+           relation == JOB_COEXISTS_IN_COPY;
 }
 
 static void expect_exclusion(const enum job_kind *these, const enum job_kind *those)
@@ -181,8 +183,10 @@ static void expect_exclusion(const enum job_kind *these, const enum job_kind *th
 /* Independent of the table: without these exclusions, data would be lost. */
 static void the_table_protects_data(void **state)
 {
-    expect_exclusion(KINDS(WRITERS), KINDS(WRITERS, READERS, JOB_START, JOB_STOP, JOB_FORCE_STOP, JOB_RESTART,
-                                           JOB_FORCE_RESTART, JOB_FORCE_STOP_EPHEMERAL, JOB_CHECK, JOB_INSPECT));
+    expect_exclusion(KINDS(JOB_FORCE_STOP), KINDS(JOB_CREATE, JOB_UPDATE, JOB_APPLY, JOB_RENAME, JOB_MIGRATE,
+                                                  JOB_DELETE, JOB_REBUILD, JOB_RESTORE, JOB_RECOVER));
+    expect_exclusion(KINDS(WRITERS), KINDS(WRITERS, READERS, JOB_START, JOB_STOP, JOB_RESTART, JOB_FORCE_RESTART,
+                                           JOB_FORCE_STOP_EPHEMERAL, JOB_CHECK, JOB_INSPECT));
     expect_exclusion(KINDS(JOB_FORCE_STOP_EPHEMERAL), KINDS(READERS, JOB_RESTART));
     expect_exclusion(KINDS(JOB_FORCE_STOP), KINDS(JOB_REPLICATE));
     expect_exclusion(KINDS(JOB_INSPECT, JOB_DUE_START), KINDS(JOB_RESTART, JOB_FORCE_RESTART, JOB_START));
@@ -207,14 +211,15 @@ static void a_shutdown_admits_only_forced_stops(void **state)
         struct waiter early = {.claims = {{.kind = JOB_FORCE_STOP, .id = ID}}};
         struct error err = ERROR_INIT;
         AUTO(job_end) struct job *holder = hold(*kind, ID);
+        assert_int_equal(job_enter_phase(holder, JOB_PHASE_ALONE, ID, &err), STATUS_OK);
         assert_true(arrive(&early));
-        job_begin_shutdown(holder);
+        assert_int_equal(job_enter_phase(holder, JOB_PHASE_STOP, ID, &err), STATUS_OK);
         expect_turn(&early);
         for (enum job_kind other = 0; other < JOB_FIRST_VOLUME_KIND; other++) {
             const bool coexists = job_kind_relation(other, *kind) == JOB_COEXISTS;
             assert_int_equal(is_free(other, ID), coexists || other == JOB_FORCE_STOP);
         }
-        assert_int_equal(job_end_shutdown(holder, ID, &err), STATUS_OK);
+        assert_int_equal(job_enter_phase(holder, JOB_PHASE_ALONE, ID, &err), STATUS_OK);
         assert_false(is_free(JOB_FORCE_STOP, ID));
     }
 }
@@ -222,7 +227,7 @@ static void a_shutdown_admits_only_forced_stops(void **state)
 static void *end_shutdown(void *ud)
 {
     own_waiter = ud;
-    job_end_shutdown(own_waiter->job, ID, &own_waiter->err);
+    job_enter_phase(own_waiter->job, JOB_PHASE_ALONE, ID, &own_waiter->err);
     own_waiter->has_returned = true;
     return NULL;
 }
@@ -230,13 +235,42 @@ static void *end_shutdown(void *ud)
 static void a_shutdown_ends_after_its_forced_stops(void **state)
 {
     struct waiter move = {.job = hold(JOB_MIGRATE, ID)};
-    job_begin_shutdown(move.job);
     struct job *stop = hold(JOB_FORCE_STOP, ID);
     assert_int_equal(pthread_create(&move.thread, NULL, end_shutdown, &move), 0);
     assert_true(sleeps(&move, 1));
     assert_false(is_free(JOB_FORCE_STOP, ID));
     job_end(&stop);
     expect_turn(&move);
+}
+
+static void a_copy_admits_limits_before_those_that_wait_for_it(void **state)
+{
+    struct waiter replicas = {.claims = {{.kind = JOB_REPLICATE, .id = ID}}, .request.wait = JOB_WAIT_AUTOMATIC};
+    struct waiter move = {.job = hold(JOB_MIGRATE, ID)};
+    assert_true(arrive(&replicas));
+    assert_false(is_free(JOB_ADJUST, ID));
+    assert_int_equal(job_enter_phase(move.job, JOB_PHASE_COPY, ID, &move.err), STATUS_OK);
+    assert_true(is_free(JOB_FREEZE, ID) && is_free(JOB_FORCE_STOP, ID) && is_free(JOB_APPLY, ID));
+    assert_false(is_free(JOB_UPDATE, ID) || is_free(JOB_STOP, ID) || is_free(JOB_SNAPSHOT, ID));
+    struct job *limit = hold(JOB_ADJUST, ID);
+    assert_int_equal(pthread_create(&move.thread, NULL, end_shutdown, &move), 0);
+    assert_true(sleeps(&move, 1));
+    job_end(&limit);
+    expect_turn(&move);
+    expect_turn(&replicas);
+}
+
+static void a_volume_in_a_move_is_attached_only_to_its_instance(void **state)
+{
+    struct job_claim claim = {.kind = JOB_VOLUME_MOVE, .id = ID, .instance = "own"};
+    struct job_request request = {.claims = &claim, .count = 1, .wait = JOB_WAIT_NONE};
+    AUTO(job_end) struct job *move = NULL;
+    AUTO(job_end) struct job *attachment = NULL;
+    assert_int_equal(job_begin(&request, &move, ERROR_IGNORED), STATUS_OK);
+    claim = (struct job_claim){.kind = JOB_VOLUME_ATTACH, .id = ID, .instance = "other"};
+    assert_int_not_equal(job_begin(&request, &attachment, ERROR_IGNORED), STATUS_OK);
+    claim.instance = "own";
+    assert_int_equal(job_begin(&request, &attachment, ERROR_IGNORED), STATUS_OK);
 }
 
 /* ---- the order ---- */
@@ -286,6 +320,7 @@ static void a_forced_stop_passes_waiters(void **state)
     assert_true(is_free(JOB_FORCE_STOP, ID));
     job_end(&holder);
     assert_int_equal(result_of(&move), STATUS_OK);
+    assert_int_equal(job_enter_phase(move.job, JOB_PHASE_ALONE, ID, &move.err), STATUS_OK);
 
     struct waiter rename = {.claims = {{JOB_RENAME, ID}}};
     assert_true(arrive(&rename));
@@ -549,6 +584,8 @@ int main(void)
         cmocka_unit_test(the_table_protects_data),
         cmocka_unit_test(a_shutdown_admits_only_forced_stops),
         cmocka_unit_test(a_shutdown_ends_after_its_forced_stops),
+        cmocka_unit_test(a_copy_admits_limits_before_those_that_wait_for_it),
+        cmocka_unit_test(a_volume_in_a_move_is_attached_only_to_its_instance),
         cmocka_unit_test(waiters_are_served_in_order),
         cmocka_unit_test(the_reconciler_does_not_turn_a_due_start_away),
         cmocka_unit_test(shared_claims_do_not_starve_a_waiter),

@@ -225,10 +225,13 @@ static void expect(struct world world, enum relocation_result result, const char
 
 static const struct request cold = {METHOD_COLD, true, false}, machine = {METHOD_LIVE_OR_COLD, true, false};
 
-static void cancellation_counts_until_the_stop(void **state)
+static void cancellation_counts_until_the_switch(void **state)
 {
     expect(world_of(cold, RELOCATION_COPY, CANCEL), RELOCATION_FAILED, "choose prepare copy discard ");
-    expect(world_of(cold, RELOCATION_STOP, CANCEL), RELOCATION_MOVED,
+    expect(world_of(cold, RELOCATION_STOP, CANCEL), RELOCATION_FAILED, "choose prepare copy stop discard restart ");
+    expect(world_of(cold, RELOCATION_SYNC, CANCEL), RELOCATION_FAILED,
+           "choose prepare copy stop sync discard restart ");
+    expect(world_of(cold, RELOCATION_SWITCH, CANCEL), RELOCATION_MOVED,
            "choose prepare copy stop sync switch finish start ");
 }
 
@@ -280,7 +283,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_pair_of_faults_ends_safely),
-        cmocka_unit_test(cancellation_counts_until_the_stop),
+        cmocka_unit_test(cancellation_counts_until_the_switch),
         cmocka_unit_test(instance_runs_during_the_next_leaders_copy),
         cmocka_unit_test(live_move_falls_back_only_if_allowed),
         cmocka_unit_test(instance_without_a_target_stays),

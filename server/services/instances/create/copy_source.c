@@ -10,6 +10,7 @@
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/snapshots/references.h"
+#include "server/services/transfer/source_claim.h"
 #include <string.h>
 
 int copy_source_load(struct sql *sql, const char *project, const Covey__V1__InstanceSource *source, struct arena *arena,
@@ -202,8 +203,8 @@ static int add_snapshot(struct transfer *transfer, const struct copy_source *fro
     return error_set(err, STATUS_ABORTED, "Snapshot \"%s\" of the source was deleted meanwhile", row->name);
 }
 
-static int copy_while_locked(struct transfer *transfer, const struct instance *instance, const struct copy_source *from,
-                             struct error *err)
+static int plan_snapshots(struct transfer *transfer, const struct instance *instance, const struct copy_source *from,
+                          struct error *err)
 {
     struct snapshot *rows = NULL;
     size_t count = 0;
@@ -216,7 +217,7 @@ static int copy_while_locked(struct transfer *transfer, const struct instance *i
             return (int)err->code;
         }
     }
-    return transfer->from == transfer->member ? transfer_run_snapshots(transfer, err) : transfer_run(transfer, err);
+    return STATUS_OK;
 }
 
 static int copy_volumes(struct transfer *transfer, const struct instance *instance,
@@ -232,16 +233,21 @@ static int copy_volumes(struct transfer *transfer, const struct instance *instan
         copy_source_open(transfer, instance->project, source, job, &from, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = copy_while_locked(transfer, instance, &from, err);
+    AUTO(source_claim_end)
+    struct source_claim claim = {transfer, job, JOB_COPY, from.instance->id, from.instance->pool_id};
+    if (plan_snapshots(transfer, instance, &from, err) != STATUS_OK || source_claim_shorten(&claim, err) != STATUS_OK ||
+        transfer_run_snapshots(transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (transfer->from == transfer->member) { /* the host keeps the root unchanged, and many copies can run at once */
+        job_end(&job);
+        return transfer_run_volume(transfer, err);
+    }
+    if (transfer_run_volume(transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     job_end(&job);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    /* A root on the same member is copied without the claim, so that many copies can run at once. A root from another
-     * member is already in place, and the destination only has to choose the volatile keys. */
-    if (transfer->from != transfer->member) {
-        transfer_from_image(transfer, "");
-    }
+    transfer_from_image(transfer, ""); /* the destination only has to choose the volatile keys */
     return transfer_run_volume(transfer, err);
 }
 

@@ -3,6 +3,7 @@
 #include "create.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/features.h"
+#include "server/core/operations/interrupt.h"
 #include "server/model/instances/oci_rules.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/move/root_transfer.h"
@@ -125,6 +126,7 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
     const bool created = instance_nics_propose(NULL, instance, &generated, op_arena(op), err) == STATUS_OK &&
                          source->fill(&in.transfer, instance, from, err) == STATUS_OK &&
                          root_transfer_discard_state(&in.transfer, instance, err) == STATUS_OK &&
+                         op_end_cancellation(op, err) == STATUS_OK &&
                          op_write(op, "created", write_created, &in, NULL, err) == STATUS_OK;
     transfer_finish(&in.transfer, created);
     if (!created) {
@@ -245,9 +247,12 @@ static int create_run(struct op *op, struct error *err)
 }
 
 const struct op_kind instance_create_kind = {
-    .type = KIND_CREATE, .description = "Creating instance", .class = OP_TASK, .run = create_run};
-const struct op_kind instance_restore_kind = {
-    .type = KIND_BACKUP_RESTORE, .description = "Restoring backup", .class = OP_TASK, .run = create_run};
+    .type = KIND_CREATE, .description = "Creating instance", .class = OP_TASK, .may_cancel = true, .run = create_run};
+const struct op_kind instance_restore_kind = {.type = KIND_BACKUP_RESTORE,
+                                              .description = "Restoring backup",
+                                              .class = OP_TASK,
+                                              .may_cancel = true,
+                                              .run = create_run};
 const struct op_kind instance_pushed_kind = {.type = KIND_CREATE_PUSHED,
                                              .description = "Creating instance",
                                              .class = OP_WEBSOCKET,

@@ -12,11 +12,13 @@
 #include "copy_source.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
+#include "server/core/operations/interrupt.h"
 #include "server/model/machines/machine_hardware.h"
 #include "server/services/instances/apply/disk_size.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/transfer/migration.h"
+#include "server/services/transfer/source_claim.h"
 #include "server/services/volumes/content_change.h"
 #include "source_table.h"
 #include <string.h>
@@ -132,8 +134,9 @@ static int transfer_and_switch(struct refresh *in, struct error *err)
     /* Another server does not announce the size of its disk. */
     const int64_t received_bytes = disk_size_if_larger(in->now, transfer->member, transfer->volume.target, in->arena);
     in->disk_bytes = received_bytes > 0 ? received_bytes : in->disk_bytes;
-    if (agent_forget_instance(to_agent_as_leader(in->now->member, in->arena, 0), in->spec, NULL, err) !=
-        STATUS_OK) { /* its runtime state for the former root */
+    if (op_end_cancellation(transfer->op, err) != STATUS_OK ||
+        agent_forget_instance(to_agent_as_leader(in->now->member, in->arena, 0), in->spec, NULL, err) !=
+            STATUS_OK) { /* its runtime state for the former root */
         return (int)err->code;
     }
     if (in->request->source->override_snapshot_profiles) {
@@ -164,7 +167,9 @@ static int refresh_from_cluster(struct refresh *in, struct job *job, struct erro
         transfer_add_snapshot(&in->transfer, root_transfer_snapshot(&in->from.others[i], in->from.spec, in->arena));
     }
     in->disk_bytes = disk_size_if_larger(in->now, in->transfer.from, in->transfer.volume.source, in->arena);
-    const int status = transfer_and_switch(in, err);
+    struct source_claim claim = {&in->transfer, job, JOB_COPY, in->from.instance->id, in->from.instance->pool_id};
+    const int status = source_claim_shorten(&claim, err) == STATUS_OK ? transfer_and_switch(in, err) : (int)err->code;
+    source_claim_end(&claim);
     job_release(job, JOB_COPY);
     return status;
 }
@@ -228,10 +233,16 @@ static int refresh_run(struct op *op, struct error *err)
     return refresh_locked(&in, id, job, err);
 }
 
-static const struct op_kind refresh_kind = {
-    .type = KIND_REFRESH, .description = "Refreshing instance", .class = OP_TASK, .run = refresh_run};
-static const struct op_kind pushed_kind = {
-    .type = KIND_REFRESH_PUSHED, .description = "Refreshing instance", .class = OP_WEBSOCKET, .run = refresh_run};
+static const struct op_kind refresh_kind = {.type = KIND_REFRESH,
+                                            .description = "Refreshing instance",
+                                            .class = OP_TASK,
+                                            .may_cancel = true,
+                                            .run = refresh_run};
+static const struct op_kind pushed_kind = {.type = KIND_REFRESH_PUSHED,
+                                           .description = "Refreshing instance",
+                                           .class = OP_WEBSOCKET,
+                                           .may_cancel = true,
+                                           .run = refresh_run};
 
 /* ---- the request ---- */
 

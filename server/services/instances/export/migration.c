@@ -48,7 +48,8 @@ static int claim_and_send(struct sending *in, const Covey__V1__RenameInstanceReq
     for (size_t i = 0; i < in->from.other_count; i++) {
         transfer_add_snapshot(&in->transfer, root_transfer_snapshot(&in->from.others[i], in->from.spec, arena));
     }
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_volume_settings, in, NULL, err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_volume_settings, in, NULL, err) != STATUS_OK ||
+        job_enter_phase(job, JOB_PHASE_COPY, in->from.instance->id, err) != STATUS_OK) {
         return (int)err->code;
     }
     return migration_send(&in->transfer, request->push, false, err);

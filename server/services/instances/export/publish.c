@@ -8,12 +8,15 @@
 #include "server/services/images/routes.h"
 #include "server/services/instances/admission/requirements.h"
 #include "server/services/instances/machines/new_hardware.h"
+#include "server/services/instances/move/root_transfer.h"
+#include "server/services/transfer/source_claim.h"
 #include <string.h>
 
 struct publishing {
     struct arena *arena;
     const Covey__V1__CreateImageRequest *request;
     struct copy_source from;
+    struct transfer transfer; /* has only a source */
     Covey__Internal__V1__InstanceSpec *spec;
 };
 
@@ -54,7 +57,7 @@ static int read_source(struct sql *sql, void *ud, struct error *err)
     if (find_source(sql, in->request, in->arena, &in->from, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return instance_agent_spec(sql, in->from.instance, in->arena, &in->spec, err);
+    return root_transfer_from(sql, &in->transfer, in->from.instance, in->from.snapshot, &in->spec, err);
 }
 
 /* The properties from which a new machine gets the hardware that this one needs. */
@@ -107,8 +110,8 @@ static void set_properties(const struct publishing *in, Covey__Internal__V1__Pub
     }
 }
 
-static int pack_on_member(struct op *op, const struct publishing *in, const Covey__Internal__V1__ImageFacts **facts,
-                          struct error *err)
+static int pack_on_member(struct op *op, struct publishing *in, struct job *job,
+                          const Covey__Internal__V1__ImageFacts **facts, struct error *err)
 {
     const Covey__V1__CreateImageRequest *request = in->request;
     const struct copy_source *from = &in->from;
@@ -117,8 +120,12 @@ static int pack_on_member(struct op *op, const struct publishing *in, const Cove
         return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
                              "Cannot export a running instance as an image");
     }
-    publish.volume = from->snapshot != NULL ? snapshot_volume(from->snapshot->volume, in->spec, in->arena)
-                                            : root_volume(in->spec, in->arena);
+    AUTO(source_claim_end)
+    struct source_claim claim = {&in->transfer, job, JOB_PUBLISH, from->instance->id, from->instance->pool_id};
+    if (source_claim_shorten(&claim, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    publish.volume = in->transfer.volume.source;
     publish.compression = request->compression_algorithm;
     publish.architecture = (char *)(uintptr_t)architecture_name((int)from->instance->architecture);
     publish.expires_at =
@@ -132,6 +139,7 @@ static int publish(struct op *op, const Covey__V1__CreateImageRequest *request, 
 {
     struct publishing in = {.arena = op_arena(op), .request = request};
     AUTO(job_end) struct job *job = NULL;
+    transfer_init(&in.transfer, op);
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err) != STATUS_OK ||
         job_begin_one(JOB_PUBLISH, in.from.instance->id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
         return (int)err->code;
@@ -141,7 +149,7 @@ static int publish(struct op *op, const Covey__V1__CreateImageRequest *request, 
         return (int)err->code;
     }
     *member = in.from.instance->member;
-    return pack_on_member(op, &in, facts, err);
+    return pack_on_member(op, &in, job, facts, err);
 }
 
 static const struct image_publisher publisher = {.check = check_source, .publish = publish};

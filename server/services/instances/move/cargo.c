@@ -49,7 +49,6 @@ static int read_followers(struct sql *sql, void *ud, struct error *err)
     for (size_t i = 0; i < count; i++) {
         cargo->followers[i].volume = volumes[i];
         transfer_init(&cargo->followers[i].transfer, cargo->op);
-        cargo->followers[i].transfer.may_cancel = cargo->to->live;
         cargo->followers[i].transfer.moves = !cargo->to->live;
     }
     return STATUS_OK;
@@ -71,7 +70,7 @@ int cargo_lock(struct cargo *cargo, struct op *op, const struct instance *instan
     for (size_t i = 0; i < cargo->count; i++) {
         volumes[i] = &cargo->followers[i].volume;
     }
-    return volumes_hold_attached(volumes, cargo->count, JOB_VOLUME_MOVE, &cargo->job, err);
+    return volumes_hold_for_move(volumes, cargo->count, instance_uuid(instance), &cargo->job, err);
 }
 
 void cargo_unlock(struct cargo *cargo)

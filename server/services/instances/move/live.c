@@ -85,7 +85,6 @@ int live_begin(struct live_move *live, const struct instance *instance, struct e
     if (check_machine(live, instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    live->root->may_cancel = true;
     live->attempt.id = live->root->id;
     live_attempt_register(&live->attempt);
     return STATUS_OK;

@@ -14,8 +14,6 @@ struct move;
 int move_begin(struct op *op, const struct instance *instance, const struct destination *to, struct move **out,
                struct error *err);
 int move_copy_in_use(struct move *move, struct error *err);
-/* For a start during that copy, on any thread: exempts `instance` from the move's claims on its volumes. */
-void move_permit_start(const struct move *move, struct instance *instance);
 /* The instance must be stopped from here on. */
 int move_copy_rest(struct move *move, struct error *err);
 /* After a success, the former copy is removed as soon as its member can be reached. */

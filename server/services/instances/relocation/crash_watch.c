@@ -13,10 +13,8 @@ enum { POLL_NS = 250000000, SECOND_NS = 1000000000 };
 
 struct crash_watch {
     const struct instance *instance;
-    const struct move *move;
     pthread_t thread;
     sem_t ended;
-    bool restarted; /* the thread's, until it is joined */
 };
 
 static int restart_if_due(struct crash_watch *watch, struct arena *arena, struct error *err)
@@ -29,8 +27,6 @@ static int restart_if_due(struct crash_watch *watch, struct arena *arena, struct
     if (!instance_claim_restart(instance, spec, arena)) {
         return STATUS_OK;
     }
-    watch->restarted = true;
-    move_permit_start(watch->move, instance);
     log_info("instance.autorestart", "instance=%s project=%s", instance->name, instance->project);
     if (instance_start(NULL, instance, spec, arena, err) != STATUS_OK) {
         return (int)err->code;
@@ -67,8 +63,7 @@ static void *watch_main(void *ud)
     return NULL;
 }
 
-int crash_watch_start(const struct instance *instance, const struct move *move, struct crash_watch **out,
-                      struct error *err)
+int crash_watch_start(const struct instance *instance, struct crash_watch **out, struct error *err)
 {
     *out = NULL;
     if (config_flag(&instance->expanded.config, "boot.autorestart", false) == 0) {
@@ -76,7 +71,6 @@ int crash_watch_start(const struct instance *instance, const struct move *move, 
     }
     struct crash_watch *watch = xcalloc(1, sizeof *watch);
     watch->instance = instance;
-    watch->move = move;
     sem_init(&watch->ended, 0, 0);
     const int failure = pthread_create(&watch->thread, NULL, watch_main, watch);
     if (failure != 0) {
@@ -87,15 +81,13 @@ int crash_watch_start(const struct instance *instance, const struct move *move, 
     return STATUS_OK;
 }
 
-bool crash_watch_stop(struct crash_watch *watch)
+void crash_watch_stop(struct crash_watch *watch)
 {
     if (watch == NULL) {
-        return false;
+        return;
     }
     sem_post(&watch->ended);
     pthread_join(watch->thread, NULL);
-    const bool restarted = watch->restarted;
     sem_destroy(&watch->ended);
     free(watch);
-    return restarted;
 }

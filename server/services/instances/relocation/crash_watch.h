@@ -3,15 +3,14 @@
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_RELOCATION_CRASH_WATCH_H
 #define COVEY_SERVER_SERVICES_INSTANCES_RELOCATION_CRASH_WATCH_H
 
-#include "server/services/instances/move/move.h"
+#include "server/services/instances/instance.h"
 
 struct crash_watch;
 
-/* Borrows both. *out is NULL without boot.autorestart. The caller must not stop or start the instance until it
+/* Borrows the instance. *out is NULL without boot.autorestart. The caller must not stop or start the instance until it
  * has stopped the watch. */
-int crash_watch_start(const struct instance *instance, const struct move *move, struct crash_watch **out,
-                      struct error *err);
-/* Waits for a start that is under way. Returns whether the watch has changed the instance's row. Takes NULL. */
-bool crash_watch_stop(struct crash_watch *watch);
+int crash_watch_start(const struct instance *instance, struct crash_watch **out, struct error *err);
+/* Waits for a start that is under way. The watch may have changed the instance's row. Takes NULL. */
+void crash_watch_stop(struct crash_watch *watch);
 
 #endif

@@ -171,7 +171,8 @@ int held_stop(struct held *held, enum held_stop_kind kind, struct error *err)
 static int start_instance(struct held *held, struct op *op, struct error *err)
 {
     held_show_progress(held, "Starting", NULL, NULL);
-    if (instance_start(op, held->instance, held->spec, &held->arena, err) != STATUS_OK) {
+    if (job_enter_phase(held->job, JOB_PHASE_ALONE, held->id, err) != STATUS_OK ||
+        instance_start(op, held->instance, held->spec, &held->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     stop_order_note_up(held);

@@ -61,7 +61,7 @@ static bool needs_stop(const struct relocation_state *state)
     return moves_data(state) && state->method != METHOD_LIVE && state->activity != ACTIVITY_FENCED;
 }
 
-/* Once the instance has stopped, a cancellation comes too late: finishing is as quick as undoing. */
+/* A cancellation counts until the switch. */
 static const struct phase {
     const char *name;
     bool (*is_needed)(const struct relocation_state *state);
@@ -74,8 +74,8 @@ static const struct phase {
     [RELOCATION_PREPARE] = {"prepare", moves_data, RELOCATION_COPY, RELOCATION_RESTART, true},
     [RELOCATION_COPY] = {"copy", runs_at_source, RELOCATION_STOP, RELOCATION_DISCARD, true},
     [RELOCATION_STOP] = {"stop", needs_stop, RELOCATION_SYNC, RELOCATION_DISCARD, true},
-    [RELOCATION_SYNC] = {"sync", moves_data, RELOCATION_SWITCH, RELOCATION_DISCARD, false},
-    [RELOCATION_SWITCH] = {"switch", is_at_source, RELOCATION_FINISH, RELOCATION_DISCARD, false},
+    [RELOCATION_SYNC] = {"sync", moves_data, RELOCATION_SWITCH, RELOCATION_DISCARD, true},
+    [RELOCATION_SWITCH] = {"switch", is_at_source, RELOCATION_FINISH, RELOCATION_DISCARD, true},
     [RELOCATION_FINISH] = {"finish", always, RELOCATION_START, RELOCATION_RESTART, false},
     [RELOCATION_START] = {"start", needs_start, RELOCATION_END, RELOCATION_END, false},
     [RELOCATION_DISCARD] = {"discard", always, RELOCATION_RESTART, RELOCATION_RESTART, false},

@@ -3,7 +3,9 @@
 
 #include "crash_watch.h"
 #include "server/agent/runtimes.h"
+#include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/operations/interrupt.h"
 #include "server/services/instances/run/automatic_start.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/halted.h"
@@ -19,6 +21,8 @@ struct relocation_work {
     const struct instance *source; /* the instance at the beginning */
     struct move *move;             /* from PREPARE until SWITCH or DISCARD */
     bool stopped;                  /* it was running when STOP began */
+    bool was_paused;               /* at the beginning */
+    bool pauses;                   /* a user has paused it during the copy, so it is paused again after its start */
     bool start_is_recorded;
     bool has_ended; /* it is ephemeral, and has exited on its source */
 };
@@ -168,18 +172,15 @@ static int prepare_volumes(struct relocation_work *work, struct error *err)
 static int copy_in_use(struct relocation_work *work, struct error *err)
 {
     struct crash_watch *watch = NULL;
-    if (crash_watch_start(work->held->instance, work->move, &watch, err) != STATUS_OK) {
+    if (crash_watch_start(work->held->instance, &watch, err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = move_copy_in_use(work->move, err);
     if (status == STATUS_OK) {
         status = stop_order_wait(work->held, true, err);
     }
-    const bool restarted = crash_watch_stop(watch);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    return restarted ? held_load(work->held, err) : STATUS_OK;
+    crash_watch_stop(watch);
+    return status;
 }
 
 /* Before the stop, or before the switch if the source is fenced. A switch to a replica writes its own record. */
@@ -194,7 +195,9 @@ static int record_start(struct relocation_work *work, struct error *err)
 
 static int stop_source(struct relocation_work *work, struct error *err)
 {
-    if (work->state->activity != ACTIVITY_STOPPED && refresh_activity(work, err) != STATUS_OK) {
+    /* Requests may have changed or stopped it during the copy. */
+    if (work->state->activity != ACTIVITY_STOPPED &&
+        (held_load(work->held, err) != STATUS_OK || refresh_activity(work, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (work->has_ended && work->state->activity == ACTIVITY_STOPPED) {
@@ -202,6 +205,7 @@ static int stop_source(struct relocation_work *work, struct error *err)
     }
     if (work->state->activity == ACTIVITY_RUNNING) {
         work->stopped = work->state->should_run = work->state->starts = true;
+        work->pauses = !work->was_paused && held_status(work->held) == CODE_FROZEN;
     }
     if (record_start(work, err) != STATUS_OK) {
         return (int)err->code;
@@ -216,6 +220,9 @@ static int copy_rest(struct relocation_work *work, struct error *err)
 
 static int switch_place(struct relocation_work *work, struct error *err)
 {
+    if (op_end_cancellation(work->held->op, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (work->state->method == METHOD_REPLICA) {
         return work->relocation->commit(work->relocation, err);
     }
@@ -245,9 +252,26 @@ static int finish_arrival(struct relocation_work *work, struct error *err)
     return STATUS_OK;
 }
 
+static int pause_again(const struct relocation_work *work, struct error *err)
+{
+    struct held *held = work->held;
+    const struct instance *instance = held->instance;
+    Covey__Internal__V1__FreezeInstanceRequest request = COVEY__INTERNAL__V1__FREEZE_INSTANCE_REQUEST__INIT;
+    if (!work->pauses || instance_stays_stopped(instance)) {
+        return STATUS_OK;
+    }
+    request.spec = held->spec;
+    if (agent_freeze_instance(to_agent(instance->member, &held->arena, 0), &request, NULL, err) != STATUS_OK) {
+        return error_prefix(err, "The instance has started on %s, but could not be paused again",
+                            instance->member_name);
+    }
+    instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_FROZEN);
+    return STATUS_OK;
+}
+
 static int start_target(struct relocation_work *work, struct error *err)
 {
-    return held_start(work->held, err);
+    return held_start(work->held, err) == STATUS_OK ? pause_again(work, err) : (int)err->code;
 }
 
 /* A member whose daemon is down starts the instance when it returns. Waiting for it would hold up a failover. */
@@ -258,7 +282,24 @@ static int undo_stop(struct relocation_work *work, struct error *err)
         return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s does not answer",
                              instance->member_name);
     }
-    return held_restart(work->held, err);
+    return held_restart(work->held, err) == STATUS_OK ? pause_again(work, err) : (int)err->code;
+}
+
+/* What may run beside a phase. A start runs alone too, once it has its turn (held.c). */
+static enum job_phase job_phase_of(const struct relocation_work *work, enum relocation_phase phase)
+{
+    switch (phase) {
+    case RELOCATION_PREPARE:
+    case RELOCATION_COPY:
+        return JOB_PHASE_COPY;
+    case RELOCATION_SYNC: /* a change would prolong the outage of an instance that the move has stopped */
+        return work->stopped ? JOB_PHASE_STOP : JOB_PHASE_COPY;
+    case RELOCATION_LIVE:
+    case RELOCATION_FINISH:
+        return JOB_PHASE_ALONE;
+    default:
+        return JOB_PHASE_STOP;
+    }
 }
 
 static int run_step(void *ud, enum relocation_phase phase, struct error *err)
@@ -272,7 +313,11 @@ static int run_step(void *ud, enum relocation_phase phase, struct error *err)
         [RELOCATION_DISCARD] = discard_volumes, [RELOCATION_RESTART] = undo_stop,
     };
     struct relocation_work *work = ud;
-    const int status = steps[phase](work, err);
+    const struct held *held = work->held;
+    int status = job_enter_phase(held->job, job_phase_of(work, phase), held->id, err);
+    if (status == STATUS_OK) {
+        status = steps[phase](work, err);
+    }
     if (status != STATUS_OK) {
         log_warn("instance.relocation", "instance=%s project=%s phase=%s error=\"%s\"", work->source->name,
                  work->source->project, relocation_phase_name(phase), err->text);
@@ -296,8 +341,15 @@ enum relocation_result relocation_run(struct relocation *relocation, struct erro
     work.state->revives =
         op_taken_up(held->op) && held->spec->pool != NULL && !pool_driver_remote(held->spec->pool->driver);
     read_activity(&work);
+    work.was_paused = work.state->activity == ACTIVITY_RUNNING && held_status(held) == CODE_FROZEN;
     const enum relocation_result result = relocation_drive(work.state, &steps, &work, err);
     end_move(&work);
+    if (result == RELOCATION_FAILED && err->code == STATUS_CANCELLED) {
+        op_check_cancelled(held->op, err); /* names the emergency, if there is one */
+    }
+    if (result != RELOCATION_RESUMES) { /* a failure would show in the caller's next step */
+        job_enter_phase(held->job, JOB_PHASE_STOP, held->id, ERROR_IGNORED);
+    }
     return result;
 }
 

@@ -162,7 +162,7 @@ static int run_move(struct op *op, struct error *err)
 }
 
 const struct op_kind move_operation_kind = {
-    .type = KIND_MIGRATE, .description = "Migrating instance", .class = OP_TASK, .run = run_move};
+    .type = KIND_MIGRATE, .description = "Migrating instance", .class = OP_TASK, .may_cancel = true, .run = run_move};
 
 /* This kind never fences a member: the machine's memory would be lost. */
 static int move_live_locked(struct rename_run *run, struct error *err)

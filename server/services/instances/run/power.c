@@ -10,6 +10,7 @@
 #include "server/services/networks/addresses/backends.h"
 #include "server/services/networks/addresses/ovn_drain.h"
 #include "server/services/networks/delivery/drain.h"
+#include "server/services/transfer/route.h"
 #include "server/services/volumes/replica_rows.h"
 #include "unhealthy.h"
 #include <inttypes.h>
@@ -238,14 +239,15 @@ static int write_generation(struct sql *sql, void *ud, struct buf *result, struc
     return STATUS_OK;
 }
 
-static int call_with_generation(uint64_t member, const char *method, const ProtobufCMessage *request,
-                                Covey__Internal__V1__InstanceSpec *spec, ProtobufCMessage **answer, struct arena *arena,
-                                int64_t timeout_ms, struct error *err)
+static int call_with_generation(const struct agent_route *route, const char *method, const ProtobufCMessage *request,
+                                Covey__Internal__V1__InstanceSpec *spec, ProtobufCMessage **answer, struct error *err)
 {
+    const char *service = covey__internal__v1__agent__descriptor.name;
     struct power_report host = {0};
-    const int status = agent_call(the_daemon, member, method, request, answer, arena, timeout_ms, err);
+    const int status = route->send(route, service, method, request, answer, err);
     if (status != STATUS_ABORTED || spec->generation == 0 ||
-        power_ask_host(member, spec, arena, &host, ERROR_IGNORED) != STATUS_OK || host.generation <= spec->generation) {
+        power_ask_host(route->member, spec, route->arena, &host, ERROR_IGNORED) != STATUS_OK ||
+        host.generation <= spec->generation) {
         return status;
     }
     struct catching_up in = {.spec = spec, .generation = host.generation + 1};
@@ -259,7 +261,7 @@ static int call_with_generation(uint64_t member, const char *method, const Proto
              spec->generation, in.generation);
     spec->generation = in.generation;
     *err = (struct error)ERROR_INIT;
-    return agent_call(the_daemon, member, method, request, answer, arena, timeout_ms, err);
+    return route->send(route, service, method, request, answer, err);
 }
 
 /* After any other outcome of a stop, the guest may still be shutting down, so its backends stay drained. */
@@ -268,9 +270,8 @@ static bool releases_backends(bool is_stop, int status)
     return status == STATUS_OK || (is_stop && (status == STATUS_FAILED_PRECONDITION || status == STATUS_ABORTED));
 }
 
-int power_call(uint64_t member, const char *method, const ProtobufCMessage *request,
-               Covey__Internal__V1__InstanceSpec *spec, ProtobufCMessage **answer, struct arena *arena,
-               int64_t timeout_ms, struct error *err)
+static int call_drained(const struct agent_route *route, const char *method, const ProtobufCMessage *request,
+                        Covey__Internal__V1__InstanceSpec *spec, ProtobufCMessage **answer, struct error *err)
 {
     const bool is_stop = request->descriptor == &covey__internal__v1__stop_instance_request__descriptor;
     struct drain drain;
@@ -283,13 +284,13 @@ int power_call(uint64_t member, const char *method, const ProtobufCMessage *requ
     if (is_stop) {
         const bool patient = !((const Covey__Internal__V1__StopInstanceRequest *)request)->force;
         drain.term = daemon_leading_term(the_daemon);
-        ovn_drain_begin(&ovn, timeout_ms, patient);
-        drain_begin(&drain, timeout_ms, patient);
+        ovn_drain_begin(&ovn, route->timeout_ms, patient);
+        drain_begin(&drain, route->timeout_ms, patient);
     }
     /* The wait may have outlasted the leadership, and a call without it would pass the host's check. */
     int status = is_stop && drain.backends.n_addresses + ovn.request.n_instances > 0 ? leads_still(err) : STATUS_OK;
     if (status == STATUS_OK) {
-        status = call_with_generation(member, method, request, spec, answer, arena, timeout_ms, err);
+        status = call_with_generation(route, method, request, spec, answer, err);
     }
     if (status == STATUS_OK && !is_stop && answer != NULL &&
         ((const Covey__Internal__V1__StartInstanceResponse *)*answer)->checks_health) {
@@ -304,6 +305,14 @@ int power_call(uint64_t member, const char *method, const ProtobufCMessage *requ
     return status;
 }
 
+int power_call(uint64_t member, const char *method, const ProtobufCMessage *request,
+               Covey__Internal__V1__InstanceSpec *spec, ProtobufCMessage **answer, struct arena *arena,
+               int64_t timeout_ms, struct error *err)
+{
+    const struct agent_route route = to_agent(member, arena, timeout_ms);
+    return call_drained(&route, method, request, spec, answer, err);
+}
+
 static int send_with_generation(const struct agent_route *route, const char *service, const char *method,
                                 const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err)
 {
@@ -315,4 +324,26 @@ struct agent_route power_route(uint64_t member, Covey__Internal__V1__InstanceSpe
 {
     return (struct agent_route){
         .send = send_with_generation, .member = member, .arena = arena, .timeout_ms = timeout_ms, .ud = spec};
+}
+
+struct cancellable_call {
+    struct agent_route route;
+    Covey__Internal__V1__InstanceSpec *spec;
+};
+
+static int send_until_cancelled(const struct agent_route *route, const char *service, const char *method,
+                                const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err)
+{
+    const struct cancellable_call *call = route->ud;
+    return call_drained(&call->route, method, request, call->spec, response, err);
+}
+
+struct agent_route power_route_until_cancelled(struct op *op, uint64_t member, Covey__Internal__V1__InstanceSpec *spec,
+                                               int64_t timeout_ms)
+{
+    const struct cancellable_call call = {to_agent_until_cancelled(op, member, timeout_ms), spec};
+    struct agent_route route = call.route;
+    route.send = send_until_cancelled;
+    route.ud = arena_memdup(route.arena, &call, sizeof call);
+    return route;
 }

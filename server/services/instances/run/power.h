@@ -52,6 +52,9 @@ struct power_report power_find_report(const Covey__Internal__V1__ListInstancesRe
  * Load balancers drain the instance before a stop, and use it again when it answers. */
 struct agent_route power_route(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
                                int64_t timeout_ms);
+/* The same for a call that ends when `op` is cancelled. The guest may go on shutting down. */
+struct agent_route power_route_until_cancelled(struct op *op, uint64_t member, Covey__Internal__V1__InstanceSpec *spec,
+                                               int64_t timeout_ms);
 /* The untyped call on that route, for the files in tests/lint.old. */
 int power_call(uint64_t member, const char *method, const ProtobufCMessage *request,
                Covey__Internal__V1__InstanceSpec *spec, ProtobufCMessage **answer, struct arena *arena,

@@ -8,6 +8,8 @@
 #include "server/agent/network/failover.h"
 #include "server/agent/registry/statuses.h"
 #include "server/cluster/cluster.h"
+#include "server/core/operations/interrupt.h"
+#include "server/core/operations/job_owner.h"
 #include "server/model/keys/key_table.h"
 #include "server/services/instances/apply/time_limits.h"
 #include "server/services/instances/machines/saved_state.h"
@@ -32,7 +34,8 @@ int64_t instance_shutdown_s(const struct settings *config)
     return value == NULL || parse_i64(value, 0, STOP_MAX_S, &seconds) == 0 ? seconds : STOP_MAX_S;
 }
 
-static int call_stop(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, bool leads,
+/* `op` is NULL on a member that shuts down. Only a clean stop can be cancelled. */
+static int call_stop(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, struct op *op,
                      struct error *err)
 {
     struct arena arena;
@@ -42,17 +45,21 @@ static int call_stop(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, i
     request.timeout_ms = timeout_s * 1000;
     arena_init(&arena);
     const int64_t wait_ms = request.timeout_ms + INSTANCE_STOP_SLACK_MS + machine_extra_ms(spec, member);
-    const int status = agent_stop_instance(
-        leads ? power_route(member, spec, &arena, wait_ms) : to_agent(member, &arena, wait_ms), &request, NULL, err);
+    struct agent_route route = to_agent(member, &arena, wait_ms);
+    if (op != NULL) {
+        route = request.force ? power_route(member, spec, &arena, wait_ms)
+                              : power_route_until_cancelled(op, member, spec, wait_ms);
+    }
+    const int status = agent_stop_instance(route, &request, NULL, err);
     arena_clear(&arena);
     return status;
 }
 
 /* Returns whether the guest has shut down in time. */
-static bool stop_cleanly(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, bool leads)
+static bool stop_cleanly(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, struct op *op)
 {
     struct error why = ERROR_INIT;
-    if (call_stop(member, spec, timeout_s, leads, &why) == STATUS_OK) {
+    if (call_stop(member, spec, timeout_s, op, &why) == STATUS_OK) {
         return true;
     }
     log_info("instances.stop", "instance=%s project=%s error=\"%s\"", spec->name, spec->project, why.text);
@@ -70,26 +77,36 @@ static bool was_stopped_by_user(uint64_t member, const Covey__Internal__V1__Inst
     return stopped;
 }
 
+/* A cancellation leaves the guest alone. If it shuts down later, the reconciler starts it again. */
+static int stop_in_time(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, struct error *err)
+{
+    struct job_owner owner;
+    job_owner_of_thread(&owner);
+    struct op *op = owner.op;
+    struct error why = ERROR_INIT;
+    if (timeout_s > 0) {
+        crash_point("shutdown:begun");
+        if (stop_cleanly(member, spec, timeout_s, op)) {
+            return STATUS_OK;
+        }
+        if (leads_still(err) != STATUS_OK || op_check_cancelled(op, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (call_stop(member, spec, 0, op, &why) == STATUS_OK || was_stopped_by_user(member, spec)) {
+        return STATUS_OK;
+    }
+    *err = why;
+    return (int)why.code;
+}
+
 int instance_shut_down(struct job *job, const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec,
                        bool kills, struct error *err)
 {
-    const int64_t timeout_s = kills ? 0 : instance_shutdown_s(&instance->expanded.config);
-    if (timeout_s == 0) {
-        return call_stop(instance->member, spec, 0, true, err);
-    }
-    job_begin_shutdown(job);
-    crash_point("shutdown:begun");
-    const bool is_clean = stop_cleanly(instance->member, spec, timeout_s, true);
-    if (job_end_shutdown(job, instance->id, err) != STATUS_OK) {
+    if (job_enter_phase(job, JOB_PHASE_STOP, instance->id, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (is_clean) {
-        return STATUS_OK;
-    }
-    if (leads_still(err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return was_stopped_by_user(instance->member, spec) ? STATUS_OK : call_stop(instance->member, spec, 0, true, err);
+    return stop_in_time(instance->member, spec, kills ? 0 : instance_shutdown_s(&instance->expanded.config), err);
 }
 
 /* ---- all instances of this member ---- */
@@ -252,10 +269,10 @@ static void *stop_worker(void *ud)
         if (stop->save_as_run != NULL && stop_with_state(in, &spec, stop->save_as_run)) {
             continue;
         }
-        if (stop->timeout_s > 0 && stop_cleanly(daemon_id(in->daemon), &spec, stop->timeout_s, false)) {
+        if (stop->timeout_s > 0 && stop_cleanly(daemon_id(in->daemon), &spec, stop->timeout_s, NULL)) {
             continue;
         }
-        if (call_stop(daemon_id(in->daemon), &spec, 0, false, &err) != STATUS_OK) {
+        if (call_stop(daemon_id(in->daemon), &spec, 0, NULL, &err) != STATUS_OK) {
             log_error("instances.stop", "instance=%s project=%s error=\"%s\"", spec.name, spec.project, err.text);
         }
     }

@@ -1,0 +1,138 @@
+/* See source_claim.h. The operation owns the hidden snapshot's record, so the snapshot is removed at the latest when
+ * the operation has ended. */
+#include "source_claim.h"
+
+#include "server/model/backups/consistency.h"
+#include "source.h"
+
+#define RECORD_NAME "source" /* the operation may own other volumes too */
+
+typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
+
+struct hidden_snapshot {
+    const struct source_claim *claim;
+    const char *id;
+};
+
+static int write_given_up(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct hidden_snapshot *in = ud;
+    return sql_exec(sql, err, "UPDATE volume_copies SET operation = '' WHERE uuid = ?1 AND name = '" RECORD_NAME "'",
+                    "s", op_uuid(in->claim->transfer->op));
+}
+
+/* An earlier run may have left its own. */
+static int write_record(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct hidden_snapshot *in = ud;
+    const struct transfer *transfer = in->claim->transfer;
+    const struct copy_owner owner = {op_uuid(transfer->op), "", RECORD_NAME, in->claim->pool};
+    if (write_given_up(sql, ud, result, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return copy_add(sql, owner, VOLUME_SNAPSHOT, transfer->from, in->id, op_uuid(transfer->op), err);
+}
+
+static bool is_directory_pool(const VolumeSpec *volume)
+{
+    return str_eq(volume->pool->driver, "dir");
+}
+
+/* Within a pool, and from a directory on the same member, the copy is as quick as a snapshot. */
+static bool gains_from_snapshot(const struct transfer *transfer)
+{
+    const VolumeSpec *source = transfer->volume.source, *target = transfer->volume.target;
+    if (source->iso) {
+        return false;
+    }
+    return target == NULL || transfer->from != transfer->member ||
+           (!str_eq(source->pool->name, target->pool->name) && !is_directory_pool(source));
+}
+
+static VolumeSpec *describe_snapshot(const VolumeSpec *volume, struct arena *arena)
+{
+    VolumeSpec *snapshot = arena_alloc(arena, sizeof *snapshot);
+    covey__internal__v1__volume_spec__init(snapshot);
+    snapshot->pool = volume->pool;
+    snapshot->kind = VOLUME_SNAPSHOT;
+    snapshot->id = arena_alloc(arena, 37);
+    uuid_new(snapshot->id);
+    snapshot->machine = volume->machine;
+    snapshot->may_be_empty = volume->may_be_empty;
+    snapshot->block = volume->block;
+    snapshot->unmapped = volume->unmapped;
+    snapshot->size = volume->block ? volume->size : 0;
+    return snapshot;
+}
+
+/* Makes the snapshot the transfer's source, unless the member skips it. */
+static int take_snapshot(struct source_claim *claim, bool *is_in_use, struct error *err)
+{
+    struct transfer *transfer = claim->transfer;
+    Covey__Internal__V1__SnapshotVolumeRequest request = COVEY__INTERNAL__V1__SNAPSHOT_VOLUME_REQUEST__INIT;
+    Covey__Internal__V1__SnapshotVolumeResponse *taken = NULL;
+    request.volume = transfer->volume.source;
+    request.snapshot = describe_snapshot(request.volume, op_arena(transfer->op));
+    request.may_skip = true;
+    struct hidden_snapshot record = {claim, request.snapshot->id};
+    claim->is_recorded = true;
+    if (transfer_write(transfer, "source", write_record, &record, err) != STATUS_OK ||
+        agent_snapshot_volume(transfer__route_to(transfer, transfer->from, is_directory_pool(request.volume)), &request,
+                              &taken, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (str_eq(taken->consistency, CONSISTENCY_NONE)) {
+        return error_set(err, STATUS_ABORTED, "%s: try again",
+                         request.volume->kind == VOLUME_ROOT
+                             ? "The instance was stopped by force while it was being copied"
+                             : "An instance began to use the volume or was stopped while the volume was being copied, "
+                               "or could not be paused");
+    }
+    *is_in_use = taken->in_use;
+    if (!taken->skipped) {
+        transfer->volume.source = request.snapshot;
+    }
+    return STATUS_OK;
+}
+
+static struct copies_pin *pin_snapshots(const struct transfer *transfer)
+{
+    const char **ids = (const char **)arena_alloc(op_arena(transfer->op), (transfer->snapshot_count + 1) * sizeof *ids);
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        ids[i] = transfer->snapshots[i].source->id;
+    }
+    ids[transfer->snapshot_count] = transfer->volume.source->id;
+    return copies_pin(ids, transfer->snapshot_count + 1);
+}
+
+int source_claim_shorten(struct source_claim *claim, struct error *err)
+{
+    struct transfer *transfer = claim->transfer;
+    bool is_in_use = true;
+    const bool tries = transfer->volume.source->kind != VOLUME_SNAPSHOT && gains_from_snapshot(transfer);
+    if (tries && take_snapshot(claim, &is_in_use, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (transfer->volume.source->kind == VOLUME_SNAPSHOT) {
+        claim->pin = pin_snapshots(transfer);
+        job_release(claim->job, claim->kind);
+        crash_point("copy:released");
+        return STATUS_OK;
+    }
+    transfer->freezes_source = tries || is_directory_pool(transfer->volume.source);
+    if (is_in_use || job_kind_object(claim->kind) != JOB_ON_INSTANCE) {
+        return STATUS_OK;
+    }
+    return job_enter_phase(claim->job, JOB_PHASE_COPY, claim->id, err);
+}
+
+void source_claim_end(struct source_claim *claim)
+{
+    copies_unpin(&claim->pin);
+    /* After a failure of the write, the reconciler removes the snapshot. */
+    if (claim->is_recorded && transfer_write(claim->transfer, "source-over", write_given_up,
+                                             &(struct hidden_snapshot){claim}, ERROR_IGNORED) == STATUS_OK) {
+        copies_remove_later(op_uuid(claim->transfer->op));
+    }
+    claim->is_recorded = false;
+}

@@ -1,0 +1,28 @@
+/* Ends the claim of a copy, refresh or publication on its source as early as possible. The source's member takes a
+ * hidden snapshot, which the transfer reads instead of the volume. That snapshot and the others that the transfer reads
+ * stay on the member until the end, even if their object is deleted or moved. Thread: the operation's; blocks. */
+#ifndef COVEY_SERVER_SERVICES_TRANSFER_SOURCE_CLAIM_H
+#define COVEY_SERVER_SERVICES_TRANSFER_SOURCE_CLAIM_H
+
+#include "server/core/operations/jobs.h"
+#include "transfer.h"
+
+struct source_claim {
+    /* The caller sets these, and zeroes the rest. */
+    struct transfer *transfer; /* has its source on a member, and its snapshots; without a destination for an image */
+    struct job *job;
+    enum job_kind kind; /* of the job's claim on the source */
+    int64_t id;         /* of the source's instance or volume */
+    int64_t pool;       /* that has the source */
+
+    bool is_recorded; /* the hidden snapshot */
+    struct copies_pin *pin;
+};
+
+/* The claim stays if a snapshot would cost as much as the copy, or if a pool that cannot clone has no space for one or
+ * no writer. It then admits limits and pauses, unless the instance is paused for the copy. */
+int source_claim_shorten(struct source_claim *claim, struct error *err);
+/* Lets the snapshots be removed. Call it after a failure too. Accepts a zeroed struct. */
+void source_claim_end(struct source_claim *claim);
+
+#endif
