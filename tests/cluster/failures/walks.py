@@ -7,12 +7,14 @@ from harness import ROOT, main, test
 STEPS = 40
 FAULTS = "kill_daemon reset_host restart_all_hosts fill_pool lose_power partition shut_down promote_replica".split()
 CHANGES = "refused_change", "concurrent_requests"
+CANCELLATIONS = "cancel_move force_stop_in_move cancel_copy cancel_refresh cancel_replica_update".split()
 
 
 def walk(seed, *then, steps=STEPS):
     sys.path.insert(0, os.path.join(ROOT, "tests", "soak"))
     from data_walk import driver
-    taken = driver.run(seed, steps, weights=dict.fromkeys([*FAULTS, *CHANGES], 0), then=then)
+    weights = dict.fromkeys([*FAULTS, *CHANGES, *CANCELLATIONS, "cancel_volume_refresh"], 0)
+    taken = driver.run(seed, steps, weights=weights, then=then)
     assert set(then) <= set(taken), taken
 
 
@@ -29,6 +31,11 @@ def data_walk_with_shutdown():
 @test(900, cost="slow")
 def data_walk_with_changes():
     walk(3, "attach_volume", *CHANGES * 4, steps=0)
+
+
+@test(900, cost="slow")
+def data_walk_with_cancellations():
+    walk(4, "snapshot", *CANCELLATIONS * 4, steps=0)
 
 
 main()

@@ -1,13 +1,13 @@
 """Runs the walk of one seed inside a scenario of the harness."""
 import contextlib
 
-from . import (actions, application_steps, backup_steps, change_steps, checks, failover_steps, fault_steps,
-               import_steps, instance_steps, target_steps, volume_steps)
+from . import (actions, application_steps, backup_steps, cancel_steps, change_steps, checks, failover_steps,
+               fault_steps, import_steps, instance_steps, target_steps, volume_steps)
 from .session import Walk
 
 # Importing these registers their steps.
 STEP_MODULES = (instance_steps, volume_steps, application_steps, backup_steps, target_steps, import_steps,
-                failover_steps, fault_steps, change_steps)
+                failover_steps, fault_steps, change_steps, cancel_steps)
 MACHINE_SEEDS = 10  # multiples of this have a virtual machine, whose steps take ten times as long
 
 

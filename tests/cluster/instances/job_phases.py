@@ -1,0 +1,320 @@
+"""Holds each kind of long job in each of its phases, and then forces a stop, cancels it, or cuts its member's power.
+jobs.py does the first for the short kinds. Both check their lists against the table in docs/design/jobs.md."""
+import pathlib
+import re
+import signal
+import subprocess
+
+import leftovers
+import replicated
+from applied import process_limit_file
+from harness import ROOT, main, program, refused, test, wait_until
+from held_jobs import GUEST, INSTANCES, SECONDS, SELF, SLOW_LINK, VOLUMES, Hold, Lab
+
+PROMPTLY = 20  # the promise is 5 s on an idle host; held work would take over a minute
+REPLICATED = {"replica.members": "1", "replica.schedule": "0 0 1 1 *"}
+
+MOVE = "POST", INSTANCES + "/{}?target=node3", {"name": "{}", "migration": True, "live": False}
+COPY = "POST", INSTANCES + "?target=node3", {"name": "copy-of-{}", "source": SELF}
+REFRESH = "POST", INSTANCES, {"name": "older", "source": SELF | {"refresh": True}}
+REPLICATE = "POST", INSTANCES + "/{}/replicas", {}
+RESTORE = "PUT", INSTANCES + "/{}", {"restore": "first"}
+PUBLISH = "POST", "/1.0/images", {"source": {"type": "snapshot", "name": "{}/first"}}
+EVACUATE = "POST", "/1.0/cluster/members/node2/state", {"action": "evacuate"}
+
+MOVES = [
+    Hold("migrate", "copy", *MOVE),
+    Hold("migrate", "stop", *MOVE, GUEST),
+    Hold("migrate", "sync", *MOVE, running=False),
+    Hold("migrate", "before the switch", *MOVE, (1, "move:copied")),
+    Hold("migrate", "after the switch", *MOVE, (1, "move:over"), cancels=False),
+]
+OTHERS = [
+    Hold("copy", "snapshot", *COPY, (2, "quiesce:paused"), after_stop="Failure"),
+    Hold("copy", "transfer", *COPY),
+    Hold("copy", "transfer from the root", *COPY, running=False),
+    Hold("refresh", "transfer", *REFRESH),
+    Hold("replicate", "snapshot", *REPLICATE, (2, "quiesce:paused"), after_stop="Cancelled"),
+    Hold("replicate", "transfer", *REPLICATE),
+    Hold("publish", "packing", *PUBLISH, (1, "copy:released")),
+    Hold("restore", "stop", *RESTORE, GUEST, cancels=False),
+    Hold("restore", "content", *RESTORE, (2, "volume:filled"), cancels=False),
+]
+VOLUME = {"type": "copy", "pool": "pool", "name": "{}", "location": "node2"}
+ON_VOLUMES = [
+    Hold("copy", "transfer", "POST", VOLUMES + "?target=node3", {"name": "copy-of-{}", "source": VOLUME}),
+    Hold("refresh", "transfer", "POST", VOLUMES + "?target=node3",
+         {"name": "older", "source": VOLUME | {"refresh": True}}),
+    Hold("move", "transfer", "POST", VOLUMES + "/{}?target=node2", {"name": "{}", "location": "node3"}),
+]
+# Their claims last for seconds, or they need another server or a backup target.
+NOT_HELD = {"create", "start", "stop", "force-stop", "force-stop-ephemeral", "restart", "force-restart", "freeze",
+            "unfreeze", "update", "adjust", "apply", "rename", "delete", "rebuild", "recover", "snapshot",
+            "scheduled-snapshot", "send", "backup", "check", "inspect", "due-start", "visit", "read-data", "lease"}
+
+
+def check_list():
+    page = pathlib.Path(ROOT, "docs/design/jobs.md").read_text(encoding="utf-8")
+    table = page.split("### Claims on instances\n")[1].split("###")[0]
+    assert set(re.findall(r"^\| `([\w-]+)`", table, re.MULTILINE)) == {one.kind for one in MOVES + OTHERS} | NOT_HELD
+
+
+def prepare(driver):
+    """c1 has a snapshot, a replica and an older copy, which all lack its present data."""
+    check_list()
+    lab = Lab(driver)
+    lab.launch("c1")
+    lab.rest.post(f"{INSTANCES}/c1/snapshots", {"name": "first"})
+    lab.rest.post(f"{INSTANCES}?target=node3", {"name": "older", "source": {"type": "copy", "source": "c1"}})
+    return lab
+
+
+def replicate(lab, name):
+    lab.rest.patch(f"{INSTANCES}/{name}", {"config": REPLICATED})
+    lab.leader.covey("replica", "update", name)
+    replicated.wait_for_updates(lab.leader)
+
+
+def holds_of(lab, driver, holds):
+    """Yields the holds, each with c1 ready for it. Only a pool that cannot clone has a phase for its snapshots."""
+    for hold in holds:
+        if driver != "dir" and hold.where != GUEST and hold.where[0] == 2:
+            continue
+        lab.set_running("c1", True)
+        if hold.kind == "replicate":
+            replicate(lab, "c1")
+        lab.write("c1")
+        data = lab.digest("c1")
+        lab.set_running("c1", hold.running)
+        yield hold, data
+        if hold.kind == "replicate":
+            lab.rest.patch(f"{INSTANCES}/c1", {"config": {"replica.members": ""}})
+
+
+def ends_while_held(hold):
+    """A thread that waits at a crash point notices nothing, and neither does the cleanup that waits for that thread."""
+    return hold.where in (SLOW_LINK, GUEST)
+
+
+def force_stops(driver, holds):
+    lab = prepare(driver)
+    for hold, data in holds_of(lab, driver, holds):
+        with lab.holding(hold, "c1") as operation:
+            stop = lab.rest.put(f"{INSTANCES}/c1/state", {"action": "stop", "force": True}, wait=False)["id"]
+            assert (found := lab.outcome(stop, PROMPTLY))["status"] == "Success", found
+            assert lab.record("c1")["status"] == "Stopped"
+            if hold.after_stop != "Success":
+                lab.outcome(operation, PROMPTLY)
+        assert (found := lab.outcome(operation))["status"] == hold.after_stop, found
+        record = lab.record("c1")
+        assert (record["status"], record["location"]) == ("Stopped", "node3" if hold.kind == "migrate" else "node2")
+        lab.set_running("c1", True)
+        assert (lab.digest("c1") == data) == (hold.kind != "restore")
+        if hold.kind == "migrate":
+            lab.rest.post(f"{INSTANCES}/c1?target=node2", {"name": "c1", "migration": True, "live": False})
+        elif hold.kind == "copy" and hold.after_stop == "Success":
+            lab.set_running("copy-of-c1", True)
+            assert lab.digest("copy-of-c1") == data
+            lab.leader.covey("delete", "--force", "copy-of-c1")
+
+
+@test(600, cost="long")
+def forced_stops_work_in_every_phase_of_a_move():
+    force_stops("dir", MOVES)
+
+
+@test(600, cost="long")
+def forced_stops_work_in_every_phase_of_other_jobs():
+    force_stops("dir", OTHERS)
+
+
+def cancel(lab, hold, name):
+    """Returns whether the operation has accepted that."""
+    with lab.holding(hold, name) as operation:
+        if not hold.cancels:
+            refused(400, "can't be cancelled", lab.rest.delete, f"/1.0/operations/{operation}")
+        else:
+            lab.rest.delete(f"/1.0/operations/{operation}")
+        if hold.cancels and ends_while_held(hold):
+            lab.outcome(operation, PROMPTLY)
+    assert (found := lab.outcome(operation))["status"] == ("Cancelled" if hold.cancels else "Success"), found
+    return hold.cancels
+
+
+def wait_until_nothing_is_left(lab, before):
+    def new():
+        return {name: set(now) - set(before[name]) for name, now in lab.stored().items()}
+    try:
+        wait_until(lambda: not any(new().values()), SECONDS / 2, "the removal of the new volumes")
+    except AssertionError as error:
+        raise AssertionError(f"left: {new()}") from error
+
+
+def cancel_each(driver, holds):
+    lab = prepare(driver)
+    older = lab.digest("c1")
+    for hold, data in holds_of(lab, driver, holds):
+        before, replicas = lab.stored(), lab.rest.get(f"{INSTANCES}/c1/replicas")
+        if not cancel(lab, hold, "c1"):
+            continue
+        wait_until_nothing_is_left(lab, before)
+        if hold.where == GUEST:  # it has had its signal, and obeys now
+            wait_until(lambda: lab.shell("c1", "pidof sleep"), SECONDS, "the start after the guest's shutdown")
+        record = lab.record("c1")
+        assert (record["status"], record["location"]) == ("Running" if hold.running else "Stopped", "node2"), record
+        assert sorted(replicated.locations(lab.leader)) == ["c1", "older"] and len(lab.rest.get("/1.0/images")) == 1
+        lab.set_running("c1", True)
+        assert lab.digest("c1") == data
+        if hold.kind == "replicate":
+            now, = lab.rest.get(f"{INSTANCES}/c1/replicas")
+            assert now["usable"] and now["taken_at"] == replicas[0]["taken_at"], now
+            lab.leader.covey("replica", "verify", "c1")
+    lab.set_running("older", True)
+    assert lab.digest("older") == older
+
+
+@test(600, cost="long")
+def moves_can_be_cancelled_until_their_switch():
+    cancel_each("dir", MOVES)
+
+
+@test(600, cost="long")
+def copies_and_replica_updates_can_be_cancelled():
+    cancel_each("dir", OTHERS)
+
+
+@test(600, cost="long")
+def transfers_on_btrfs_can_be_cancelled():
+    cancel_each("btrfs", [one for one in MOVES + OTHERS if one.where == SLOW_LINK])
+
+
+@test(300, cost="long")
+def transfers_of_volumes_can_be_cancelled():
+    lab = Lab("dir")
+    lab.launch("c1")
+    lab.rest.post(f"{VOLUMES}?target=node2", {"name": "data"})
+    lab.rest.post(f"{VOLUMES}?target=node3", {"name": "older"})
+    lab.leader.covey("storage", "volume", "attach", "pool", "data", "c1", "/volume")
+    lab.write("c1", "/volume/data")
+    data, before, listed = lab.digest("c1", "/volume/data"), lab.stored(), lab.rest.get(VOLUMES)
+    for hold in ON_VOLUMES:
+        if hold.kind == "move":
+            lab.leader.covey("storage", "volume", "detach", "pool", "data", "c1")
+        cancel(lab, hold, "data")
+        wait_until_nothing_is_left(lab, before)
+        assert lab.rest.get(VOLUMES) == listed
+    lab.leader.covey("storage", "volume", "attach", "pool", "data", "c1", "/volume")
+    assert lab.digest("c1", "/volume/data") == data
+
+
+def check_restraints(lab, name):
+    state = lab.rest.get(f"{INSTANCES}/{name}/state")
+    limit = pathlib.Path(process_limit_file(state["pid"])).read_text(encoding="ascii").strip()
+    carrier = pathlib.Path(f"/proc/{state['pid']}/root/sys/class/net/eth0/operstate").read_text(encoding="ascii")
+    assert (state["status"], limit) == ("Frozen", "77") and carrier.strip() != "up", (state, limit, carrier)
+
+
+@test(300, cost="long")
+def limits_and_pauses_work_during_a_move_and_reach_its_target():
+    """A volume follows the instance, and an update of its replicas waits for the move."""
+    lab = Lab("dir")
+    lab.launch("c1", **{"volumes.follow": "true"})
+    lab.rest.post(f"{VOLUMES}?target=node2", {"name": "data"})
+    lab.leader.covey("storage", "volume", "attach", "pool", "data", "c1", "/volume")
+    lab.leader.covey("config", "device", "add", "c1", "eth0", "nic", "nictype=p2p", "name=eth0")
+    lab.shell("c1", "ip link set eth0 up")
+    with lab.holding(MOVES[0], "c1") as operation:
+        lab.leader.covey("config", "device", "set", "c1", "eth0", "connected=false")
+        assert not lab.leader.covey("profile", "set", "default", "limits.processes=99").stderr
+        lab.leader.covey("config", "set", "c1", "limits.processes=77")
+        lab.leader.covey("pause", "c1")
+        check_restraints(lab, "c1")
+        replicated.fails(lab.leader, 'busy running a "migrate"', "config", "device", "remove", "c1", "data")
+    assert (found := lab.outcome(operation))["status"] == "Success", found
+    assert lab.record("c1")["location"] == "node3"
+    check_restraints(lab, "c1")
+
+
+def check_source_is_free(driver):
+    lab = prepare(driver)
+    lab.write("c1")
+    data = lab.digest("c1")
+    with lab.holding(OTHERS[1], "c1") as operation:
+        lab.write("c1")
+        for line in ("config set c1 limits.processes=77", "pause c1", "stop --force c1", "start c1",
+                     "snapshot c1 second", "delete c1/first", "delete --force c1"):
+            lab.leader.covey(*line.split())
+        assert lab.rest.get(f"/1.0/operations/{operation}")["status"] == "Running"
+    assert (found := lab.outcome(operation))["status"] == "Success", found
+    lab.set_running("copy-of-c1", True)
+    assert lab.digest("copy-of-c1") == data
+    assert lab.rest.get(f"{INSTANCES}/copy-of-c1/snapshots") == [f"{INSTANCES}/copy-of-c1/snapshots/first"]
+    wait_until(lambda: all(".covey-" in one for one in lab.stored()["node2"]), SECONDS, "the removal of the snapshots")
+
+
+@test(300, cost="costly")
+def copy_frees_its_source_on_dir():
+    check_source_is_free("dir")
+
+
+@test(300, cost="long")
+def copy_frees_its_source_on_btrfs():
+    check_source_is_free("btrfs")
+
+
+@test(300, cost="long")
+def forced_stop_of_an_ephemeral_instance_ends_only_its_step_of_an_evacuation():
+    lab = Lab("dir")
+    lab.launch("brief", ephemeral=True)
+    lab.launch("other")
+    with lab.holding(Hold("migrate", "copy", *EVACUATE), "brief") as operation:
+        stop = lab.rest.put(f"{INSTANCES}/brief/state", {"action": "stop", "force": True}, wait=False)["id"]
+        assert (found := lab.outcome(stop, PROMPTLY))["status"] == "Success", found
+    lab.outcome(operation)
+    assert replicated.locations(lab.leader) == replicated.locations(lab.leader, "Running") == {"other": "node3"}
+
+
+@test(300, cost="long")
+def interrupting_the_client_cancels_a_move():
+    lab = Lab("dir")
+    lab.launch("c1")
+    before, pid = lab.stored(), lab.rest.get(f"{INSTANCES}/c1/state")["pid"]
+    with lab.slow_link(), subprocess.Popen([program("covey"), "move", "c1", "--target", "node3", "--stateless"],
+                                           env=lab.leader.environment(), stderr=subprocess.PIPE, text=True) as client:
+        wait_until(lambda: lab.stored() != before, SECONDS, "the copy")
+        client.send_signal(signal.SIGINT)
+        assert "canceled by user" in client.communicate(timeout=PROMPTLY)[1] and client.returncode != 0
+    wait_until_nothing_is_left(lab, before)
+    assert lab.rest.get(f"{INSTANCES}/c1/state")["pid"] == pid
+
+
+@test(600, cost="long")
+def held_jobs_end_with_their_member_and_their_instances_fail_over():
+    """A thread of the leader that waits at a crash point would not notice the loss."""
+    holds = [one for one in MOVES + OTHERS if one.running and one.kind != "refresh" and one.where[0] != 1]
+    holds.sort(key=lambda one: one.where == SLOW_LINK)  # the others copy their data first
+    lab = Lab("dir", replicated.HEALING)
+    names = [f"c{number}" for number in range(len(holds))]
+    for name in names:
+        lab.launch(name, **{"boot.host_shutdown_timeout": "300"})
+        lab.rest.post(f"{INSTANCES}/{name}/snapshots", {"name": "first"})
+        replicate(lab, name)
+        lab.write(name)
+    operations = []
+    lab.let_guests_stop(False)
+    for hold, name in zip(holds, names):
+        if hold.kind == "restore" and hold.where != GUEST:
+            lab.set_running(name, False)
+        if hold.where != SLOW_LINK:
+            operations.append(lab.begin(hold, name))
+    with lab.slow_link():
+        operations += [lab.begin(hold, name) for hold, name in zip(holds, names) if hold.where == SLOW_LINK]
+        leftovers.power_off(lab.source, silently=True)
+    for operation in operations:
+        assert (found := lab.outcome(operation))["status"] == "Failure", found
+    wait_until(lambda: replicated.locations(lab.leader) == dict.fromkeys(names, "node3"), SECONDS, "the failover")
+    running = [name for hold, name in zip(holds, names) if hold.kind != "restore" or hold.where == GUEST]
+    wait_until(lambda: sorted(replicated.locations(lab.leader, "Running")) == running, SECONDS, "the starts")
+
+
+main()
