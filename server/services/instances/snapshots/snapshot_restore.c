@@ -390,6 +390,9 @@ static int restore_locked(struct restoring *in, struct error *err)
     if (!stopped || in->is_mixed) {
         return status;
     }
+    if (job_enter_phase(in->job, JOB_PHASE_ALONE, in->instance_id, err) != STATUS_OK) { /* for the start */
+        return (int)err->code;
+    }
     if (status == STATUS_OK && in->stateful) {
         return start_from_state(in, err);
     }
