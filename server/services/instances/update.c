@@ -2,6 +2,7 @@
  * its operation, so that refusals come at once; otherwise a plain one. The instance's host checks the change before it, and applies limits, devices and
  * the size after it (apply/own_change.h). The next start reads the rest. */
 #include "handlers.h"
+#include "server/services/instances/apply/change_job.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/apply/check.h"
 #include "server/services/instances/apply/host_spec.h"
@@ -239,7 +240,7 @@ static int ask_host(struct work *work, struct job **job, struct error *err)
         change_parts(&in.plan.instance->expanded, &in.plan.expanded) == 0) {
         return STATUS_OK;
     }
-    if (job_begin_one(JOB_UPDATE, in.plan.instance->id, JOB_WAIT_USER, job, err) != STATUS_OK) {
+    if (job_begin_one(change_job_kind(&in.plan.instance->expanded, &in.plan.expanded), in.plan.instance->id, JOB_WAIT_USER, job, err) != STATUS_OK) {
         return err->code;
     }
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, &in, NULL, ERROR_IGNORED) !=
