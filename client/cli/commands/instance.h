@@ -25,9 +25,10 @@ int cli_console(struct cli *cli, struct covey_client *client, const char *name, 
 /* Copies an instance or snapshot according to the command's flags. If `name` is "", the server generates one. */
 int copy_instance(struct cli *cli, struct covey_client *from, const char *source, struct covey_client *to,
                   const char *name, struct error *err);
-/* Adds the instance's devices that --device and --storage change to `devices`. */
-int override_devices(struct cli *cli, struct covey_client *from, const char *source, json_t *devices,
-                     struct error *err);
+/* Adds the devices that --device and --storage change to the request's. Their other options are those that the instance
+ * would have on the server `to`, with the request's profiles and --target-project. */
+int override_devices(struct cli *cli, struct covey_client *from, const char *source, struct covey_client *to,
+                     json_t *request, struct error *err);
 /* Adds --config and --device to an import's request as its field "overrides". */
 int add_import_overrides(struct cli *cli, struct covey_client *client, json_t *request, struct error *err);
 /* Builds the NIC that attaches to a managed network or to a host interface. `name` is the interface's name in the

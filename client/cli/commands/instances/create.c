@@ -335,8 +335,52 @@ int run_init(struct cli *cli, struct error *err)
     return create_instance(cli, false, err);
 }
 
-int override_devices(struct cli *cli, struct covey_client *from, const char *source, json_t *devices, struct error *err)
+/* An instance has one root disk, whatever the profiles call it. */
+static void overlay_devices(json_t *expanded, json_t *devices)
 {
+    const char *name = NULL;
+    json_t *device = NULL;
+    void *next = NULL;
+    bool has_root = false;
+    json_object_foreach(devices, name, device)
+    {
+        has_root = has_root || str_eq(json_text(device, "path"), "/");
+    }
+    json_object_foreach_safe(expanded, next, name, device)
+    {
+        if (has_root && str_eq(json_text(device, "path"), "/"))
+            json_object_del(expanded, name);
+    }
+    json_object_update(expanded, devices);
+}
+
+/* Lays the devices of the instance's future profiles, and then its own, over its expanded devices. A device that only
+ * a former profile has can still be overridden. */
+static int expand_for_destination(struct cli *cli, struct covey_client *to, const json_t *profiles, json_t *instance,
+                                  struct error *err)
+{
+    const char *wanted = cli_flag(cli, "target-project"), *project = wanted != NULL ? wanted : cli_project(cli, to);
+    json_t *expanded = json_object_get(instance, "expanded_devices");
+    for (size_t i = 0; i < json_array_size(profiles); i++) {
+        json_auto_t *profile = NULL;
+        struct error why = ERROR_INIT;
+        json_t *request = json_pack("{s:O, s:s}", "name", json_array_get(profiles, i), "project", project);
+        const int status = client_call(to, "Profiles/GetProfile", request, &profile, &why);
+        if (status == STATUS_OK) {
+            overlay_devices(expanded, json_object_get(profile, "devices"));
+        } else if (status != STATUS_NOT_FOUND) { /* the server reports a missing one */
+            *err = why;
+            return status;
+        }
+    }
+    overlay_devices(expanded, json_object_get(instance, "devices"));
+    return STATUS_OK;
+}
+
+int override_devices(struct cli *cli, struct covey_client *from, const char *source, struct covey_client *to,
+                     json_t *request, struct error *err)
+{
+    json_t *devices = json_object_get(request, "devices");
     const char *values[CLI_FLAGS_MAX], *pool = cli_flag(cli, "storage"), *name;
     const size_t count = cli_flag_list(cli, "device", values, CLI_FLAGS_MAX);
     json_t *instance, *device;
@@ -347,6 +391,10 @@ int override_devices(struct cli *cli, struct covey_client *from, const char *sou
     free(whole);
     if (status)
         return status;
+    const json_t *profiles = json_object_get(request, "profiles");
+    if (json_is_array(profiles) || from != to || cli_flag(cli, "target-project"))
+        status = expand_for_destination(
+            cli, to, json_is_array(profiles) ? profiles : json_object_get(instance, "profiles"), instance, err);
     json_t *present = json_object_get(instance, "expanded_devices");
     json_object_foreach(present, name, device)
     {
@@ -417,7 +465,7 @@ int copy_instance(struct cli *cli, struct covey_client *from, const char *source
     }
     int status = request_from_flags(cli, name, &request, err);
     if (!status)
-        status = override_devices(cli, from, source, json_object_get(request, "devices"), err);
+        status = override_devices(cli, from, source, to, request, err);
     if (!status)
         status = from == to ? copy_within_server(cli, to, source, request, &operation, err)
                             : transfer_instance(cli, from, source, to, request, &operation, err);

@@ -65,8 +65,10 @@ static int add_overrides(struct cli *cli, const struct move *move, json_t *reque
             return (int)err->code;
         }
     }
-    json_t *devices = json_object_get(request, "devices");
-    return devices != NULL ? override_devices(cli, move->from, move->name, devices, err) : STATUS_OK;
+    if (json_object_get(request, "devices") == NULL) {
+        return STATUS_OK;
+    }
+    return override_devices(cli, move->from, move->name, move->from, request, err);
 }
 
 /* The server refuses a running container too, but in LXD's words, which report a stop that was never tried. */
