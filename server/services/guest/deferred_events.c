@@ -3,8 +3,8 @@
 #include "deferred_events.h"
 
 #include "server/core/scheduler/scheduler.h"
+#include "server/services/instances/admission/change_plan.h"
 #include "server/services/instances/guest/guest_changes.h"
-#include "server/services/instances/instance.h"
 #include "server/services/instances/run/power.h"
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -97,8 +97,7 @@ struct batch {
     struct arena arena;
     int64_t id, last_instance; /* of the oldest record; id is 0 if there is none */
     const char *record;
-    struct instance *before, *after;
-    size_t count;
+    struct change_plan users; /* sorted by ID */
     bool has_emitted;
 };
 
@@ -112,39 +111,38 @@ static int load_oldest(struct sql *sql, struct batch *batch, struct error *err)
 {
     struct arena *arena = &batch->arena;
     struct spec former = {0};
-    struct instance_filter now = {0};
+    int64_t profile = 0;
     struct sql_stmt *row =
         sql_query(sql, "SELECT id, last_instance_id, profile_id, former FROM guest_changes ORDER BY id LIMIT 1", "");
     if (sql_next(row)) {
         batch->id = sql_int(row, 0);
         batch->last_instance = sql_int(row, 1);
-        now.profile = sql_int(row, 2);
+        profile = sql_int(row, 2);
         batch->record = arena_strdup(arena, sql_text(row, 3));
     }
     const int status = sql_done(row, err);
     if (status != STATUS_OK || batch->id == 0) {
         return status;
     }
-    if (spec_load(sql, "profile", now.profile, &former, arena, err) != STATUS_OK) {
+    if (spec_load(sql, "profile", profile, &former, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     undo_change(&former, batch->record, arena);
-    const struct instance_filter then = {.profile = now.profile, .profile_as = &former};
-    if (instances_load(sql, &then, true, arena, &batch->before, &batch->count, err) != STATUS_OK ||
-        instances_load(sql, &now, true, arena, &batch->after, &batch->count, err) != STATUS_OK) {
+    struct change_plan *users = &batch->users;
+    if (change_plan_profile(sql, profile, &former, NULL, arena, users, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (batch->count > 0) {
-        qsort(batch->before, batch->count, sizeof *batch->before, by_id);
-        qsort(batch->after, batch->count, sizeof *batch->after, by_id);
+    if (users->count > 0) {
+        qsort(users->before, users->count, sizeof *users->before, by_id);
+        qsort(users->after, users->count, sizeof *users->after, by_id);
     }
     return STATUS_OK;
 }
 
 static void emit_for(const struct batch *batch, size_t index)
 {
-    const struct instance *after = &batch->after[index];
-    const struct spec *before = &batch->before[index].expanded;
+    const struct instance *after = &batch->users.after[index];
+    const struct spec *before = &batch->users.before[index].expanded;
     guest_emit_keys(after->project, after->name, &before->config, &after->expanded.config);
     guest_emit_devices(after->project, after->name, &before->devices, &after->expanded.devices);
 }
@@ -174,8 +172,8 @@ static int split_record(struct sql *sql, struct batch *batch, size_t index, bool
     for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
         json_object_foreach(json_object_get(record, sections[i]), name, value)
         {
-            const struct spec before = part_of(&batch->before[index].expanded, i == 1, name, &batch->arena),
-                              after = part_of(&batch->after[index].expanded, i == 1, name, &batch->arena);
+            const struct spec before = part_of(&batch->users.before[index].expanded, i == 1, name, &batch->arena),
+                              after = part_of(&batch->users.after[index].expanded, i == 1, name, &batch->arena);
             const size_t own = guest_events_bytes(&before, &after);
             *split = *split || (bytes > 0 && own > 0 && bytes + own > GUEST_WRITE_BYTES_MAX);
             bytes += own;
@@ -204,8 +202,8 @@ static int write_batch(struct sql *sql, void *ud, struct buf *result, struct err
     if (load_oldest(sql, batch, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < batch->count; i++) {
-        const struct instance *after = &batch->after[i];
+    for (size_t i = 0; i < batch->users.count; i++) {
+        const struct instance *after = &batch->users.after[i];
         struct power power;
         if (after->id <= batch->last_instance) {
             continue;
@@ -216,7 +214,7 @@ static int write_batch(struct sql *sql, void *ud, struct buf *result, struct err
         if (!power_should_run(power.state) && !power_awaits_exit(power.state)) {
             continue;
         }
-        const size_t own = guest_events_bytes(&batch->before[i].expanded, &after->expanded);
+        const size_t own = guest_events_bytes(&batch->users.before[i].expanded, &after->expanded);
         if (bytes > 0 && bytes + own > GUEST_WRITE_BYTES_MAX) {
             return sql_exec(sql, err, "UPDATE guest_changes SET last_instance_id = ?2 WHERE id = ?1", "ii", batch->id,
                             after->id - 1);

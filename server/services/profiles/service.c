@@ -1,25 +1,18 @@
 /* covey.v1.Profiles: named sets of configuration and devices. All handlers run on the leader. */
-#include "covey/v1/profile.rpc.h"
+#include "profile.h"
 #include "proto/core/url.h"
 #include "proto/core/hint.h"
 #include "server/agent/runtime/runtime.h"
 #include "server/core/base/project.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/mask.h"
-#include "server/core/base/rehearsal.h"
 #include "server/core/events/events.h"
-#include "server/services/guest/guest.h"
 #include "server/services/instances/admission/admission.h"
-#include "server/services/instances/apply/check.h"
-#include "server/services/instances/apply/host_spec.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/rules.h"
 #include "server/core/base/settings.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/list_window.h"
-#include "server/services/instances/admission/nics.h"
-#include "server/services/networks/read/ovn_wait.h"
 #include "server/services/snapshots/references.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -29,13 +22,8 @@
 struct work {
     struct arena *arena;
     const struct caller *caller; /* of reads */
-    const char *project, *name, *new_name, *if_match;
-    const Google__Protobuf__FieldMask *mask;
-    const char *description; /* NULL = keep */
-    bool patch;
-    bool hosts_agree; /* … of its instances to the change, or need not be asked */
+    const char *project, *name, *new_name, *description;
     struct spec spec;
-    struct settings changes; /* the request's keys, with the empty values that remove keys */
     bool full; /* objects, not only names */
     bool everywhere; /* in all projects that the caller sees */
     struct list_window *window; /* of a list; may be NULL */
@@ -80,15 +68,19 @@ static int fill_used_by(struct sql *sql, struct arena *arena, int64_t id, const 
     return sql_done(s, err);
 }
 
+void profile__show_settings(Covey__V1__Profile *profile, const struct spec *settings, struct arena *arena)
+{
+    profile->config = settings_to_map(&settings->config, &covey__v1__profile__config_entry__descriptor, &profile->n_config, arena);
+    profile->devices = devices_to_map(&settings->devices, &covey__v1__profile__devices_entry__descriptor, &profile->n_devices, arena);
+    profile->etag = etag_make(arena, &profile->base, "config,description,devices");
+}
+
 static int fill_profile(struct sql *sql, struct arena *arena, int64_t id, const struct caller *caller, Covey__V1__Profile *profile, struct error *err)
 {
     struct spec spec = {0};
     int status = spec_load(sql, "profile", id, &spec, arena, err);
-    profile->config = settings_to_map(&spec.config, &covey__v1__profile__config_entry__descriptor, &profile->n_config, arena);
-    profile->devices = devices_to_map(&spec.devices, &covey__v1__profile__devices_entry__descriptor, &profile->n_devices, arena);
-    status = status == STATUS_OK ? fill_used_by(sql, arena, id, caller, profile, err) : status;
-    profile->etag = etag_make(arena, &profile->base, "config,description,devices");
-    return status;
+    profile__show_settings(profile, &spec, arena);
+    return status == STATUS_OK ? fill_used_by(sql, arena, id, caller, profile, err) : status;
 }
 
 static int read_project(struct sql *sql, void *ud, int64_t project, const char *name, struct error *err)
@@ -176,12 +168,12 @@ static struct work work_of(struct rpc_call *call, const char *project, const cha
     return (struct work){.arena = rpc_arena(call), .project = project_or_default(project), .name = name};
 }
 
-static int find_profile(struct sql *sql, struct work *work, int64_t *id, struct error *err)
+int profile__find(struct sql *sql, const char *project, const char *name, int64_t *id, struct error *err)
 {
-    int64_t project = 0;
-    int status = project_using(sql, work->project, "features.profiles", &project, err);
+    int64_t owner = 0;
+    int status = project_using(sql, project, "features.profiles", &owner, err);
     if (status == STATUS_OK) {
-        status = sql_get_int(sql, id, err, "SELECT id FROM profiles WHERE project_id = ?1 AND name = ?2", "is", project, work->name);
+        status = sql_get_int(sql, id, err, "SELECT id FROM profiles WHERE project_id = ?1 AND name = ?2", "is", owner, name);
     }
     return status == STATUS_NOT_FOUND && err->cause != CAUSE_NO_PROJECT ? not_found(err) : status;
 }
@@ -204,18 +196,18 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
     return status == STATUS_OK ? spec_store(sql, "profile", id, &work->spec, work->arena, err) : status;
 }
 
-static void lifecycle(struct rpc_call *call, const char *action, const struct work *work, const char *name, const char *context)
+void profile__emit(struct rpc_call *call, const char *action, const char *project, const char *name, const char *context)
 {
     struct buf source = {0};
-    profile_url(&source, "profiles", name, work->project);
-    events_lifecycle(action, source.data, work->project, rpc_caller(call), context, NULL);
+    profile_url(&source, "profiles", name, project);
+    events_lifecycle(action, source.data, project, rpc_caller(call), context, NULL);
     buf_free(&source);
 }
 
 static void created(struct rpc_call *call, const void *ud, const struct buf *result)
 {
     const struct work *work = ud;
-    lifecycle(call, "profile-created", work, work->name, NULL);
+    profile__emit(call, "profile-created", work->project, work->name, NULL);
 }
 
 static const struct change_kind creation = {.step = "create", .write = create_write, .tell = created};
@@ -245,173 +237,6 @@ static int create_profile(struct rpc_call *call, const Covey__V1__CreateProfileR
     return change_start(call, &creation, &work, sizeof work, err);
 }
 
-/* Whether somebody outside of the database has a say in the change, or is to be told of it. */
-static bool concerns_hosts(const struct spec *now, const struct spec *next, bool used)
-{
-    return !str_eq(settings_get(&now->config, "raw.lxc"), settings_get(&next->config, "raw.lxc")) ||
-           (used && guest_concerns(now, next));
-}
-
-static int check_match(struct sql *sql, const struct work *work, struct error *err)
-{
-    struct work current = {.arena = work->arena, .project = work->project, .name = work->name, .full = true};
-    int status = read_profiles(sql, &current, err);
-    return status == STATUS_OK ? etag_check(work->if_match, current.profiles[0]->etag, err) : status;
-}
-
-/* Whether instances have it, and whether it is described in other words than it is to be. */
-static int look_at(struct sql *sql, int64_t id, const char *description, bool *used, bool *other_words, struct error *err)
-{
-    struct sql_stmt *s = sql_query(
-        sql, "SELECT EXISTS (SELECT 1 FROM instances_profiles WHERE profile_id = ?1), description FROM profiles WHERE id = ?1", "i", id);
-    if (sql_next(s)) {
-        *used = sql_int(s, 0) != 0;
-        *other_words = description != NULL && strcmp(sql_text(s, 1), description) != 0;
-    }
-    return sql_done(s, err);
-}
-
-static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    struct work *work = ud;
-    int64_t id = 0;
-    bool used = false, other_words = false;
-    struct spec now = {0}, next = {0};
-    if (find_profile(sql, work, &id, err) != STATUS_OK || (!str_empty(work->if_match) && check_match(sql, work, err) != STATUS_OK) ||
-        spec_load(sql, "profile", id, &now, work->arena, err) != STATUS_OK ||
-        look_at(sql, id, work->description, &used, &other_words, err) != STATUS_OK) {
-        return err->code;
-    }
-    if (work->patch) {
-        spec_overlay(&next, &now, work->arena);
-        mask_remove_devices(work->mask, &next.devices, work->arena);
-    }
-    spec_overlay(&next, &work->spec, work->arena);
-    changes_apply(&next.config, &work->changes, work->arena);
-    const struct profile_admission admission = {.project = work->project, .name = work->name, .id = used ? id : 0, .now = &now, .next = &next};
-    if (admission_check_profile(sql, &admission, work->arena, err) != STATUS_OK) {
-        return err->code;
-    }
-    if (!work->hosts_agree && concerns_hosts(&now, &next, used)) {
-        return CHANGE_BLOCKS;
-    }
-    if (other_words && sql_exec(sql, err, "UPDATE profiles SET description = ?2 WHERE id = ?1", "is", id, work->description) != STATUS_OK) {
-        return err->code;
-    }
-    if (spec_replace(sql, "profile", id, &now, &next, err) != STATUS_OK ||
-        (used && guest_concerns(&now, &next) && guest_profile_stored(sql, id, &now, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    return used && !devices_same(&now.devices, &next.devices) ? instance_nics_hook_profile(sql, id, err) : STATUS_OK;
-}
-
-struct planning {
-    struct work *work;
-    int64_t id;
-    struct spec now, next;
-    bool told; /* hosts or guests can see the difference */
-    struct job *job;
-};
-
-static int read_next(struct sql *sql, void *ud, struct error *err)
-{
-    struct planning *in = ud;
-    if (find_profile(sql, in->work, &in->id, err) != STATUS_OK || spec_load(sql, "profile", in->id, &in->now, in->work->arena, err) != STATUS_OK) {
-        return err->code;
-    }
-    if (in->work->patch) {
-        spec_overlay(&in->next, &in->now, in->work->arena);
-        mask_remove_devices(in->work->mask, &in->next.devices, in->work->arena);
-    }
-    spec_overlay(&in->next, &in->work->spec, in->work->arena);
-    changes_apply(&in->next.config, &in->work->changes, in->work->arena);
-    return STATUS_OK;
-}
-
-/* Hosts of its instances agree. What cannot be read is for the transaction to refuse. */
-static int ask_hosts(struct planning *in, struct error *err)
-{
-    bool known = daemon_read(the_daemon, DB_LINEARIZABLE, read_next, in, NULL, ERROR_IGNORED) == STATUS_OK;
-    in->told = known && guest_concerns(&in->now, &in->next);
-    if (!known || !change_needs_check(&in->now, &in->next)) {
-        return STATUS_OK;
-    }
-    const struct device_set changed = devices_changed(&in->now.devices, &in->next.devices, in->work->arena);
-    if (instance_nics_check(&changed, err) != STATUS_OK) {
-        return err->code;
-    }
-    const char *raw = settings_get(&in->next.config, "raw.lxc");
-    if (!str_eq(raw, settings_get(&in->now.config, "raw.lxc")) && runtime_default(the_daemon->host)->validate_raw(the_daemon->host, raw, err) != STATUS_OK) {
-        return err->code;
-    }
-    return change_check_profile(in->id, &in->now, &in->next, &in->job, err);
-}
-
-static void updated(struct rpc_call *call, const void *ud, const struct buf *result)
-{
-    const struct work *work = ud;
-    lifecycle(call, "profile-updated", work, work->name, NULL);
-}
-
-static const struct change_kind agreed_update = {.step = "update", .write = update_write, .tell = updated};
-
-static int update_with_hosts(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err)
-{
-    struct work *work = ud;
-    struct planning planning = {.work = work};
-    int status = ask_hosts(&planning, err);
-    crash_point("change:checked");
-    work->hosts_agree = true;
-    status = status == STATUS_OK ? change_write(call, &agreed_update, work, NULL, NULL, err) : status;
-    job_end(&planning.job);
-    if (status != STATUS_OK || !planning.told) {
-        return status;
-    }
-    crash_point("change:stored");
-    if (guest_profile_changed(call, planning.id, &planning.now, err) != STATUS_OK) {
-        return err->code;
-    }
-    return ovn_wait_for_profile(planning.id, &planning.now, &planning.next, err);
-}
-
-static int wait_for_nics(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err)
-{
-    struct planning planning = {.work = ud};
-    if (daemon_read(the_daemon, DB_LOCAL, read_next, &planning, NULL, ERROR_IGNORED) != STATUS_OK) {
-        return STATUS_OK; /* The profile was deleted or renamed after the update. */
-    }
-    if (guest_profile_changed(call, planning.id, NULL, err) != STATUS_OK) {
-        return err->code;
-    }
-    return ovn_wait_for_profile(planning.id, NULL, NULL, err);
-}
-
-/* A former leader may have stored the update, and died before the hosts and OVN had it. */
-static int finish_update(struct rpc_call *call, void *work, const struct db_written *written, ProtobufCMessage **response,
-                         struct error *err)
-{
-    return written->replayed ? rpc_work(call, wait_for_nics, work) : STATUS_OK;
-}
-
-static int update_profile(struct rpc_call *call, const Covey__V1__UpdateProfileRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
-{
-    static const struct change_kind update = {.step = "update", .write = update_write, .tell = updated, .then = finish_update,
-                                              .detour = update_with_hosts};
-    struct work work = work_of(call, request->project, request->name);
-    work.hosts_agree = rehearsal_active();
-    work.if_match = request->if_match;
-    work.mask = request->update_mask;
-    work.patch = request->update_mask != NULL;
-    work.description = mask_has(request->update_mask, "description") ? request->description : NULL;
-    if (admission_check_size(request->n_config, request->devices, request->n_devices, 0, err) != STATUS_OK) {
-        return err->code;
-    }
-    settings_from_map(&work.spec.config, request->config, request->n_config, work.arena);
-    devices_from_map(&work.spec.devices, request->devices, request->n_devices, work.arena);
-    changes_from_map(&work.changes, request->config, request->n_config, work.arena);
-    return change_start(call, &update, &work, sizeof work, err);
-}
-
 static int resolves_to_profile(struct sql *sql, const struct reference_holder *holder, const void *ud, bool *same, struct error *err)
 {
     *same = project_of_feature(sql, holder->project_id, "features.profiles") == *(const int64_t *)ud;
@@ -437,7 +262,7 @@ static int rename_write(struct sql *sql, void *ud, struct buf *result, struct er
 {
     struct work *work = ud;
     int64_t id = 0;
-    int status = find_profile(sql, work, &id, err);
+    int status = profile__find(sql, work->project, work->name, &id, err);
     if (status == STATUS_OK) {
         status = rename_references(sql, work, id, err);
     }
@@ -454,7 +279,7 @@ static void renamed(struct rpc_call *call, const void *ud, const struct buf *res
     buf_puts(&context, "{\"old_name\":");
     buf_json_string(&context, work->name);
     buf_puts(&context, "}");
-    lifecycle(call, "profile-renamed", work, work->new_name, context.data);
+    profile__emit(call, "profile-renamed", work->project, work->new_name, context.data);
     buf_free(&context);
 }
 
@@ -490,7 +315,7 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
 {
     struct work *work = ud;
     int64_t id = 0, users = 0;
-    int status = find_profile(sql, work, &id, err);
+    int status = profile__find(sql, work->project, work->name, &id, err);
     if (status == STATUS_OK) {
         status = sql_get_int(sql, &users, err, "SELECT count(*) FROM instances_profiles WHERE profile_id = ?1", "i", id);
     }
@@ -504,7 +329,7 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
 static void deleted(struct rpc_call *call, const void *ud, const struct buf *result)
 {
     const struct work *work = ud;
-    lifecycle(call, "profile-deleted", work, work->name, NULL);
+    profile__emit(call, "profile-deleted", work->project, work->name, NULL);
 }
 
 static int delete_profile(struct rpc_call *call, const Covey__V1__DeleteProfileRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
@@ -521,7 +346,7 @@ static const struct rpc_binding bindings[] = {
     RPC_METHOD(Api_Profiles, ListProfiles, list_profiles),
     RPC_METHOD(Api_Profiles, GetProfile, get_profile),
     RPC_METHOD(Api_Profiles, CreateProfile, create_profile, .brief = true),
-    RPC_METHOD(Api_Profiles, UpdateProfile, update_profile, .brief = true),
+    RPC_METHOD(Api_Profiles, UpdateProfile, profile__update, .brief = true),
     RPC_METHOD(Api_Profiles, RenameProfile, rename_profile, .brief = true),
     RPC_METHOD(Api_Profiles, DeleteProfile, delete_profile, .brief = true),
 };

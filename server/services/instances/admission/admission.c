@@ -340,6 +340,12 @@ static bool sets_other_rule_keys(const struct settings *before, const struct set
     return false;
 }
 
+bool admission_reads_users(const struct spec *now, const struct spec *next)
+{
+    return !devices_same(&now->devices, &next->devices) || sets_other_rule_keys(&now->config, &next->config) ||
+           sets_other_rule_keys(&next->config, &now->config);
+}
+
 static int check_profile_user(struct sql *sql, const struct instance *now, struct instance *next, struct arena *arena,
                               struct error *err)
 {
@@ -402,27 +408,19 @@ static int check_user_quotas(struct sql *sql, const struct instance *before, con
 static int check_profile_users(struct sql *sql, const struct profile_admission *profile, struct arena *arena,
                                struct error *err)
 {
-    const struct spec *now = profile->now, *next = profile->next;
-    if (profile->id == 0 ||
-        (devices_same(&now->devices, &next->devices) && !sets_other_rule_keys(&now->config, &next->config) &&
-         !sets_other_rule_keys(&next->config, &now->config))) {
-        return STATUS_OK; /* skip loading the instances, of which there may be thousands */
+    const struct change_plan *users = profile->users;
+    if (users == NULL || users->count == 0 || !admission_reads_users(profile->now, profile->next)) {
+        return STATUS_OK;
     }
-    const struct instance_filter stored = {.profile = profile->id};
-    const struct instance_filter changed = {.profile = profile->id, .profile_as = next};
-    struct instance *before = NULL, *after = NULL;
-    size_t count = 0;
-    if (instances_load(sql, &stored, true, arena, &before, &count, err) != STATUS_OK ||
-        instances_load(sql, &changed, true, arena, &after, &count, err) != STATUS_OK ||
-        instances_check_shared_addresses(before, after, count, arena, err) != STATUS_OK) {
+    if (instances_check_shared_addresses(users->before, users->after, users->count, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < count; i++) {
-        if (check_profile_user(sql, &before[i], &after[i], arena, err) != STATUS_OK) {
+    for (size_t i = 0; i < users->count; i++) {
+        if (check_profile_user(sql, &users->before[i], &users->after[i], arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
-    return check_user_quotas(sql, before, after, count, arena, err);
+    return check_user_quotas(sql, users->before, users->after, users->count, arena, err);
 }
 
 static int check_profile_networks(struct sql *sql, int64_t project, const struct device_set *before,

@@ -9,8 +9,8 @@
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_ADMISSION_ADMISSION_H
 #define COVEY_SERVER_SERVICES_INSTANCES_ADMISSION_ADMISSION_H
 
+#include "change_plan.h"
 #include "server/core/base/restrictions.h"
-#include "server/services/instances/instance.h"
 
 /* The first step, on the maps of a request, before they are read and before any transaction. */
 int admission_check_size(size_t key_count, void *device_entries, size_t device_count, size_t profile_count,
@@ -45,9 +45,11 @@ int admission_check_snapshots(struct sql *sql, const struct instance *instance, 
 
 struct profile_admission {
     const char *project, *name;
-    int64_t id; /* 0: no instance uses it */
     const struct spec *now, *next;
+    const struct change_plan *users; /* NULL for a new profile; may be empty unless admission_reads_users() */
 };
+/* Whether the change of a profile can make one of its users invalid. */
+bool admission_reads_users(const struct spec *now, const struct spec *next);
 /* A profile, and every instance that uses it. */
 int admission_check_profile(struct sql *sql, const struct profile_admission *profile, struct arena *arena,
                             struct error *err);

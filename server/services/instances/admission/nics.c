@@ -1,5 +1,6 @@
 /* The hooks for NICs, and the rule that a member's DNS server knows only one instance by each name; see nics.h. */
 #include "nics.h"
+#include "change_plan.h"
 #include "server/core/base/quota.h"
 #include "server/model/devices/device_options.h"
 #include "server/services/networks/addresses/addresses.h"
@@ -114,7 +115,8 @@ void instance_nics_publish(int64_t instance)
 /* One run of the hooks, for an instance or for the instances of a profile. */
 struct hook_run {
     enum nic_event event;
-    int64_t instance, profile;
+    int64_t instance;
+    const struct change_plan *users; /* NULL for one instance */
     struct arena *arena;
     bool used[REGISTRIES_MAX], any_used;
 };
@@ -133,17 +135,15 @@ static int find_used_registries(struct sql *sql, void *ud, struct error *err)
 
 static int call_registries(struct sql *sql, struct hook_run *run, struct error *err)
 {
-    const struct instance_filter filter = {.profile = run->profile};
-    struct instance *instances = NULL;
-    size_t count = 1;
+    struct instance *instances = run->users != NULL ? run->users->after : NULL;
+    const size_t count = run->users != NULL ? run->users->count : 1;
     if (find_used_registries(sql, run, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!run->any_used) {
         return STATUS_OK;
     }
-    if ((run->profile != 0 ? instances_load(sql, &filter, true, run->arena, &instances, &count, err)
-                           : instance_load_id(sql, run->instance, run->arena, &instances, err)) != STATUS_OK) {
+    if (run->users == NULL && instance_load_id(sql, run->instance, run->arena, &instances, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
@@ -179,9 +179,9 @@ int instance_nics_hook(struct sql *sql, enum nic_event event, int64_t instance, 
     return run_hooks(sql, (struct hook_run){.event = event, .instance = instance}, err);
 }
 
-int instance_nics_hook_profile(struct sql *sql, int64_t profile, struct error *err)
+int instance_nics_hook_plan(struct sql *sql, const struct change_plan *users, struct error *err)
 {
-    return run_hooks(sql, (struct hook_run){.event = NIC_CHANGE, .profile = profile}, err);
+    return run_hooks(sql, (struct hook_run){.event = NIC_CHANGE, .users = users}, err);
 }
 
 static int write_start_hook(struct sql *sql, void *ud, struct buf *result, struct error *err)

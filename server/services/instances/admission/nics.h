@@ -9,6 +9,7 @@
 
 #include "server/services/instances/instance.h"
 
+struct change_plan;
 struct placement_query;
 
 /* ---- hooks (nics.c) ---- */
@@ -50,8 +51,8 @@ int instance_nic_hwaddr(struct sql *sql, const struct instance *instance, struct
 /* Call in the transaction that changes an instance: after the write, or before it for NIC_DELETE. An error, such as a
  * conflict or a full subnet, must roll the transaction back. */
 int instance_nics_hook(struct sql *sql, enum nic_event event, int64_t instance, struct error *err);
-/* Runs NIC_CHANGE for the instances of a profile whose devices have just been stored. */
-int instance_nics_hook_profile(struct sql *sql, int64_t profile, struct error *err);
+/* Runs NIC_CHANGE for the users of a profile whose devices have just been stored. */
+int instance_nics_hook_plan(struct sql *sql, const struct change_plan *users, struct error *err);
 /* Gives outside systems the NICs and name of `next` before the caller, who holds the instance, stores them. `now` is
  * NULL for a new instance. The caller stores the volatile keys in `generated` with the change, and calls
  * instance_nics_publish() if it does not store the change after all. Blocks. */

@@ -179,12 +179,6 @@ int change_check_instance(const struct instance *instance, const struct spec *ex
 
 /* ---- a profile ---- */
 
-struct profile_check {
-    struct check check;
-    int64_t profile;
-    const struct spec *next;
-};
-
 static int by_member(const void *a, const void *b)
 {
     const struct instance *x = ((const struct subject *)a)->instance, *y = ((const struct subject *)b)->instance;
@@ -195,54 +189,16 @@ static int by_member(const void *a, const void *b)
 }
 
 /* Lists the users whose hosts must check the change, by member. */
-static int read_subjects(struct sql *sql, void *ud, struct error *err)
+static void list_subjects(struct check *check, const struct change_plan *users)
 {
-    struct profile_check *in = ud;
-    struct check *check = &in->check;
-    const struct instance_filter stored = {.profile = in->profile},
-                                 changed = {.profile = in->profile, .profile_as = in->next};
-    struct instance *before = NULL, *after = NULL;
-    size_t count = 0;
-    if (instances_load(sql, &stored, true, check->arena, &before, &count, err) != STATUS_OK ||
-        instances_load(sql, &changed, true, check->arena, &after, &count, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    check->subjects = arena_alloc(check->arena, (count + 1) * sizeof *check->subjects);
-    check->count = 0;
-    for (size_t i = 0; i < count; i++) {
-        if (before[i].phase == PHASE_CREATED && change_needs_check(&before[i].expanded, &after[i].expanded)) {
-            check->subjects[check->count++] = (struct subject){.instance = &before[i], .expanded = &after[i].expanded};
+    check->subjects = arena_alloc(check->arena, (users->count + 1) * sizeof *check->subjects);
+    for (size_t i = 0; i < users->count; i++) {
+        const struct subject one = {.instance = &users->before[i], .expanded = &users->after[i].expanded};
+        if (one.instance->phase == PHASE_CREATED && change_needs_check(&one.instance->expanded, one.expanded)) {
+            check->subjects[check->count++] = one;
         }
     }
     qsort(check->subjects, check->count, sizeof *check->subjects, by_member);
-    return STATUS_OK;
-}
-
-static int read_subjects_and_changes(struct sql *sql, void *ud, struct error *err)
-{
-    struct profile_check *in = ud;
-    return read_subjects(sql, in, err) == STATUS_OK ? read_changes(sql, &in->check, err) : (int)err->code;
-}
-
-static int claim_resized(struct profile_check *in, struct job **job, struct error *err)
-{
-    const struct check *check = &in->check;
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_subjects, in, NULL, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    struct job_request request = {.wait = JOB_WAIT_USER};
-    const char **names = (const char **)arena_alloc(check->arena, (check->count + 1) * sizeof *names);
-    for (size_t i = 0; i < check->count; i++) {
-        const struct instance *instance = check->subjects[i].instance;
-        if (change_parts_when_stopped(&instance->expanded, check->subjects[i].expanded) != 0) {
-            names[request.count] = instance->name;
-            job_request_add(&request, (struct job_claim){.kind = JOB_UPDATE, .id = instance->id}, check->arena);
-        }
-    }
-    if (job_begin(&request, job, err) != STATUS_OK) {
-        return error_prefix(err, "Instance \"%s\" uses this profile", names[request.refused]);
-    }
-    return STATUS_OK;
 }
 
 static void group_by_member(struct check *check)
@@ -263,20 +219,22 @@ static void check_member(void *ud, size_t index, struct arena *arena)
     check_on_member(one->subjects, one->count, arena, &one->err);
 }
 
-int change_check_profile(int64_t profile, const struct spec *now, const struct spec *next, struct job **job,
-                         struct error *err)
+int change_check_profile(const struct change_plan *users, struct error *err)
 {
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    struct profile_check in = {.check.arena = &arena, .profile = profile, .next = next};
-    if ((!devices_same(&now->devices, &next->devices) && claim_resized(&in, job, err) != STATUS_OK) ||
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_subjects_and_changes, &in, NULL, err) != STATUS_OK) {
+    struct check check = {.arena = &arena};
+    list_subjects(&check, users);
+    if (check.count == 0) {
+        return STATUS_OK;
+    }
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_changes, &check, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    group_by_member(&in.check);
-    members_each(in.check.member_count, check_member, &in.check);
-    for (size_t i = 0; i < in.check.member_count; i++) {
-        const struct error *answer = &in.check.members[i].err;
+    group_by_member(&check);
+    members_each(check.member_count, check_member, &check);
+    for (size_t i = 0; i < check.member_count; i++) {
+        const struct error *answer = &check.members[i].err;
         if (answer->code != STATUS_OK && answer->code != STATUS_UNAVAILABLE &&
             answer->code != STATUS_DEADLINE_EXCEEDED) {
             *err = *answer;

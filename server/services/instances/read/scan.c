@@ -188,6 +188,34 @@ int instance_expand(struct sql *sql, const int64_t *profile_ids, size_t count, c
     return STATUS_OK;
 }
 
+static int expand_from_cache(struct profile_cache *cache, struct instance *instance, struct error *err)
+{
+    const struct spec *layers[INSTANCE_PROFILES_MAX + 1];
+    covey_assert(instance->profile_count <= INSTANCE_PROFILES_MAX);
+    for (size_t i = 0; i < instance->profile_count; i++) {
+        const struct known_profile *profile = find_profile(cache, instance->profile_ids[i], err);
+        if (profile == NULL) {
+            return (int)err->code;
+        }
+        layers[i] = &profile->spec;
+    }
+    layers[instance->profile_count] = &instance->own;
+    instance->expanded = expand(layers, instance->profile_count + 1, cache->arena);
+    return STATUS_OK;
+}
+
+int instances_expand_again(struct sql *sql, const struct instance_filter *filter, struct instance *instances,
+                           size_t count, struct arena *arena, struct error *err)
+{
+    struct profile_cache cache = {.sql = sql, .arena = arena, .filter = filter};
+    int status = STATUS_OK;
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        status = expand_from_cache(&cache, &instances[i], err);
+    }
+    HASH_CLEAR(hh, cache.by_id);
+    return status;
+}
+
 /* ---- cursors ---- */
 
 struct cursor {
@@ -408,6 +436,7 @@ static struct sql_stmt *query_names(struct sql *sql, const struct instance_scan 
         return sql_query(sql, "SELECT id, name FROM instances WHERE project_id = ?1", "i", project);
     }
     if (filter->profile != 0) {
+        log_debug("profile.load_users", "profile=%lld", (long long)filter->profile);
         return sql_query(sql,
                          "SELECT i.id, i.name, p.name FROM instances_profiles JOIN instances i ON i.id = instance_id"
                          " JOIN projects p ON p.id = i.project_id WHERE profile_id = ?1",

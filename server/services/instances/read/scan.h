@@ -35,4 +35,9 @@ void instance_selection_sort(struct instance_selection *selection);
 int instances_visit(struct sql *sql, const struct instance_scan *scan, struct instance_selection *selection,
                     struct error *err);
 
+/* Replaces the expanded settings of loaded instances, with the filter's `profile_as` in place of its profile. Reads
+ * only the profiles. */
+int instances_expand_again(struct sql *sql, const struct instance_filter *filter, struct instance *instances,
+                           size_t count, struct arena *arena, struct error *err);
+
 #endif
