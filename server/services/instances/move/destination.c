@@ -172,7 +172,22 @@ int destination_compose(struct sql *sql, const struct instance *now, const struc
                                         .snapshots = (size_t)snapshots,
                                         .followers = followers,
                                         .follower_count = follower_count};
-    return admission_check(sql, &admission, arena, err);
+    const uint64_t member = there->member;
+    there->member = to->leaves ? 0 : member;
+    const int status = admission_check(sql, &admission, arena, err);
+    there->member = member;
+    return status;
+}
+
+int destination_plan(struct sql *sql, int64_t instance, const struct destination *to, struct arena *arena,
+                     struct change_plan *plan, struct error *err)
+{
+    struct instance *before = NULL;
+    if (instance_load_id(sql, instance, arena, &before, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *plan = change_plan_begin(before, arena);
+    return destination_compose(sql, plan->before, to, arena, plan->after, err);
 }
 
 int destination_store(struct sql *sql, const struct instance *now, const struct instance *there, struct arena *arena,

@@ -5,9 +5,11 @@
 
 #include "covey/internal/v1/move.pb-c.h"
 #include "move.h"
+#include "server/services/instances/admission/change_plan.h"
 
 struct destination {
     uint64_t member; /* 0 = unchanged */
+    bool leaves;     /* with `member` 0: it is admitted for any member, because it will not stay on its own */
     bool abandoned;  /* its member is offline, runs nothing, and has been fenced from the shared pool */
     /* it returns to its restored member, and keeps the mark of the evacuation until it has started there */
     bool restored;
@@ -22,6 +24,9 @@ struct destination {
 /* Computes and admits the instance as it will be. Only `volume` is left unchanged. */
 int destination_compose(struct sql *sql, const struct instance *now, const struct destination *to, struct arena *arena,
                         struct instance *there, struct error *err);
+/* Loads the instance, and composes the plan's `after` from it. */
+int destination_plan(struct sql *sql, int64_t instance, const struct destination *to, struct arena *arena,
+                     struct change_plan *plan, struct error *err);
 struct volume;
 /* Lists the custom volumes that move with the instance to another member. FAILED_PRECONDITION if the name of one is
  * taken there. */

@@ -24,15 +24,14 @@ static void fill_query(struct target_choice *choice)
 static int read_members(struct sql *sql, void *ud, struct error *err)
 {
     struct target_choice *choice = ud;
-    struct instance who = *choice->instance;
-    who.name = choice->name != NULL ? choice->name : who.name;
+    const struct instance *who = choice->instance;
     if (placement_load(sql, &choice->query, choice->arena, err) != STATUS_OK ||
-        instance_avoid_namesakes(sql, &who, &choice->query, choice->arena, err) != STATUS_OK) {
+        instance_avoid_namesakes(sql, who, &choice->query, choice->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; choice->continues && i < choice->query.count; i++) {
         struct placement_member *member = &choice->query.members[i];
-        if (member->machines.problem == NULL && machine_hosts_misfit(sql, member->id, &who.own.config, choice->arena,
+        if (member->machines.problem == NULL && machine_hosts_misfit(sql, member->id, &who->own.config, choice->arena,
                                                                      &member->machines.problem, err) != STATUS_OK) {
             return (int)err->code;
         }

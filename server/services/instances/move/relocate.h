@@ -7,9 +7,8 @@
 #include "server/services/placement/candidates.h"
 
 struct target_choice {
-    const struct instance *instance;
+    const struct instance *instance; /* as it will be (the `after` of its plan), but on its present member */
     struct arena *arena;
-    const char *name;             /* that the instance will have; NULL if it keeps its name */
     struct placement_query query; /* the caller sets the reason, the group or target, and the online members */
     bool continues;               /* only members count on which the state of the virtual machine can continue */
     bool unsuitable;              /* the member that the scriptlet chose has become unsuitable: try again */

@@ -15,23 +15,22 @@
 #include "server/services/volumes/backup_rows.h"
 
 /* For the transaction that stores the operation. */
-struct move_plan {
+struct new_move {
     MoveRequest request;
     struct arena *arena;
+    struct change_plan plan; /* `after` is still on the present member */
     struct target_choice choice;
-    struct instance there; /* as it will be */
+    uint64_t member; /* of the operation; 0 if the instance was not found */
     bool admin;
     bool live;
-    uint64_t member; /* where it is now */
-    int64_t from;    /* its present project */
 };
 
-static int check_target(const struct move_plan *plan, const struct placement_member *target, struct error *err)
+static int check_target(const struct new_move *move, const struct placement_member *target, struct error *err)
 {
     if (target == NULL || target->state == MEMBER_PENDING) {
         return error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found");
     }
-    if (target->id == plan->member) {
+    if (target->id == move->plan.before->member) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Target must be different than instance's current location");
     }
     if (target->state == MEMBER_EVACUATED) {
@@ -48,56 +47,55 @@ static int check_target(const struct move_plan *plan, const struct placement_mem
 }
 
 /* No other instance on that member may have its name or addresses. */
-static int check_neighbours(struct sql *sql, const struct move_plan *plan, uint64_t member, struct error *err)
+static int check_neighbours(struct sql *sql, const struct new_move *move, uint64_t member, struct error *err)
 {
-    struct instance who = *plan->choice.instance;
-    who.name = plan->request.name;
+    struct instance who = *move->plan.after;
     who.member = member;
-    return instance_check_neighbours(sql, &who, plan->arena, err);
+    return instance_check_neighbours(sql, &who, move->arena, err);
 }
 
 /* Chooses the member and stores the decision. An error rolls that back with the operation. */
-static int place(struct sql *sql, struct move_plan *plan, const char *uuid, struct error *err)
+static int place(struct sql *sql, struct new_move *move, const char *uuid, struct error *err)
 {
-    struct placement_query *query = &plan->choice.query;
+    struct placement_query *query = &move->choice.query;
     if (query->group != NULL && feature_require(sql, FEATURE_PLACEMENTS, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = target_choice_decide(sql, &plan->choice, uuid, err);
-    if (status == STATUS_OK && !plan->request.placed) {
-        status = restriction_check_target(sql, &query->limits, query->group, plan->admin, err);
+    int status = target_choice_decide(sql, &move->choice, uuid, err);
+    if (status == STATUS_OK && !move->request.placed) {
+        status = restriction_check_target(sql, &query->limits, query->group, move->admin, err);
     }
     if (status != STATUS_OK) {
         return status;
     }
     if (query->target != 0) {
-        return check_target(plan, placement_member_of(query, query->target), err) == STATUS_OK
-                   ? check_neighbours(sql, plan, query->target, err)
+        return check_target(move, placement_member_of(query, query->target), err) == STATUS_OK
+                   ? check_neighbours(sql, move, query->target, err)
                    : (int)err->code;
     }
     return query->member != 0 ? STATUS_OK : placement_none(query, err);
 }
 
 /* Loads the members as the instance's new project sees them. */
-static int load_members(struct sql *sql, const struct move_plan *plan, struct placement_query *query, struct error *err)
+static int load_members(struct sql *sql, const struct new_move *move, struct placement_query *query, struct error *err)
 {
-    const struct instance *there = &plan->there;
+    const struct instance *there = move->plan.after;
     *query = (struct placement_query){.project = there->project_id,
                                       .instance = there->id,
                                       .type = there->type,
                                       .architecture = architecture_name((int)there->architecture),
                                       .config = &there->expanded.config,
                                       .devices = &there->expanded.devices,
-                                      .online = plan->choice.query.online};
-    return placement_load(sql, query, plan->arena, err);
+                                      .online = move->choice.query.online};
+    return placement_load(sql, query, move->arena, err);
 }
 
 /* The instance stays on its member, which its new project may not be allowed to use. */
-static int check_stay(struct sql *sql, const struct move_plan *plan, struct error *err)
+static int check_stay(struct sql *sql, const struct new_move *move, struct error *err)
 {
-    const struct instance *there = &plan->there;
+    const struct instance *there = move->plan.after;
     struct placement_query query;
-    if (load_members(sql, plan, &query, err) != STATUS_OK) {
+    if (load_members(sql, move, &query, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct placement_member *here = placement_member_of(&query, there->member);
@@ -105,16 +103,17 @@ static int check_stay(struct sql *sql, const struct move_plan *plan, struct erro
         return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
                              "Project isn't allowed to use this cluster member");
     }
-    return there->project_id != plan->from ? check_neighbours(sql, plan, there->member, err) : STATUS_OK;
+    return there->project_id != move->plan.before->project_id ? check_neighbours(sql, move, there->member, err)
+                                                              : STATUS_OK;
 }
 
 /* Backup files stay on the member that created them. Scheduled backups do not prevent a move. */
-static int check_backups(struct sql *sql, const struct move_plan *plan, struct error *err)
+static int check_backups(struct sql *sql, const struct new_move *move, struct error *err)
 {
     struct backup *list = NULL;
     size_t count = 0;
-    const struct backup_filter filter = {.instance = plan->request.instance};
-    int status = backups_load(sql, &filter, plan->arena, &list, &count, err);
+    const struct backup_filter filter = {.instance = move->request.instance};
+    int status = backups_load(sql, &filter, move->arena, &list, &count, err);
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         if (!list[i].scheduled) {
             status = error_set(err, STATUS_FAILED_PRECONDITION, "Instance has backups");
@@ -123,54 +122,62 @@ static int check_backups(struct sql *sql, const struct move_plan *plan, struct e
     return status;
 }
 
-/* Applies the request's changes, except for the member, to the instance that is to be placed. */
-static int compose_changes(struct sql *sql, struct move_plan *plan, struct error *err)
+/* Plans the request's changes, except for the member. If the instance `leaves`, its present member has no say in them,
+ * and the operation admits them again for the new one. */
+static int plan_changes(struct sql *sql, struct new_move *move, bool leaves, struct error *err)
 {
-    struct destination to = move_request_destination(&plan->request);
-    struct instance *now = NULL;
+    struct destination to = move_request_destination(&move->request);
     to.member = 0;
+    to.leaves = leaves;
     to.asked = true;
-    if (instance_load_id(sql, plan->request.instance, plan->arena, &now, err) != STATUS_OK ||
-        destination_compose(sql, now, &to, plan->arena, &plan->there, err) != STATUS_OK) {
+    if (move->request.has_changes &&
+        destination_plan(sql, move->request.instance, &to, move->arena, &move->plan, err) != STATUS_OK) {
         return (int)err->code;
     }
-    plan->choice.instance = &plan->there;
+    move->choice.instance = move->plan.after;
     return STATUS_OK;
+}
+
+static int read_plan(struct sql *sql, void *ud, struct error *err)
+{
+    struct new_move *move = ud;
+    return plan_changes(sql, move, move_request_leaves_member(&move->request), err);
 }
 
 /* Leaves the member to the placement rules if the new project may use others, but not the instance's own. A leader of
  * version 0.3 would resume such a move without changing the member. */
 static int read_need_of_placement(struct sql *sql, void *ud, struct error *err)
 {
-    struct move_plan *plan = ud;
+    struct new_move *move = ud;
     struct placement_query query;
-    if (compose_changes(sql, plan, err) != STATUS_OK || load_members(sql, plan, &query, err) != STATUS_OK) {
+    if (plan_changes(sql, move, true, err) != STATUS_OK || load_members(sql, move, &query, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct placement_member *here = placement_member_of(&query, plan->there.member);
+    const struct placement_member *here = placement_member_of(&query, move->plan.after->member);
     bool has_others = false;
     for (size_t i = 0; i < query.count; i++) {
         has_others = has_others || query.members[i].project_may;
     }
-    plan->request.placed = plan->there.project_id != plan->from && here != NULL && !here->project_may && has_others &&
+    move->request.placed = move->plan.after->project_id != move->plan.before->project_id && here != NULL &&
+                           !here->project_may && has_others &&
                            feature_require(sql, FEATURE_RELEASE_0_4, ERROR_IGNORED) == STATUS_OK;
     return STATUS_OK;
 }
 
 static int prepare_move(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
-    struct move_plan *plan = ud;
-    if (plan->request.has_changes && compose_changes(sql, plan, err) != STATUS_OK) {
+    struct new_move *move = ud;
+    if (read_plan(sql, move, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (move_request_leaves_member(&plan->request)) {
-        if (check_backups(sql, plan, err) != STATUS_OK || place(sql, plan, uuid, err) != STATUS_OK) {
+    if (move_request_leaves_member(&move->request)) {
+        if (check_backups(sql, move, err) != STATUS_OK || place(sql, move, uuid, err) != STATUS_OK) {
             return (int)err->code;
         }
-    } else if (check_stay(sql, plan, err) != STATUS_OK) {
+    } else if (check_stay(sql, move, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return rename__check_name(sql, &plan->request, err);
+    return rename__check_name(sql, &move->request, err);
 }
 
 bool move_has_changes(const Covey__V1__RenameInstanceRequest *request)
@@ -196,24 +203,24 @@ static void read_changes(const Covey__V1__RenameInstanceRequest *request, MoveRe
     out->override_snapshot_profiles = request->override_snapshot_profiles;
 }
 
-static int choose_target(const Covey__V1__RenameInstanceRequest *request, struct move_plan *plan, struct error *err)
+static int choose_target(const Covey__V1__RenameInstanceRequest *request, struct new_move *move, struct error *err)
 {
     if (str_eq(request->target, "@")) {
         return error_invalid(err, "target", "Cluster group \"\" doesn't exist");
     }
     if (request->target[0] == '@' && daemon_clustered(the_daemon)) {
-        plan->choice.query.group = plan->request.group = request->target + 1;
+        move->choice.query.group = move->request.group = request->target + 1;
         return STATUS_OK;
     }
-    return target_resolve(the_daemon, request->target, &plan->request.member, err);
+    return target_resolve(the_daemon, request->target, &move->request.member, err);
 }
 
-static int find_instance(struct move_plan *plan, const char *name, struct error *err)
+static int find_instance(struct new_move *move, const char *name, struct error *err)
 {
-    MoveRequest *request = &plan->request;
+    MoveRequest *request = &move->request;
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    if (instance_find(request->source_project, name, plan->arena, &instance, &spec, err) != STATUS_OK) {
+    if (instance_find(request->source_project, name, move->arena, &instance, &spec, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* Other members can reach a root volume in a shared pool. */
@@ -222,61 +229,72 @@ static int find_instance(struct move_plan *plan, const char *name, struct error 
         return (int)err->code;
     }
     request->instance = instance->id;
-    plan->member = instance->member;
-    plan->from = instance->project_id;
+    move->member = instance->member;
+    move->plan = change_plan_begin(instance, move->arena);
+    move->plan.after->name = request->name;
     if (request->has_changes && request->member == instance->member) {
         request->member = 0; /* it changes its pool or project there */
     }
     /* If the member is silent, the desired power state decides. The move would cancel the start after its boot. A new
      * leader waits for the member's report, so the status may already be from after that boot. */
     request->was_running =
-        !attach_member_ready(instance->member) || instance_live_status(instance, spec, plan->arena) != CODE_STOPPED;
-    plan->live = request->keep_running && runtimes_can_move_live(instance->type) &&
-                 code_alive(instance_live_status(instance, spec, plan->arena));
-    plan->choice.instance = instance;
-    plan->choice.arena = plan->arena;
-    plan->choice.name = request->name;
-    plan->choice.query.reason = REASON_RELOCATION;
-    plan->choice.query.target = request->member;
+        !attach_member_ready(instance->member) || instance_live_status(instance, spec, move->arena) != CODE_STOPPED;
+    move->live = request->keep_running && runtimes_can_move_live(instance->type) &&
+                 code_alive(instance_live_status(instance, spec, move->arena));
+    move->choice.arena = move->arena;
+    move->choice.query.reason = REASON_RELOCATION;
+    move->choice.query.target = request->member;
     return STATUS_OK;
+}
+
+/* The scriptlet is asked about the instance as it will be. */
+static int consult_scriptlet(struct rpc_call *call, struct new_move *move, struct error *err)
+{
+    move->choice.unsuitable = false;
+    move->choice.query.named = 0;
+    if (!move_request_needs_placement(&move->request) || !scriptlet_configured()) {
+        return STATUS_OK;
+    }
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, move, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return target_choice_consult(&move->choice, call, err);
 }
 
 int move_create(struct rpc_call *call, const Covey__V1__RenameInstanceRequest *request, Covey__V1__Operation **response,
                 struct error *err)
 {
     struct arena *arena = rpc_arena(call);
-    struct move_plan plan = {
+    struct new_move move = {
         .request = COVEY__INTERNAL__V1__MOVE_REQUEST__INIT, .arena = arena, .admin = !rpc_caller(call)->restricted};
-    plan.request.source_project = (char *)project_or_default(request->project);
-    plan.request.name = !str_empty(request->name) ? request->name : request->old_name;
-    plan.request.keep_running =
+    move.request.source_project = (char *)project_or_default(request->project);
+    move.request.name = !str_empty(request->name) ? request->name : request->old_name;
+    move.request.keep_running =
         request->_live_case == COVEY__V1__RENAME_INSTANCE_REQUEST___LIVE__NOT_SET || request->live;
-    if (choose_target(request, &plan, err) != STATUS_OK) {
+    if (choose_target(request, &move, err) != STATUS_OK) {
         return (int)err->code;
     }
-    read_changes(request, &plan.request, arena);
-    if (!move_request_moves(&plan.request)) { /* the target names no member */
+    read_changes(request, &move.request, arena);
+    if (!move_request_moves(&move.request)) { /* the target names no member */
         return rename__create(call, request, response, err);
     }
-    online_members(&plan.choice.query.online, arena);
-    int checks = find_instance(&plan, request->old_name, err);
+    online_members(&move.choice.query.online, arena);
+    int checks = find_instance(&move, request->old_name, err);
     if (checks == STATUS_OK && str_empty(request->target) && !str_empty(request->target_project)) {
-        checks = daemon_read(the_daemon, DB_LINEARIZABLE, read_need_of_placement, &plan, NULL, err);
+        checks = daemon_read(the_daemon, DB_LINEARIZABLE, read_need_of_placement, &move, NULL, err);
     }
-    struct op_spec op = {.kind = plan.live ? &live_move_operation_kind : &move_operation_kind,
-                         .project = plan.request.source_project,
-                         .member = plan.member,
-                         .resources_json = instance_resources(arena, plan.request.source_project, request->old_name),
-                         .request = &move_request_encode(&plan.request, arena)->base,
+    struct op_spec op = {.kind = move.live ? &live_move_operation_kind : &move_operation_kind,
+                         .project = move.request.source_project,
+                         .member = move.member,
+                         .resources_json = instance_resources(arena, move.request.source_project, request->old_name),
+                         .request = &move_request_encode(&move.request, arena)->base,
                          .prepare = prepare_move,
-                         .ud = &plan};
+                         .ud = &move};
     unsigned tries = 0;
     int status = STATUS_OK;
     do {
-        const int consulted = checks == STATUS_OK && move_request_needs_placement(&plan.request)
-                                  ? target_choice_consult(&plan.choice, call, err)
-                                  : checks;
+        const int consulted = checks == STATUS_OK ? consult_scriptlet(call, &move, err) : checks;
         status = op_create_checked(call, &op, consulted, response, err);
-    } while (status != STATUS_OK && plan.choice.unsuitable && ++tries < TARGET_CHOICE_TRIES_MAX);
+    } while (status != STATUS_OK && move.choice.unsuitable && ++tries < TARGET_CHOICE_TRIES_MAX);
     return status;
 }
