@@ -1,6 +1,8 @@
 """Every decision about a request is made on the instances as they will be after it."""
+import concurrent.futures
 import pathlib
 
+from crashes import allow_crashes, waiting_at
 from harness import Cluster, main, needs_covey, test
 from moving import create_pool
 
@@ -76,6 +78,24 @@ def planned_profiles_supply_an_overridden_device():
         devices = member.rest.get(f"/1.0/instances/{name}")["expanded_devices"]
         assert sorted(devices) == ["new-root", "scratch"], devices
         assert devices["scratch"] == {"type": "disk", "source": "tmpfs:", "path": "/new", "size": "8MiB"}, devices
+
+
+@test(120, cost="costly")
+def planned_move_keeps_a_change_during_its_copy():
+    """The request names one key, and must not bring back the others as they were when it began."""
+    needs_covey("crash points")
+    cluster = Cluster(0, formed=False)
+    member = allow_crashes(cluster.add(start=False)).start()
+    cluster.form()
+    create_pool(cluster, "second", "dir")
+    member.covey("init", "--empty", "c1", "--config", "user.other=old")
+    arguments = "move", "c1", "--storage", "second", "--config", "user.given=yes"
+    with concurrent.futures.ThreadPoolExecutor() as pool, waiting_at(
+            member, "move:begun", lambda: pool.submit(member.covey, *arguments)) as move:
+        member.covey("config", "set", "c1", "user.other=new")
+    move.result()
+    config = member.rest.get("/1.0/instances/c1")["config"]
+    assert (config["user.given"], config["user.other"]) == ("yes", "new"), config
 
 
 @test(180, cost="long")

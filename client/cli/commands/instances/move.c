@@ -41,33 +41,22 @@ static void add_profiles(const struct cli *cli, json_t *request)
     json_object_set_new(request, "profiles", profiles);
 }
 
-/* The request replaces keys and devices as a whole, so --config and --device are merged with the present ones. */
+/* The request has only the given keys and devices, so that it undoes no change that is made during the move. */
 static int add_overrides(struct cli *cli, const struct move *move, json_t *request, struct error *err)
 {
     const char *pairs[CLI_FLAGS_MAX];
     const size_t count = cli_flag_list(cli, "config", pairs, CLI_FLAGS_MAX);
-    json_t *instance = NULL;
-    if (count == 0 && cli_flag(cli, "device") == NULL) {
-        return STATUS_OK;
-    }
-    if (noun_get_named(cli, &noun_instances, move->from, move->name, &instance, NULL, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     if (count > 0) {
-        json_object_set(request, "config", json_object_get(instance, "config"));
-    }
-    if (cli_flag(cli, "device") != NULL) {
-        json_object_set(request, "devices", json_object_get(instance, "devices"));
-    }
-    json_decref(instance);
-    for (size_t i = 0; i < count; i++) {
-        if (cli_pair(json_object_get(request, "config"), pairs[i], err) != STATUS_OK) {
+        json_t *config = cli_pairs((char **)pairs, (int)count, err);
+        if (config == NULL) {
             return (int)err->code;
         }
+        json_object_set_new(request, "config", config);
     }
-    if (json_object_get(request, "devices") == NULL) {
+    if (cli_flag(cli, "device") == NULL) {
         return STATUS_OK;
     }
+    json_object_set_new(request, "devices", json_object());
     return override_devices(cli, move->from, move->name, move->from, request, err);
 }
 
