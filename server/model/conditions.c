@@ -64,6 +64,19 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .severity = WARNING_MODERATE,
          .names_object = true,
          .event = true},
+    [WARNING_LOST_COPY] = {.check = "lost-copy",
+                           .name = "Old copy remains after a failover",
+                           .fix = "To keep its data, copy {name} to a new instance. " CONDITION_LAST_RESORT
+                                  "When you need nothing more from {name}, run \"covey delete {object}\". That deletes "
+                                  "its files, snapshots and backups, but not its custom volumes.",
+                           .severity = WARNING_LOW,
+                           .periodic = true},
+    [WARNING_JOB_BLOCKS] = {.check = "job",
+                            .name = "Automatic work is blocked",
+                            .fix = "That work cannot be cancelled. To see what it waits for, run "
+                                   "\"covey operation list --all-projects\".",
+                            .next = "covey goes on with the other instances.",
+                            .severity = WARNING_MODERATE},
     [WARNING_IMAGES_LOST] = {.check = "images-lost",
                              .name = "Image files of a member were lost",
                              .fix = "Import the images that no other member has, and run \"covey warning ack {uuid}\".",
