@@ -162,7 +162,12 @@ def unnamed_target(world, instance, chosen):
 def wrong_restore(world, instance, promise):
     """Restores the promised backup, unless nothing has changed since the last time. Raises RestError if that fails."""
     chosen = promised_backup(world, instance, promise)
-    fields = {"key": chosen.key} if needs_key(world, instance, promise, chosen) else {}
+    try:
+        fields = {"key": chosen.key} if needs_key(world, instance, promise, chosen) else {}
+    except AssertionError:
+        if promised_backup(world, instance, promise) is chosen:
+            raise
+        return f"a backup after {chosen.key} has appeared during the check"
     state = (chosen.key, tuple(instance.disks), tuple(promise.warnings), world.target_changes)
     if instance.proven[:1] != (state,):
         contents = restored_contents(world, instance, chosen.target, **fields)
