@@ -197,7 +197,8 @@ static int mark_inconsistent(struct backup_run *run, struct error *err)
 {
     struct backup *row = &last_part(run)->row;
     row->consistency = CONSISTENCY_NONE;
-    return op_write(run->op, "inconsistent", write_inconsistent, row, NULL, err);
+    return op_write(run->op, arena_printf(run->arena, "inconsistent-%s", row->file), write_inconsistent, row, NULL,
+                    err);
 }
 
 /* A volume that is in use, and is not read from the capture, shows another instant than the instance. */
@@ -299,14 +300,16 @@ static int attempt_set(struct backup_run *run, struct error *err)
     return send_to_target(run, last, err);
 }
 
-/* A backup holds no claim, so its instance may be moved, rebuilt or renamed between reading the rows and reading the
+/* A backup holds no claim, so its owner may be moved, rebuilt or renamed between reading the rows and reading the
  * volumes. A new leader also resumes all such operations at once. This waits for them and reads the rows again. */
-static int follow_instance(struct backup_run *run, struct error *err)
+static int follow_owner(struct backup_run *run, struct error *err)
 {
-    const int64_t instance = last_part(run)->row.instance;
+    const struct backup *row = &last_part(run)->row;
+    const bool of_instance = row->instance != 0;
     char id[37], step[48];
     AUTO(job_end) struct job *job = NULL;
-    if (job_begin_one(JOB_BACKUP, instance, JOB_WAIT_USER, &job, err) != STATUS_OK) {
+    if (job_begin_one(of_instance ? JOB_BACKUP : JOB_VOLUME_VISIT, of_instance ? row->instance : row->volume,
+                      JOB_WAIT_AUTOMATIC, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
     uuid_new(id);
@@ -315,6 +318,29 @@ static int follow_instance(struct backup_run *run, struct error *err)
         return (int)err->code;
     }
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_set, run, NULL, err);
+}
+
+struct move_check {
+    const char *operation;
+    bool has_moved;
+};
+
+static int read_moved(struct sql *sql, void *ud, struct error *err)
+{
+    struct move_check *check = ud;
+    return backup_set_has_moved(sql, check->operation, &check->has_moved, err);
+}
+
+/* The former member may fail in any way: it lacks the volume, or has shut down since its evacuation. */
+static bool may_succeed_elsewhere(const struct backup_run *run, const struct error *failure)
+{
+    struct move_check check = {.operation = op_uuid(run->op)};
+    if (transfer_will_resume(failure) || op_cancelled(run->op)) {
+        return false;
+    }
+    return (run->is_missing && last_part(run)->row.instance != 0) ||
+           (daemon_read(the_daemon, DB_LINEARIZABLE, read_moved, &check, NULL, ERROR_IGNORED) == STATUS_OK &&
+            check.has_moved);
 }
 
 /* Waits for an update that may be shrinking the root. Later updates find the backup's row (check_shrink()). */
@@ -338,11 +364,11 @@ static int create_set(struct backup_run *run, struct error *err)
     }
     for (unsigned attempt = 1;; attempt++) {
         const int status = attempt_set(run, err);
-        if (status == STATUS_OK || !run->is_missing || instance == 0 || attempt == MAKE_ATTEMPTS_MAX) {
+        if (status == STATUS_OK || attempt == MAKE_ATTEMPTS_MAX || !may_succeed_elsewhere(run, err)) {
             return status;
         }
         *err = (struct error)ERROR_INIT;
-        if (follow_instance(run, err) != STATUS_OK) {
+        if (follow_owner(run, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -181,28 +181,57 @@ int backup_set_add_volumes(struct sql *sql, const struct instance *instance, con
     return plan_capture(sql, operation, arena, err);
 }
 
-/* The file will be made where the instance is now. A failed attempt has left none. */
+#define OWNER_MEMBER                                                                                                   \
+    "coalesce((SELECT node_id FROM instances WHERE id = instance_id),"                                                 \
+    " (SELECT node_id FROM storage_volumes WHERE id = storage_volume_id))"
+
+int backup_set_has_moved(struct sql *sql, const char *operation, bool *has_moved, struct error *err)
+{
+    int64_t count = 0;
+    const int status = sql_get_int(sql, &count, err,
+                                   "SELECT count(*) FROM backups WHERE node_id <> " OWNER_MEMBER
+                                   " AND id = (SELECT min(id) FROM backups WHERE operation = ?1)",
+                                   "s", operation);
+    *has_moved = count > 0;
+    return status;
+}
+
+/* The remaining parts would show a later instant than the stored ones, so the set gets a new time, and with that new
+ * keys. The stored volumes stay in the target, like those of a set that has failed. */
+static int begin_again(struct sql *sql, const char *operation, struct arena *arena, struct error *err)
+{
+    const struct backup_filter filter = {.operation = operation};
+    struct backup *rows = NULL;
+    size_t count = 0;
+    int64_t created_ns = time_unix_ns();
+    if (backups_load(sql, &filter, arena, &rows, &count, err) != STATUS_OK ||
+        backups_abandon_files(sql, &filter, err) != STATUS_OK ||
+        backup_set_choose_time(sql, &created_ns, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (struct backup *row = rows; row < rows + count; row++) {
+        char file[37];
+        uuid_new(file);
+        row->consistency = "";
+        if (sql_exec(sql, err, "UPDATE backups SET file = ?2, size = 0, creation_date = ?3 WHERE id = ?1", "isi",
+                     row->id, file, created_ns) != STATUS_OK ||
+            backup_store_consistency(sql, row, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 int backup_set_follow(struct sql *sql, const char *operation, struct arena *arena, struct error *err)
 {
-    int64_t has_moved = 0, has_stored = 0;
-    if (sql_get_int(sql, &has_moved, err,
-                    "SELECT count(*) FROM backups b JOIN instances i ON i.id = b.instance_id"
-                    " WHERE b.operation = ?1 AND b.node_id <> i.node_id",
-                    "s", operation) != STATUS_OK ||
-        sql_get_int(sql, &has_stored, err, "SELECT count(*) FROM backups WHERE operation = ?1 AND size > 0", "s",
-                    operation) != STATUS_OK) {
+    bool has_moved = false;
+    if (backup_set_has_moved(sql, operation, &has_moved, err) != STATUS_OK ||
+        (has_moved && begin_again(sql, operation, arena, err) != STATUS_OK) ||
+        sql_exec(sql, err, "UPDATE backups SET node_id = " OWNER_MEMBER " WHERE operation = ?1", "s", operation) !=
+            STATUS_OK) {
         return (int)err->code;
     }
-    if (has_moved != 0 && has_stored != 0) { /* the remaining parts would show a later instant */
-        return error_set(err, STATUS_ABORTED, "The instance has moved to another member during its backup");
-    }
-    if (sql_exec(sql, err,
-                 "UPDATE backups SET node_id = coalesce((SELECT node_id FROM instances WHERE id = instance_id),"
-                 " (SELECT node_id FROM storage_volumes WHERE id = storage_volume_id)) WHERE operation = ?1",
-                 "s", operation) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return has_moved != 0 ? plan_capture(sql, operation, arena, err) : STATUS_OK;
+    return has_moved ? plan_capture(sql, operation, arena, err) : STATUS_OK;
 }
 
 int backup_set_drop(struct sql *sql, const char *operation, struct error *err)

@@ -39,7 +39,9 @@ int backup_set_choose_time(struct sql *sql, int64_t *created_ns, struct error *e
  * or for a scheduled backup, those that follow its schedule to this target. */
 int backup_set_add_volumes(struct sql *sql, const struct instance *instance, const char *operation, const char *target,
                            struct arena *arena, struct error *err);
-/* After the instance has moved: assigns the parts to the members that have them now. */
+/* Whether the requested instance or volume is no longer on the member that was to read it. */
+int backup_set_has_moved(struct sql *sql, const char *operation, bool *has_moved, struct error *err);
+/* Assigns the parts to the members that have them now. A set that has moved begins again. */
 int backup_set_follow(struct sql *sql, const char *operation, struct arena *arena, struct error *err);
 /* The set is empty if the operation has no rows any more, or if its instance was deleted. `asked` is its request. */
 int backup_set_load(struct sql *sql, const char *operation, const ProtobufCMessage *asked, struct arena *arena,

@@ -64,7 +64,7 @@ int backup_store_consistency(struct sql *sql, const struct backup *backup, struc
                            : STATUS_OK;
 }
 
-int backups_drop(struct sql *sql, const struct backup_filter *filter, struct error *err)
+int backups_abandon_files(struct sql *sql, const struct backup_filter *filter, struct error *err)
 {
     static const char note[] =
         "INSERT INTO volume_copies (kind, volume, node_id, storage_pool_id, project, name, uuid, operation, epoch)"
@@ -73,14 +73,21 @@ int backups_drop(struct sql *sql, const struct backup_filter *filter, struct err
         ") b LEFT JOIN instances i ON i.id = b.instance_id"
         " LEFT JOIN storage_volumes v ON v.id = b.storage_volume_id"
         " LEFT JOIN instances_config c ON c.instance_id = i.id AND c.key = 'volatile.uuid'";
-    static const char drop[] = "DELETE FROM backups WHERE " CHOSEN;
     _Static_assert(VOLUME_BACKUP == 8, "number in `note`");
-    const char *const steps[] = {note, drop};
+    return sql_exec(sql, err, note, "iiiss", filter->id, filter->instance, filter->volume, filter->name,
+                    filter->operation);
+}
+
+int backups_drop(struct sql *sql, const struct backup_filter *filter, struct error *err)
+{
     bool known = false;
-    int status = feature_check(sql, FEATURE_BACKUPS, &known, err);
-    for (size_t i = 0; i < 2 && known && status == STATUS_OK; i++) {
-        status = sql_exec(sql, err, steps[i], "iiiss", filter->id, filter->instance, filter->volume, filter->name,
-                          filter->operation);
+    const int status = feature_check(sql, FEATURE_BACKUPS, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
     }
-    return status;
+    if (backups_abandon_files(sql, filter, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "DELETE FROM backups WHERE " CHOSEN, "iiiss", filter->id, filter->instance,
+                    filter->volume, filter->name, filter->operation);
 }

@@ -27,5 +27,7 @@ int backups_load(struct sql *sql, const struct backup_filter *filter, struct are
 int backup_store_consistency(struct sql *sql, const struct backup *backup, struct error *err);
 /* Deletes the rows, and marks the files for copies_remove() with the instance's UUID or the volume's ID. */
 int backups_drop(struct sql *sql, const struct backup_filter *filter, struct error *err);
+/* Has the sweep remove the files of the backups. The caller deletes their rows, or gives them other files. */
+int backups_abandon_files(struct sql *sql, const struct backup_filter *filter, struct error *err);
 
 #endif
