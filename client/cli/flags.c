@@ -98,6 +98,7 @@ const struct flag flag_table[] = {
      "simplestreams for an image server, oci for a registry; otherwise grpc, lxd or incus"},
     {"registry-ca", "ca", 0, "file", "Certificate authority of a registry, as PEM"},
     {"alias", "alias", 0, "alias", "Alias to give the image (repeatable)"},
+    {"jobs", "jobs", 0, NULL, "List only the jobs that hold or await instances and volumes"},
     {"dry-run", "dry-run", 0, NULL, "Show what would be done, and change nothing"},
     {"ttl", "ttl", 0, "seconds", "Time to live of the entry (default: 300)"},
     {"description", "description", 0, "text", "Description of the new object"},

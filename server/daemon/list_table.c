@@ -33,6 +33,7 @@ static const struct list_type types[] = {
     {"ListInstanceReplicas", "replicas", {{"location"}}},
     {"ListInstances", "instances", {{"project", "name"}}, .handler_filters = true},
     {"ListInstanceSnapshots", "snapshots", {{"name"}}},
+    {"ListJobs", "jobs", {{"id"}}},
     {"ListLogins", "logins", {{"id"}}},
     {"ListMembers", "members", {{"server_name"}}},
     {"ListNetworkAcls", "acls", {{"project", "name"}}},

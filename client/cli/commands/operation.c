@@ -1,5 +1,6 @@
 /* operation …, monitor, rpc, version. */
 #include "client/cli/commands/commands.h"
+#include "client/cli/commands/job_list.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/commit.h"
 #include "client/cli/core/output.h"
@@ -20,6 +21,8 @@ int run_operation_list(struct cli *cli, struct error *err)
     json_t *reply, *operation;
     bool clustered = false;
     int status = cli_list_begin(cli, &client, err);
+    if (!status && cli_switch(cli, "jobs"))
+        return job_list_print(cli, client, err);
     if (!status)
         status = cli_clustered(cli, client, &clustered, err);
     if (!status)
@@ -54,7 +57,7 @@ int run_operation_list(struct cli *cli, struct error *err)
     status = cli_list_end(cli, &table, raw, err);
     json_decref(raw);
     json_decref(reply);
-    return status;
+    return status ? status : job_list_append(cli, client, err);
 }
 
 int run_operation_show(struct cli *cli, struct error *err)

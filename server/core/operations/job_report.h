@@ -15,7 +15,6 @@ struct job_report {
     int64_t age_ms;   /* since it began to run, or else to wait */
     uint64_t blocker; /* of a waiting job: the number of the job in its way */
     /* Of a running job: */
-    bool is_in_shutdown;
     uint64_t awaited_member;  /* 0, or the member that it is waiting for */
     int64_t delay_ms;         /* 0, or for how long it has been keeping automatic work waiting */
     struct job_claim delayed; /* the claim of that work */

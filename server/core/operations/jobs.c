@@ -585,7 +585,6 @@ static struct job_report report_of(const struct job *job, int64_t now_ms, struct
                                 .is_running = job->is_granted,
                                 .age_ms = age_of(job, now_ms),
                                 .blocker = job->is_granted ? 0 : job->blocker,
-                                .is_in_shutdown = job->phase == JOB_PHASE_STOP,
                                 .awaited_member = job->awaited_member,
                                 .delay_ms = delays_now(job, now_ms) ? job->delay.last_ms - job->delay.first_ms : 0,
                                 .delayed = job->delay.claim};

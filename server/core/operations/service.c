@@ -6,6 +6,7 @@
 #include "server/core/base/project.h"
 #include "interrupt.h"
 #include "job_interrupts.h"
+#include "job_list.h"
 #include "tokens.h"
 
 #include "covey/internal/v1/control.pb-c.h"
@@ -324,4 +325,5 @@ static const struct rpc_binding bindings[] = {
 void op__bind(void)
 {
     rpc_bind("covey.v1.Operations", bindings, sizeof bindings / sizeof *bindings, NULL);
+    jobs__bind();
 }

@@ -3,6 +3,7 @@
 #include "health.h"
 
 #include "firewall_check.h"
+#include "job_checks.h"
 #include "option_checks.h"
 #include "server/agent/devices/device_check.h"
 #include "server/agent/runtimes.h"
@@ -62,7 +63,8 @@ static void check_own(bool probe)
 static int read_state(struct sql *sql, void *ud, struct error *err)
 {
     return check_members(sql, ud, err) == STATUS_OK && check_machines(sql, ud, err) == STATUS_OK &&
-                   check_pending_options(sql, ud, err) == STATUS_OK && check_schedules(sql, ud, err) == STATUS_OK
+                   check_pending_options(sql, ud, err) == STATUS_OK && check_schedules(sql, ud, err) == STATUS_OK &&
+                   check_lost_copies(sql, ud, err) == STATUS_OK
                ? check_errored(sql, ud, err)
                : (int)err->code;
 }
@@ -89,8 +91,9 @@ static void check_roles(bool asked, struct arena *arena)
 static int check_state(bool asked, struct error *err)
 {
     static const enum warning_kind kinds[] = {
-        WARNING_AWAITS_RESTORE, WARNING_INSTANCE_STRANDED, WARNING_POOL_ERRORED,         WARNING_NETWORK_ERRORED,
-        WARNING_MACHINES,       WARNING_PENDING_OPTION,    WARNING_SCHEDULE_NEVER_FIRES, 0};
+        WARNING_AWAITS_RESTORE,       WARNING_INSTANCE_STRANDED, WARNING_POOL_ERRORED,
+        WARNING_NETWORK_ERRORED,      WARNING_MACHINES,          WARNING_PENDING_OPTION,
+        WARNING_SCHEDULE_NEVER_FIRES, WARNING_LOST_COPY,         0};
     struct arena arena;
     struct findings findings = {.arena = &arena};
     arena_init(&arena);
@@ -169,7 +172,8 @@ int checks_run(bool leads, struct error *err)
     }
     conditions_publish(); /* restores the warnings of current conditions that were deleted */
     host_check_devices(the_daemon->host);
-    if (leads && (instances_check_power(err) != STATUS_OK || replicas_check(err) != STATUS_OK)) {
+    if (leads &&
+        (instances_check_power(err) != STATUS_OK || replicas_check(err) != STATUS_OK || check_jobs(err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (run_round(leads, true, true, err) != STATUS_OK) {
@@ -228,4 +232,5 @@ void checks_register(void)
         .name = "health.state", .is_due = state_job_is_due, .run = run_state_job, .settles = true};
     table_watch_add(&watch);
     scheduler_add(&job);
+    job_checks_register();
 }

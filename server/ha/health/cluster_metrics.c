@@ -2,6 +2,7 @@
  * that no series appears twice. Nothing here waits for a leader. */
 #include "health.h"
 
+#include "job_checks.h"
 #include "proto/rpc/call_stats.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
@@ -265,6 +266,7 @@ void cluster_metrics_write(struct buf *out)
     add_conditions(&samples, leads, &arena);
     if (leads) {
         add_members(&samples);
+        add_job_metrics(&samples, &arena);
         if (daemon_read(the_daemon, DB_LOCAL, read_counts, &samples, NULL, &err) != STATUS_OK ||
             add_warnings(&samples, &arena, &err) != STATUS_OK) {
             log_warn("metrics.counts", "error=\"%s\"", err.text);

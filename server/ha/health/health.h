@@ -30,6 +30,7 @@ void check_host(struct findings *findings, bool probe);
 /* member_checks.c, machine_checks.c and object_checks.c: on the leader, inside a read. */
 int check_members(struct sql *sql, struct findings *findings, struct error *err);
 int check_machines(struct sql *sql, struct findings *findings, struct error *err);
+int check_lost_copies(struct sql *sql, struct findings *findings, struct error *err);
 int check_errored(struct sql *sql, struct findings *findings, struct error *err);
 /* On the leader. */
 void check_roles_and_levels(struct findings *findings);

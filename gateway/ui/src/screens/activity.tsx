@@ -13,12 +13,14 @@ import {
   timeline,
 } from "../data/events";
 import { formatEvent, formatSource, formatTime, plural, shortName } from "../data/format";
+import { useJobs } from "../data/jobs";
 import { link } from "../data/route";
 import { useStore } from "../data/store";
-import type { Operation } from "../data/types";
+import type { Job, Operation } from "../data/types";
 import { OpenShells } from "./instance/terminal";
 
 const ENTRIES_PER_PAGE = 200;
+const OBJECTS_SHOWN = 3;
 /** Events that change nothing in the cluster. */
 const READS = /^login-|-(retrieved|exec|console)$/;
 
@@ -73,6 +75,52 @@ function Operations(): JSX.Element {
           ["Status", (one) => (isRunning(one) ? <Progress operation={one} /> : <Status text={one.status} />)],
         ]}
         actions={(operation) => <CancelButton operation={operation} label="Cancel" />}
+      />
+    </Card>
+  );
+}
+
+function objectsOf({ claims }: Job): string {
+  const names = claims.map(({ pool, name, project }) => {
+    const object = pool ? `volume ${pool}/${name}` : name;
+    return project === "default" ? object : `${object} (${project})`;
+  });
+  const more = names.length - OBJECTS_SHOWN;
+  return names.slice(0, OBJECTS_SHOWN).join(", ") + (more > 0 ? ` and ${more} more` : "");
+}
+
+function Jobs(): JSX.Element | null {
+  const jobs = useJobs();
+  const known = useStore(operations);
+  const cancel = (job: Job): JSX.Element => {
+    const operation = known.find(({ id }) => job.may_cancel && id === job.operation);
+    return <>{operation && <CancelButton operation={operation} label="Cancel operation" />}</>;
+  };
+  if (jobs.length === 0) {
+    return null;
+  }
+  return (
+    <Card title="Busy instances and volumes">
+      <Table
+        rows={jobs}
+        empty={["Nothing is busy", ""]}
+        columns={[
+          ["Since", (job) => <span class="nowrap">{formatTime(job.since)}</span>],
+          ["Object", objectsOf],
+          ["Job", (job) => `${job.claims[0]?.kind ?? ""}${job.waiting ? " (waiting)" : ""}`],
+          [
+            "Operation",
+            (job) => (
+              <>
+                {job.description}
+                <small>{job.operation}</small>
+              </>
+            ),
+          ],
+          ["Requestor", (job) => shortName(job.caller)],
+          ["Waits for", (job) => job.waits_for],
+        ]}
+        actions={cancel}
       />
     </Card>
   );
@@ -134,6 +182,7 @@ export function ActivityScreen({ tab }: { tab: string }): JSX.Element {
   return (
     <Page title="Activity">
       <Tabs base={["activity"]} names={["Events", "Operations"]} current={tab} />
+      {tab === "operations" && <Jobs />}
       {tab === "operations" ? <Operations /> : <Timeline />}
     </Page>
   );

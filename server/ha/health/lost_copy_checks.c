@@ -1,0 +1,35 @@
+/* Finds the `-lost` copies that no warning about their failover names any more. Runs on the leader. */
+#include "health.h"
+
+#include "server/core/base/quota.h"
+#include "server/model/sql_values.h"
+
+/* A warning about lost writes lasts as long as its copy. Any other ends when the copy's member is back in service. */
+int check_lost_copies(struct sql *sql, struct findings *findings, struct error *err)
+{
+    struct arena *arena = findings->arena;
+    struct sql_stmt *row = sql_query(
+        sql,
+        "SELECT p.name, i.name, n.id, (SELECT group_concat(o.name || '/' || v.name, ', ') FROM storage_volumes_config m"
+        " JOIN storage_volumes v ON v.id = m.storage_volume_id JOIN storage_pools o ON o.id = v.storage_pool_id"
+        " WHERE m.key = ?1 AND m.value = CAST(i.id AS TEXT))"
+        " FROM instances_config c JOIN instances i ON i.id = c.instance_id JOIN projects p ON p.id = i.project_id"
+        " JOIN nodes n ON n.id = i.node_id WHERE c.key = ?1 AND i.phase = 0 AND n.state = ?2 AND n.online"
+        " AND i.id NOT IN (SELECT l.instance_id FROM warnings_lost_copies l JOIN warnings w ON w.id = l.warning_id)",
+        "si", QUOTA_LEFT, (int64_t)MEMBER_CREATED);
+    while (sql_next(row)) {
+        const char *volumes = sql_text(row, 3);
+        const char *cause = "A failover has left this old copy of an instance behind, and it takes disk space";
+        findings_add(findings,
+                     (struct condition){.kind = WARNING_LOST_COPY,
+                                        .object = CONDITION_INSTANCE,
+                                        .project = arena_strdup(arena, sql_text(row, 0)),
+                                        .name = arena_strdup(arena, sql_text(row, 1)),
+                                        .by_leader = true,
+                                        .member = (uint64_t)sql_int(row, 2),
+                                        .cause = str_empty(volumes) ? cause
+                                                                    : arena_printf(arena, "%s. So do its volumes: %s",
+                                                                                   cause, volumes)});
+    }
+    return sql_done(row, err);
+}
