@@ -4,6 +4,7 @@
 #include "disk_subpaths.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/links.h"
+#include "server/agent/storage/owners.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
 #include "server/agent/storage/volume_visits.h"
@@ -88,7 +89,7 @@ static int shift_volume(const struct attached_volume *found, const char *path, s
     }
     json_t *in = json_pack("{s:s, s:o, s:I}", "volume", path, "to", id_ranges_json(view->ids), "size",
                            (json_int_t)view->host->map.size);
-    int status = host__helper(view->host, "shift", in, HELPER_SHIFT_MS_MAX, NULL, err);
+    int status = owners__shift(view->host, in, err);
     volume_visit_end(exclusion);
     links__follow_owner(path);
     return status;

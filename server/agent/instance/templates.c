@@ -6,6 +6,7 @@
 #include "proto/core/passing.h"
 #include "proto/rpc/codec.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/limit_margin.h"
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
@@ -147,7 +148,9 @@ int templates__apply(struct host *host, const InstanceSpec *spec, const char *vo
     if (instance_type_is_machine(spec->type)) {
         status = apply_to_machine(host, spec, volume, err);
     } else if (has_templates(volume)) {
+        AUTO(limit_margin__end) struct limit_margin margin = {0};
         json_t *in = render_args(host, spec, volume, json_pack("[s*]", trigger));
+        limit_margin__begin(&margin, host, volume, MARGIN_STOPPED, 0);
         status = host__helper(host, "templates", in, HELPER_START_MS_MAX, NULL, err);
     }
     if (status == STATUS_OK && trigger) { /* the trigger applies only once */
@@ -168,8 +171,12 @@ static int run_in_volume(struct host *host, const InstanceSpec *spec, const char
         status = volumes__root(host, spec, &volume, err);
     }
     if (status == STATUS_OK) {
+        AUTO(limit_margin__end) struct limit_margin margin = {0};
         json_t *in = volume_args(host, volume);
         json_object_update(in, more);
+        if (answer == NULL) {
+            limit_margin__begin(&margin, host, volume, MARGIN_IN_USE, 0);
+        }
         status = host__helper(host, command, in, HELPER_QUICK_MS_MAX, answer, err);
     }
     if (status == STATUS_OK && answer == NULL) { /* commands without a response change files */

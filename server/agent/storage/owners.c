@@ -4,6 +4,8 @@
 #include "owners.h"
 
 #include "idmaps.h"
+#include "limit_margin.h"
+#include "proto/core/cleanup.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/threads.h"
@@ -32,12 +34,20 @@ static char *progress_path(const struct host *host, const char *key)
     return runtime_file(host, key, "owners");
 }
 
+int owners__shift(struct host *host, json_t *in, struct error *err)
+{
+    AUTO(free_memory) char *volume = xstrdup(json_string_value(json_object_get(in, "volume")));
+    AUTO(limit_margin__end) struct limit_margin margin = {0};
+    limit_margin__begin(&margin, host, volume, MARGIN_STOPPED, 0);
+    return host__helper(host, "shift", in, HELPER_SHIFT_MS_MAX, NULL, err);
+}
+
 static void shift_main(struct host *host, void *arg)
 {
     struct shift_work *work = arg;
     struct error err = ERROR_INIT;
     char *volume = xstrdup(json_string_value(json_object_get(work->in, "volume")));
-    if (host__helper(host, "shift", work->in, HELPER_SHIFT_MS_MAX, NULL, &err) == STATUS_OK)
+    if (owners__shift(host, work->in, &err) == STATUS_OK)
         driver__keep_volume(volume, &err);
     free(volume);
     unlink(work->progress);
@@ -211,8 +221,7 @@ static int resume_shift(struct host *host, struct instance *one, const char *vol
         return status;
     log_info("host.owners", "instance=%s text=\"completing an interrupted change of owners\"", one->key);
     set_job(host, one, true);
-    status = host__helper(host, "shift", json_pack("{s:s, s:s}", "volume", volume, "progress", progress),
-                          HELPER_SHIFT_MS_MAX, NULL, err);
+    status = owners__shift(host, json_pack("{s:s, s:s}", "volume", volume, "progress", progress), err);
     unlink(progress);
     set_job(host, one, false);
     if (status != STATUS_OK) {

@@ -3,6 +3,7 @@
 #define COVEY_SERVER_AGENT_STORAGE_OWNERS_H
 
 #include "server/agent/system/specs.h"
+#include <jansson.h>
 
 struct host_job;
 
@@ -13,5 +14,7 @@ int owners__follow(struct host *host, const InstanceSpec *spec, char **progress,
 int owners__finish(const struct host_job *job, const InstanceSpec *spec, struct error *err);
 /* Interrupts all shifts. The container's next start resumes its shift. */
 void owners__stop_all(struct host *host);
+/* Runs the helper's command "shift" for a volume that no guest uses, even if it is full. Takes `in`. */
+int owners__shift(struct host *host, json_t *in, struct error *err);
 
 #endif

@@ -2,6 +2,8 @@
 #include "volume_descriptions.h"
 
 #include "bases.h"
+#include "limit_margin.h"
+#include "proto/core/cleanup.h"
 #include "server/agent/system/worker.h"
 #include "server/model/storage/volume_kinds.h"
 #include <dirent.h>
@@ -24,12 +26,16 @@ int volume__read_description(const struct opened_volume *volume, struct buf *tex
     return status == STATUS_NOT_FOUND ? STATUS_OK : status;
 }
 
+/* The volume is usually in use, so it gets a margin only if it needs one. */
 int volume__write_description(const struct opened_volume *volume, const char *text, struct error *err)
 {
-    char *path = xasprintf("%s/" DESCRIPTION, volume->path);
-    int status = file_write_atomic(path, text, strlen(text), 0400, err);
-    free(path);
-    return status;
+    AUTO(free_memory) char *path = xasprintf("%s/" DESCRIPTION, volume->path);
+    AUTO(limit_margin__end) struct limit_margin margin = {0};
+    if (file_write_atomic(path, text, strlen(text), 0400, ERROR_IGNORED) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    limit_margin__begin(&margin, volume->pool.host, volume->path, MARGIN_IN_USE, (int64_t)strlen(text));
+    return file_write_atomic(path, text, strlen(text), 0400, err);
 }
 
 /* Returns whether the directory of the volume is here and has this description. */
@@ -118,6 +124,12 @@ static int add_part(const struct opened_volume *volume, const Covey__Internal__V
 {
     char *path = xasprintf("%s/" PARTS, volume->path);
     int status = store_part(path, part, err);
+    if (status != STATUS_OK && err->cause == CAUSE_NO_SPACE) {
+        AUTO(limit_margin__end) struct limit_margin margin = {0};
+        limit_margin__begin(&margin, volume->pool.host, volume->path, MARGIN_IN_USE, (int64_t)part->data.len);
+        *err = (struct error)ERROR_INIT;
+        status = store_part(path, part, err);
+    }
     if (status != STATUS_OK) {
         unlink(path);
     } else if (!str_empty(part->sha256)) {

@@ -5,6 +5,8 @@
 #include "volume_ids.h"
 
 #include "idmaps.h"
+#include "limit_margin.h"
+#include "proto/core/cleanup.h"
 #include "server/agent/system/host_context.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -62,10 +64,13 @@ bool volume_ids__need_change(const struct host *host, const VolumeSpec *volume, 
 
 int volume_ids__record_unmapped(const struct host *host, const VolumeSpec *volume, const char *path, struct error *err)
 {
-    if (!volume->unmapped || change_was_interrupted(path)) {
+    AUTO(limit_margin__end) struct limit_margin margin = {0};
+    const struct id_ranges none = {0};
+    if (!volume->unmapped || change_was_interrupted(path) || idmap__has(host, path, &none)) {
         return STATUS_OK;
     }
-    return idmap__record(host, path, &(const struct id_ranges){0}, err);
+    limit_margin__begin(&margin, host, path, MARGIN_IN_USE, 0);
+    return idmap__record(host, path, &none, err);
 }
 
 int volume_ids__for_mount(const struct host *host, const VolumeSpec *volume, const char *path,

@@ -2,6 +2,7 @@
 #include "volume_visits.h"
 
 #include "covey/internal/v1/volume_visit.rpc.h"
+#include "owners.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/threads.h"
@@ -84,8 +85,7 @@ static int finish_interrupted_shift(struct host *host, const char *path, struct 
     char *plan = xasprintf("%s/" VOLUME_SHIFT, path);
     const bool interrupted = access(plan, F_OK) == 0;
     free(plan);
-    if (interrupted &&
-        host__helper(host, "shift", json_pack("{s:s}", "volume", path), HELPER_SHIFT_MS_MAX, NULL, err) != STATUS_OK) {
+    if (interrupted && owners__shift(host, json_pack("{s:s}", "volume", path), err) != STATUS_OK) {
         return error_prefix(err, "Failed to complete the interrupted change of the files' owners");
     }
     return STATUS_OK;

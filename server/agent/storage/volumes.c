@@ -5,8 +5,10 @@
 #include "deltas.h"
 #include "empty_root.h"
 #include "image_volumes.h"
+#include "limit_margin.h"
 #include "links.h"
 #include "machine_volume.h"
+#include "proto/core/cleanup.h"
 #include "removal.h"
 #include "server/agent/storage/drivers/path_lock.h"
 #include "server/agent/storage/drivers/raw_images.h"
@@ -27,6 +29,8 @@ enum {
     REPLACE_WAIT_MS = 10 * 1000, /* for a cancelled backup to end, or the snapshot of a scheduled one */
     READ_POLL_MS = 50,
 };
+
+#define UNREACHED_LIMIT (INT64_C(1) << 50)
 
 /* ---- creating ---- */
 
@@ -54,6 +58,8 @@ int volumes__set_limit(const struct pool *pool, const char *path, int64_t size, 
     struct error why = ERROR_INIT;
     if (raw_image__exists(path)) /* its size is the limit */
         return STATUS_OK;
+    AUTO(limit_margin__end) struct limit_margin margin = {0};
+    limit_margin__exclude(&margin, path);
     int status =
         pool->driver->volume_resize ? pool->driver->volume_resize(path, size, &why)
         : size ? error_set(&why, STATUS_UNIMPLEMENTED, "Storage driver \"%s\" cannot limit volumes", pool->driver->name)
@@ -67,7 +73,16 @@ int volumes__set_limit(const struct pool *pool, const char *path, int64_t size, 
     return status;
 }
 
-int volumes__check_usage(const struct pool *pool, const char *path, int64_t size, struct error *err)
+/* btrfs counts the usage at each commit, so a limit must not be lowered on the last figure. */
+static void commit_usage(const struct pool *pool, const char *path)
+{
+    AUTO(close_descriptor) int fd = str_eq(pool->driver->name, "btrfs") ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    if (fd >= 0 && syncfs(fd) < 0) {
+        log_warn("volume.size", "path=%s errno=%d", path, errno);
+    }
+}
+
+static int check_counted_usage(const struct pool *pool, const char *path, int64_t size, struct error *err)
 {
     int64_t used =
         size && pool->driver->volume_resize && !raw_image__exists(path) ? pool->driver->volume_used(path) : 0;
@@ -78,8 +93,28 @@ int volumes__check_usage(const struct pool *pool, const char *path, int64_t size
     return STATUS_OK;
 }
 
+int volumes__check_usage(const struct pool *pool, const char *path, int64_t size, struct error *err)
+{
+    const int64_t limit = pool->driver->volume_limit != NULL ? pool->driver->volume_limit(path) : 0;
+    if (size == 0 || (limit > 0 && size >= limit)) { /* a full volume can be slightly beyond its limit */
+        return STATUS_OK;
+    }
+    if (check_counted_usage(pool, path, size, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    commit_usage(pool, path);
+    return check_counted_usage(pool, path, size, err);
+}
+
 int volumes__limit(const struct pool *pool, const char *path, int64_t size, struct error *err)
 {
+    /* Such a driver begins to count a volume's usage with its first limit. */
+    const bool is_uncounted = size > 0 && pool->driver->volume_limit != NULL && !raw_image__exists(path) &&
+                              pool->driver->volume_used(path) < 0;
+    if (is_uncounted && (volumes__set_limit(pool, path, UNREACHED_LIMIT, err) != STATUS_OK ||
+                         volumes__set_limit(pool, path, 0, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
     return volumes__check_usage(pool, path, size, err) != STATUS_OK ? (int)err->code
                                                                     : volumes__set_limit(pool, path, size, err);
 }
@@ -89,10 +124,14 @@ static int limit_new(const struct volume_plan *plan, const char *folder, struct 
     if (plan->machine) {
         return plan->grows_disk ? machine_volume__size_new(plan->pool, folder, plan->size, err) : STATUS_OK;
     }
-    return !plan->size ? STATUS_OK
-           : plan->content->is_volume
-               ? volumes__set_limit(plan->pool, folder, plan->size, err) /* even if it is already full */
-               : volumes__limit(plan->pool, folder, plan->size, err);
+    if (plan->size == 0) {
+        return STATUS_OK;
+    }
+    /* A copy gets the limit even if it is already full. */
+    if (!plan->content->is_volume && check_counted_usage(plan->pool, folder, plan->size, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volumes__set_limit(plan->pool, folder, plan->size, err);
 }
 
 /* Updates a clone to the volume's final content. */
@@ -711,6 +750,7 @@ static int clean_entry(void *ud, const char *folder, const char *name, struct er
 
 void volumes__clean(struct host *host, const char *pool)
 {
+    limit_margin__recover(host, pool);
     for (size_t i = 0; i < VOLUME_FOLDERS; i++) {
         char *path = xasprintf("%s/%s", pool, volumes__folder(i));
         struct error err = ERROR_INIT;

@@ -14,6 +14,7 @@
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/storage/idmaps.h"
+#include "server/agent/storage/limit_margin.h"
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
@@ -239,7 +240,10 @@ static int update_volume(struct pass *pass, struct error *err)
     if (take_manifest(pass, pass->target.path, err) != STATUS_OK) {
         return (int)err->code;
     }
+    struct limit_margin margin; /* for the manifest */
+    limit_margin__begin(&margin, pass->host, pass->target.path, MARGIN_STOPPED, 0);
     const int status = apply_update(pass, pass->target.path, &why);
+    limit_margin__end(&margin);
     if (status == STATUS_OK) {
         return STATUS_OK;
     }

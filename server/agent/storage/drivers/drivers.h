@@ -107,6 +107,8 @@ struct storage_driver {
     int64_t (*volume_used)(const char *path); /* bytes, or -1 if that would take reading the whole volume */
     /* The quota in bytes, or at most 0 without one. NULL if each volume has its own file system. */
     int64_t (*volume_limit)(const char *path);
+    /* Optional. The same if the size of that file system is only a quota; 0 for another driver's volume. */
+    int64_t (*volume_quota)(const char *path);
     /* Opens a mounted block volume as a raw disk: a regular file or a block device. The caller closes *fd, which is -1
      * after a failure. */
     int (*volume_open_disk)(const struct pool *pool, const char *path, bool writable, int *fd, struct error *err);

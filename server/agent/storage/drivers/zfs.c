@@ -308,6 +308,14 @@ static int64_t bytes_of(const char *property, const char *dataset)
     return parse_i64(text, 0, INT64_MAX, &bytes) == 0 ? bytes : 0;
 }
 
+static int64_t read_quota(const char *path)
+{
+    AUTO(own_mount__free) struct own_mount mount = {0};
+    return own_mount__read(path, &mount, ERROR_IGNORED) == STATUS_OK && str_eq(mount.type, TYPE)
+               ? bytes_of("refquota", mount.device)
+               : 0;
+}
+
 /* Only a reservation takes space, and only as far as the volume does not have it yet. */
 static int check_resize(const struct pool *pool, const char *path, int64_t bytes, bool in_use, int64_t *taken,
                         struct error *err)
@@ -347,6 +355,7 @@ const struct storage_driver driver_zfs = {
     .volume_resize = resize_volume,
     .volume_check_resize = check_resize,
     .volume_used = own_mount__used,
+    .volume_quota = read_quota,
     .volume_open_disk = disk_file__open,
     .stream_snapshot = zfs__snapshot_to_send,
     .stream_related = zfs__related,
