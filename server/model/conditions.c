@@ -238,7 +238,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_CHANGE_PENDING] = {.check = "change",
                                 .name = "Change is not in effect",
                                 .fix = "Correct the reported error, or undo the change.",
-                                .next = "covey keeps trying, but interrupts other devices at most three times.",
+                                .next = "covey keeps trying, but interrupts a device at most three times.",
                                 .severity = WARNING_MODERATE,
                                 .periodic = true},
     [WARNING_GUEST_SETUP] = {.check = "guest",

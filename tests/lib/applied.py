@@ -51,6 +51,11 @@ def configured(record: dict[str, Any]) -> Applied:
                    int(size) if size else None)
 
 
+def pending_items(record: dict[str, Any]) -> dict[str, str]:
+    """Maps each item that is not in effect to what the instance has instead."""
+    return {one["name"]: one["in_effect"] for one in record.get("pending_items", [])}
+
+
 def change_conditions(member: Member, name: str) -> list[str]:
     return [one["description"] for one in member.rest.get("/1.0/cluster/problems")
             if one["check"] == "change" and one["entity_url"] == f"/1.0/instances/{name}"]

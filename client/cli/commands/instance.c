@@ -317,6 +317,12 @@ static void print_instance(const json_t *instance, const json_t *state)
     for (size_t i = 0; i < json_array_size(pending); i++)
         line_printf(i + 1 == json_array_size(pending) ? "%s%s\n" : "%s%s", i == 0 ? "Not in effect yet: " : ", ",
                     json_string_value(json_array_get(pending, i)));
+    const json_t *items = json_object_get(instance, "pending_items");
+    for (size_t i = 0; i < json_array_size(items); i++) {
+        const json_t *item = json_array_get(items, i);
+        line_printf("  %s%s (in effect: %s)\n", str_eq(json_text(item, "part"), "devices") ? "device " : "", json_text(item, "name"),
+                    *json_text(item, "in_effect") ? json_text(item, "in_effect") : "unknown");
+    }
     if (*json_text(instance, "pending_error"))
         line_printf("Last attempt: %s\n", json_text(instance, "pending_error"));
     if (*json_text(state, "health"))

@@ -56,6 +56,7 @@ int devices__begin(struct host *host, const char *key, const struct id_ranges *i
     const bool prepared = prepare_parts(&owner, view->waits ? by_start : view->parts, err) == STATUS_OK;
     json_t *record = json_pack("{s:O, s:o, s:i, s:o, s:o}", "started", view->parts, "now", by_start, "pid", 0, "ids",
                                id_ranges_json(ids), "waiting", device_record__waiting(view));
+    json_object_set_new(record, "options", device_record__options(view));
     json_object_set_new(record, "starting", json_true());
     /* The record is written after a failure too, so that devices__ended() finds what was prepared. */
     const bool written = device_record__write(host, key, record, prepared ? err : ERROR_IGNORED) == STATUS_OK;

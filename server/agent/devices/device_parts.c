@@ -63,6 +63,16 @@ bool parts__have(const json_t *parts, const json_t *part)
     return false;
 }
 
+bool parts__have_device(const json_t *parts, const char *device)
+{
+    for (size_t i = 0; i < json_array_size(parts); i++) {
+        if (str_eq(part_text(json_array_get(parts, i), "device"), device)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Returns the wanted part that replaces this one, unless it is already attached. */
 static json_t *find_successor(const json_t *wanted, const json_t *present, const json_t *part)
 {

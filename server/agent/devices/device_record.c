@@ -92,6 +92,24 @@ json_t *devices__recorded(const struct host *host, const char *key, const char *
     return parts;
 }
 
+static json_t *options_of(const struct device *device)
+{
+    json_t *options = json_object();
+    for (size_t i = 0; i < device->option_count; i++) {
+        json_object_set_new(options, device->options[i].key, json_string(device->options[i].value));
+    }
+    return options;
+}
+
+json_t *device_record__options(const struct device_view *view)
+{
+    json_t *all = json_object();
+    for (size_t i = 0; i < view->count; i++) {
+        json_object_set_new(all, view->devices[i].name, options_of(&view->devices[i]));
+    }
+    return all;
+}
+
 json_t *device_record__waiting(const struct device_view *view)
 {
     json_t *waiting = json_object();
@@ -102,11 +120,7 @@ json_t *device_record__waiting(const struct device_view *view)
         if (!str_eq(type, "usb") && !str_eq(type, "unix-hotplug") && (!node || devices__required(device))) {
             continue;
         }
-        json_t *options = json_object();
-        for (size_t k = 0; k < device->option_count; k++) {
-            json_object_set_new(options, device->options[k].key, json_string(device->options[k].value));
-        }
-        json_object_set_new(waiting, device->name, options);
+        json_object_set_new(waiting, device->name, options_of(device));
     }
     return waiting;
 }
@@ -126,19 +140,6 @@ void device_record__note_missing(json_t *record, const json_t *wanted)
     }
 }
 
-static bool has_device(const json_t *parts, const char *device)
-{
-    const json_t *part = NULL;
-    size_t i = 0;
-    json_array_foreach(parts, i, part)
-    {
-        if (str_eq(part_text(part, "device"), device)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 void device_record__watch(struct host *host, const char *key, const json_t *record)
 {
     const char *device = NULL;
@@ -150,7 +151,7 @@ void device_record__watch(struct host *host, const char *key, const json_t *reco
         hardware = hardware || str_eq(type, "usb") || str_eq(type, "unix-hotplug");
         if (str_prefix(type, "unix-") && !str_eq(type, "unix-hotplug")) {
             json_object_set_new(paths, *source != '\0' ? source : part_text(options, "path"),
-                                json_boolean(has_device(json_object_get(record, "now"), device)));
+                                json_boolean(parts__have_device(json_object_get(record, "now"), device)));
         }
     }
     hotplug__watch(host, key, paths, hardware);

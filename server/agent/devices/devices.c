@@ -3,9 +3,7 @@
 #include "devices.h"
 
 #include "device_parts.h"
-#include "device_retry.h"
 #include "server/agent/registry/registry.h"
-#include "server/agent/runtime/unsettled_move.h"
 #include "server/model/device_rules.h"
 #include "server/model/devices/device_options.h"
 #include "server/model/instances/id_ranges.h"
@@ -76,16 +74,56 @@ static int describe_device(struct device_view *view, const struct device *device
     return STATUS_OK;
 }
 
-static int describe_devices(struct device_view *view, bool nat_proxies, struct error *err)
+static void free_keys_from(struct device_view *view, size_t first)
+{
+    while (view->key_count > first) {
+        view->key_count--;
+        free(view->keys[view->key_count].key);
+        free(view->keys[view->key_count].value);
+    }
+}
+
+void devices__free_keys(struct device_view *view)
+{
+    free_keys_from(view, 0);
+    free(view->keys);
+    view->keys = NULL;
+}
+
+/* Replaces what a failed description has added by the device's present parts. */
+static void keep_present_parts(struct device_view *view, const char *device, size_t first_key)
+{
+    free_keys_from(view, first_key);
+    for (size_t i = json_array_size(view->parts); i > 0; i--) {
+        if (str_eq(part_text(json_array_get(view->parts, i - 1), "device"), device)) {
+            json_array_remove(view->parts, i - 1);
+        }
+    }
+    for (size_t i = 0; i < json_array_size(view->now); i++) {
+        if (str_eq(part_text(json_array_get(view->now, i), "device"), device)) {
+            json_array_append(view->parts, json_array_get(view->now, i));
+        }
+    }
+}
+
+/* Stops at the first failure, unless there is a list for them. */
+static int describe_devices(struct device_view *view, bool nat_proxies, struct item_failures *failures,
+                            struct error *err)
 {
     for (size_t i = 0; i < view->count; i++) {
-        if (devices__flag(&view->devices[i], "nat", false) != nat_proxies) {
+        const struct device *device = &view->devices[i];
+        const size_t first_key = view->key_count;
+        struct error why = ERROR_INIT;
+        if (devices__flag(device, "nat", false) != nat_proxies ||
+            (device_supported(device, &why) == STATUS_OK && describe_device(view, device, &why) == STATUS_OK)) {
             continue;
         }
-        if (device_supported(&view->devices[i], err) != STATUS_OK ||
-            describe_device(view, &view->devices[i], err) != STATUS_OK) {
+        if (failures == NULL) {
+            *err = why;
             return (int)err->code;
         }
+        keep_present_parts(view, device->name, first_key);
+        item_failures__add(failures, device->name, &why, view->arena);
     }
     return STATUS_OK;
 }
@@ -93,55 +131,70 @@ static int describe_devices(struct device_view *view, bool nat_proxies, struct e
 int devices__describe(struct device_view *view, struct error *err)
 {
     /* NAT proxies come last, because they may need the address that a NIC's network has chosen. */
-    if (describe_devices(view, false, err) != STATUS_OK || describe_devices(view, true, err) != STATUS_OK) {
+    if (describe_devices(view, false, NULL, err) != STATUS_OK || describe_devices(view, true, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     return devices__is_machine(view) ? STATUS_OK : disk_limits__describe(view, err); /* QEMU limits each drive */
 }
 
-/* ---- changes to a running container ---- */
-
-static void free_keys(struct device_view *view)
+static int check_disk_limit(const struct device_view *view, const struct device *disk, struct error *err)
 {
-    for (size_t i = 0; i < view->key_count; i++) {
-        free(view->keys[i].key);
-        free(view->keys[i].value);
-    }
-    free(view->keys);
+    json_auto_t *parts = json_copy(view->parts);
+    struct device_view alone = *view;
+    alone.devices = disk;
+    alone.count = 1;
+    alone.parts = parts;
+    return disk_limits__describe(&alone, err);
 }
 
-static void build_response(const struct device_view *view, Covey__Internal__V1__InstanceKeys **out)
+/* Disks share the limits of a block device, so those that can be limited are described together. */
+static void describe_each_disk_limit(struct device_view *view, struct item_failures *failures)
 {
-    *out = arena_alloc(view->arena, sizeof **out);
-    covey__internal__v1__instance_keys__init(*out);
-    (*out)->volatile_ = arena_alloc(view->arena, (view->key_count + 1) * sizeof(void *));
-    for (size_t i = 0; i < view->key_count; i++) {
-        Covey__Internal__V1__InstanceKeys__VolatileEntry *entry = arena_alloc(view->arena, sizeof *entry);
-        covey__internal__v1__instance_keys__volatile_entry__init(entry);
-        entry->key = arena_strdup(view->arena, view->keys[i].key);
-        entry->value = arena_strdup(view->arena, view->keys[i].value);
-        (*out)->volatile_[(*out)->n_volatile_++] = entry;
+    struct device *disks = arena_alloc(view->arena, (view->count + 1) * sizeof *disks);
+    struct device_view limited = *view;
+    limited.devices = disks;
+    limited.count = 0;
+    for (const struct device *disk = view->devices; disk < view->devices + view->count; disk++) {
+        struct error why = ERROR_INIT;
+        if (!disk_limits__apply_to(disk)) {
+            continue;
+        }
+        if (check_disk_limit(view, disk, &why) == STATUS_OK) {
+            disks[limited.count++] = *disk;
+        } else {
+            keep_present_parts(view, disk->name, view->key_count);
+            item_failures__add(failures, disk->name, &why, view->arena);
+        }
+    }
+    struct error why = ERROR_INIT;
+    const int status = disk_limits__describe(&limited, &why);
+    for (size_t i = 0; i < limited.count && status != STATUS_OK; i++) {
+        item_failures__add(failures, disks[i].name, &why, view->arena);
     }
 }
 
-typedef int parts_changer(const struct part_owner *owner, json_t *record, const json_t *wanted, struct error *err);
+void devices__describe_each(struct device_view *view, struct item_failures *failures)
+{
+    describe_devices(view, false, failures, ERROR_IGNORED);
+    describe_devices(view, true, failures, ERROR_IGNORED);
+    if (!devices__is_machine(view)) {
+        describe_each_disk_limit(view, failures);
+    }
+}
+
+/* ---- checks and hotplug of a running container ---- */
 
 /* Changes the container to view->parts. The record is written after a failure too, because it lists what is attached.
  */
-static int apply_parts(struct device_view *view, const struct part_owner *owner, json_t *record, parts_changer *change,
-                       struct error *err)
+static int apply_parts(struct device_view *view, const struct part_owner *owner, json_t *record, struct error *err)
 {
     const char *root = arena_printf(view->arena, "/proc/%lld/root", (long long)owner->pid);
     if (!devices__is_machine(view) && mount_places__choose(view, root, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool changed = change(owner, record, view->parts, err) == STATUS_OK;
+    const bool changed = parts__change(owner, record, view->parts, err) == STATUS_OK;
     if (changed) {
         json_object_del(record, "rescan_error");
-    }
-    if (changed && view->spec != NULL) { /* the container has all its devices */
-        json_object_del(record, "missing");
-        json_object_del(record, "failed");
     }
     const bool written =
         device_record__write(view->host, view->key, record, changed ? err : ERROR_IGNORED) == STATUS_OK;
@@ -150,8 +203,7 @@ static int apply_parts(struct device_view *view, const struct part_owner *owner,
 }
 
 /* Computes the wanted parts and, unless `owner` is NULL, applies them. */
-static int update_devices(struct device_view *view, const struct part_owner *owner, json_t *record,
-                          parts_changer *change, struct error *err)
+static int update_devices(struct device_view *view, const struct part_owner *owner, json_t *record, struct error *err)
 {
     struct id_ranges ids = {0};
     view->devices = view->devices != NULL ? view->devices : config__devices(view->spec, view->arena, &view->count);
@@ -164,7 +216,7 @@ static int update_devices(struct device_view *view, const struct part_owner *own
         status = devices__describe(view, err);
     }
     if (status == STATUS_OK && owner != NULL) {
-        status = apply_parts(view, owner, record, change, err);
+        status = apply_parts(view, owner, record, err);
     }
     json_decref(view->parts);
     view->parts = NULL;
@@ -172,65 +224,6 @@ static int update_devices(struct device_view *view, const struct part_owner *own
     view->ids = NULL;
     id_ranges_free(&ids);
     return status;
-}
-
-/* Clears the names of the NICs that are being removed. Their MAC addresses stay, because leases refer to them. */
-static void clear_removed_nics(struct device_view *view, const json_t *now)
-{
-    static const char *const keys[] = {"name", "host_name", "bus"};
-    const json_t *part = NULL;
-    size_t i = 0;
-    json_array_foreach(now, i, part)
-    {
-        bool stays = !str_eq(part_text(part, "kind"), nic_part.name);
-        for (size_t k = 0; k < view->count && !stays; k++) {
-            stays = str_eq(view->devices[k].name, part_text(part, "device"));
-        }
-        for (size_t k = 0; k < sizeof keys / sizeof *keys && !stays; k++) {
-            devices__decide(view, part_text(part, "device"), keys[k], NULL);
-        }
-    }
-}
-
-static int apply_devices(const struct host_job *job, const InstanceSpec *spec, parts_changer *change,
-                         struct arena *arena, Covey__Internal__V1__InstanceKeys **out, struct error *err)
-{
-    struct host *host = job->host;
-    const struct instance *one = job->instance;
-    int64_t pid = 0;
-    if (unsettled_move__admit_change(host, one->key, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    json_t *record =
-        instances__alive(instances__look_init(host, one, &pid)) ? device_record__read(host, one->key) : NULL;
-    struct device_view view = {.host = host, .spec = spec, .key = one->key, .arena = arena};
-    int status = STATUS_OK;
-    if (record != NULL) {
-        const struct part_owner owner = {host, one->key, pid};
-        view.devices = config__devices(spec, arena, &view.count);
-        json_object_set_new(record, "waiting", device_record__waiting(&view));
-        clear_removed_nics(&view, json_object_get(record, "now"));
-        status = update_devices(&view, &owner, record, change, err);
-        if (status == STATUS_OK) {
-            device_record__watch(host, one->key, record);
-            build_response(&view, out);
-        }
-        free_keys(&view);
-        json_decref(record);
-    }
-    return status;
-}
-
-int devices__apply(const struct host_job *job, const InstanceSpec *spec, struct arena *arena,
-                   Covey__Internal__V1__InstanceKeys **out, struct error *err)
-{
-    return apply_devices(job, spec, parts__change, arena, out, err);
-}
-
-int devices__apply_stored(const struct host_job *job, const InstanceSpec *spec, struct arena *arena,
-                          Covey__Internal__V1__InstanceKeys **out, struct error *err)
-{
-    return apply_devices(job, spec, device_retry__change, arena, out, err);
 }
 
 int devices__validate(struct host *host, const InstanceSpec *spec, struct error *err)
@@ -249,16 +242,14 @@ int devices__validate(struct host *host, const InstanceSpec *spec, struct error 
     } else {
         arena_init(&arena);
         struct device_view view = {.host = host, .spec = spec, .key = key, .arena = &arena, .dry_run = true};
-        status = update_devices(&view, NULL, record, parts__change, err);
-        free_keys(&view);
+        status = update_devices(&view, NULL, record, err);
+        devices__free_keys(&view);
         arena_clear(&arena);
     }
     json_decref(record);
     free(key);
     return status;
 }
-
-/* ---- hotplug ---- */
 
 static struct device device_from_json(const char *name, const json_t *options, struct arena *arena)
 {
@@ -273,6 +264,19 @@ static struct device device_from_json(const char *name, const json_t *options, s
     return device;
 }
 
+struct device *devices__from_options(const json_t *options, struct arena *arena, size_t *count)
+{
+    struct device *devices = arena_alloc(arena, (json_object_size(options) + 1) * sizeof *devices);
+    const char *name = NULL;
+    json_t *one = NULL;
+    *count = 0;
+    json_object_foreach((json_t *)options, name, one)
+    {
+        devices[(*count)++] = device_from_json(name, one, arena);
+    }
+    return devices;
+}
+
 void devices__rescan(struct host *host, const char *key)
 {
     struct arena arena;
@@ -285,15 +289,10 @@ void devices__rescan(struct host *host, const char *key)
     const struct instance *one = job->instance;
     arena_init(&arena);
     json_t *record = instances__alive(instances__look_init(host, one, &pid)) ? device_record__read(host, key) : NULL;
-    json_t *waiting = json_object_get(record, "waiting"), *options = NULL, *part = NULL, *parts = json_array();
-    const char *name = NULL;
+    json_t *waiting = json_object_get(record, "waiting"), *part = NULL, *parts = json_array();
     size_t i = 0;
-    struct device *devices = arena_alloc(&arena, (json_object_size(waiting) + 1) * sizeof *devices);
-    struct device_view view = {.host = host, .key = key, .arena = &arena, .devices = devices, .parts = parts};
-    json_object_foreach(waiting, name, options)
-    {
-        devices[view.count++] = device_from_json(name, options, &arena);
-    }
+    struct device_view view = {.host = host, .key = key, .arena = &arena, .parts = parts};
+    view.devices = devices__from_options(waiting, &arena, &view.count);
     json_array_foreach(json_object_get(record, "now"), i, part)
     {
         if (json_object_get(waiting, part_text(part, "device")) == NULL) {
@@ -303,12 +302,12 @@ void devices__rescan(struct host *host, const char *key)
     const struct part_owner owner = {host, key, pid};
     if (record == NULL) {
         json_decref(parts);
-    } else if (update_devices(&view, &owner, record, parts__change, &err) != STATUS_OK) {
+    } else if (update_devices(&view, &owner, record, &err) != STATUS_OK) {
         log_warn("host.devices", "instance=%s text=\"%s\"", key, err.text);
         json_object_set_new(record, "rescan_error", json_string(err.text));
         device_record__write(host, key, record, ERROR_IGNORED); /* the error has been logged */
     }
-    free_keys(&view);
+    devices__free_keys(&view);
     json_decref(record);
     arena_clear(&arena);
 }

@@ -110,6 +110,7 @@ int disks__use_volume(const struct device_view *view, const struct device *devic
 /* If the project restricts disk paths, refuses the part's "source" or sets "beneath" to the allowed directory. */
 int disks__restrict_source(const struct device_view *view, const struct device *device, json_t *part,
                            struct error *err);
+bool disk_limits__apply_to(const struct device *device); /* whether it is a disk with a limit */
 /* Returns the limit of a disk in bytes or operations a second, or 0. `key` is limits.read or limits.write. */
 int64_t disk_limits__rate(const struct device *device, const char *key, bool operations);
 bool devices__flag(const struct device *device, const char *key, bool otherwise);
@@ -139,10 +140,6 @@ void devices__restore(struct host *host, const char *key, int64_t pid);
 /* Rescans the hotplug devices after hardware has appeared or disappeared. */
 void devices__rescan(struct host *host, const char *key);
 struct host_job;
-/* Applies the devices of `spec` to a running container: all changes or none. *out receives the values that the host has
- * chosen. */
-int devices__apply(const struct host_job *job, const InstanceSpec *spec, struct arena *arena,
-                   Covey__Internal__V1__InstanceKeys **out, struct error *err);
 /* Checks that a running container could get these devices now. */
 int devices__validate(struct host *host, const InstanceSpec *spec, struct error *err);
 /* Catches up with what a container did while no daemon was watching. Marks it as busy meanwhile. If it has rebooted,
@@ -193,6 +190,9 @@ int mounts__set(const struct part_owner *owner, const json_t *part, bool attach,
 /* Resolves the links on the paths of view->parts in the container whose root directory is `root`, and puts outer disks
  * before inner ones. */
 int mount_places__choose(struct device_view *view, const char *root, struct error *err);
+/* Two steps of that. A mounted part keeps its place, even if the container has changed a link since. */
+void mount_places__keep_present(struct device_view *view);
+void mount_places__sort(json_t *parts); /* the other parts follow the disks in their original order */
 /* Whether a change between these lists adds or removes a disk around the part, which then has to be mounted again. */
 bool mount_places__is_displaced(const json_t *part, const json_t *from, const json_t *to);
 /* Refuses a change for which a disk in memory would have to be mounted again. */

@@ -34,7 +34,7 @@ int64_t disk_limits__rate(const struct device *device, const char *key, bool ope
     return operations ? rate.operations : rate.bytes;
 }
 
-static bool is_limited(const struct device *device)
+bool disk_limits__apply_to(const struct device *device)
 {
     return str_eq(device_get(device, "type"), "disk") &&
            (device_get(device, "limits.read") != NULL || device_get(device, "limits.write") != NULL ||
@@ -117,7 +117,7 @@ int disk_limits__describe(struct device_view *view, struct error *err)
     for (i = 0; i < view->count && status == STATUS_OK; i++) {
         const struct device *device = &view->devices[i];
         const char *source = NULL;
-        status = is_limited(device) ? find_source(view, device, &source, err) : STATUS_OK;
+        status = disk_limits__apply_to(device) ? find_source(view, device, &source, err) : STATUS_OK;
         if (status != STATUS_OK || source == NULL) {
             continue;
         }

@@ -31,8 +31,7 @@ static void set_path(json_t *parts, size_t index, const char *path)
     json_array_set_new(parts, index, copy);
 }
 
-/* A mounted part keeps its place, even if the container has changed a link since. */
-static void keep_present_places(struct device_view *view)
+void mount_places__keep_present(struct device_view *view)
 {
     for (size_t i = 0; i < json_array_size(view->parts); i++) {
         for (size_t k = 0; k < json_array_size(view->now); k++) {
@@ -92,8 +91,7 @@ static size_t path_depth(const char *path)
     return depth;
 }
 
-/* Sorts disks first, outer ones before inner ones. All other parts follow in their original order. */
-static void sort_disks(json_t *parts)
+void mount_places__sort(json_t *parts)
 {
     size_t sorted = 0;
     for (size_t i = 0; i < json_array_size(parts); i++) {
@@ -113,12 +111,12 @@ static void sort_disks(json_t *parts)
 
 int mount_places__choose(struct device_view *view, const char *root, struct error *err)
 {
-    keep_present_places(view);
-    sort_disks(view->parts); /* so that links which an outer disk covers are not read */
+    mount_places__keep_present(view);
+    mount_places__sort(view->parts); /* so that links which an outer disk covers are not read */
     if (may_meet_links(view) && resolve_links(view, root, err) != STATUS_OK) {
         return (int)err->code;
     }
-    sort_disks(view->parts);
+    mount_places__sort(view->parts);
     return STATUS_OK;
 }
 

@@ -2,6 +2,7 @@
  * are recorded in limits.json in the run-time directory. An unchanged container therefore costs no process, and the
  * limits can be restored after a reboot from inside, for which liblxc uses the configuration of the start. */
 #include "instance.h"
+#include "proto/core/cleanup.h"
 #include "proto/core/passing.h"
 #include "server/agent/application/application.h"
 #include "server/agent/devices/devices.h"
@@ -94,24 +95,81 @@ void limits__restore(struct host *host, const char *key)
     json_decref(values);
 }
 
-static int update_limits(const struct host_job *job, const InstanceSpec *spec, struct error *err)
+/* ---- groups of limits ---- */
+
+static unsigned group_bit(enum limit_group group)
 {
-    struct host *host = job->host;
-    const char *key = job->instance->key;
-    json_t *now = compute_limits(host, spec, err), *before = read_limits(host, key);
-    int status = now ? STATUS_OK : (int)err->code;
-    if (!status)
-        status = kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err);
-    if (!status && !json_equal(now, before)) {
-        status = unsettled_move__admit_change(host, key, err);
-        if (!status)
-            status = instances__runtime(host, key)->set_limits(host, key, now, err);
-        if (!status)
-            status = write_limits(host, key, now, err);
+    return 1U << group;
+}
+
+static unsigned changed_groups(const Covey__Internal__V1__ChangedItems *changed)
+{
+    unsigned groups = changed == NULL ? ~0U : 0;
+    for (size_t i = 0; changed != NULL && i < changed->n_keys; i++) {
+        groups |= group_bit(limit_group_of(changed->keys[i]));
     }
-    json_decref(now);
-    json_decref(before);
-    return status;
+    return groups;
+}
+
+/* Returns the specification without the keys of other groups, which the host may be unable to provide. */
+static InstanceSpec with_groups(const InstanceSpec *spec, unsigned groups, struct arena *arena)
+{
+    InstanceSpec out = *spec;
+    out.config =
+        (Covey__Internal__V1__InstanceSpec__ConfigEntry **)arena_alloc(arena, (spec->n_config + 1) * sizeof(void *));
+    out.n_config = 0;
+    for (size_t i = 0; i < spec->n_config; i++) {
+        if ((group_bit(limit_group_of(spec->config[i]->key)) & (groups | group_bit(LIMIT_GROUPS))) != 0) {
+            out.config[out.n_config++] = spec->config[i];
+        }
+    }
+    return out;
+}
+
+/* The limits that a running instance has, and those that it should get. */
+struct limits {
+    struct host *host;
+    const char *key;
+    const InstanceSpec *spec;
+    json_t *present; /* NULL without a record */
+    json_t *wanted;  /* NULL if the host cannot provide all of them */
+    struct arena *arena;
+};
+
+static struct limits limits_open(struct host *host, const char *key, const InstanceSpec *spec, struct arena *arena)
+{
+    return (struct limits){host, key, spec, read_limits(host, key), compute_limits(host, spec, ERROR_IGNORED), arena};
+}
+
+static void limits_close(struct limits *limits)
+{
+    json_decref(limits->present);
+    json_decref(limits->wanted);
+}
+
+/* Sets *next to the present limits with this group's wanted values, or leaves it NULL if they are the same. */
+static int plan_group(const struct limits *limits, enum limit_group group, json_t **next, struct error *err)
+{
+    const InstanceSpec alone = with_groups(limits->spec, group_bit(group), limits->arena);
+    json_auto_t *wanted =
+        limits->wanted != NULL ? json_incref(limits->wanted) : compute_limits(limits->host, &alone, err);
+    if (wanted == NULL) {
+        return (int)err->code;
+    }
+    json_auto_t *merged = instances__runtime(limits->host, limits->key)->merge_limits(limits->present, wanted, group);
+    *next = json_equal(merged, limits->present) ? NULL : json_incref(merged);
+    return STATUS_OK;
+}
+
+static int set_group(struct limits *limits, json_t *next, struct error *err)
+{
+    if (unsettled_move__admit_change(limits->host, limits->key, err) != STATUS_OK ||
+        instances__runtime(limits->host, limits->key)->set_limits(limits->host, limits->key, next, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_decref(limits->present);
+    limits->present = json_incref(next);
+    return write_limits(limits->host, limits->key, next, err);
 }
 
 static atomic_uint updates; /* under way, possibly for a leader that has given up on them */
@@ -144,40 +202,79 @@ static int explain_limits(const InstanceSpec *spec, struct error *err)
     return error_prefix(err, "Failed to change limits of running instance \"%s\"", spec->name);
 }
 
-static int check_limits(struct host *host, const InstanceSpec *spec, struct error *err)
+static int check_limits(struct host *host, const InstanceSpec *spec, unsigned groups, struct arena *arena,
+                        struct error *err)
 {
-    char *key = instances__key(spec->project, spec->name);
+    AUTO(free_memory) char *key = instances__key(spec->project, spec->name);
     const struct runtime *runtime = instances__runtime(host, key);
-    int status = kernel_modules_need(config__get(spec, "linux.kernel_modules"), false, err);
-    if (status == STATUS_OK && runtime->check_limits != NULL && !has_limits(host, spec)) {
-        json_t *values = compute_limits(host, spec, err);
-        status = values != NULL ? runtime->check_limits(host, key, values, err) : (int)err->code;
-        json_decref(values);
-    }
-    free(key);
-    return status != STATUS_OK ? explain_limits(spec, err) : STATUS_OK;
-}
-
-int instances__check_change(struct host *host, const InstanceSpec *spec, bool runs, struct error *err)
-{
-    if (instances__validate(host, spec, err) != STATUS_OK) {
+    if (kernel_modules_need(config__get(spec, "linux.kernel_modules"), false, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return runs ? check_limits(host, spec, err) : STATUS_OK;
+    AUTO(limits_close) struct limits limits = limits_open(host, key, spec, arena);
+    for (enum limit_group group = 0; group < LIMIT_GROUPS && runtime->check_limits != NULL; group++) {
+        json_auto_t *next = NULL;
+        if ((groups & group_bit(group)) != 0 &&
+            (plan_group(&limits, group, &next, err) != STATUS_OK ||
+             (next != NULL && runtime->check_limits(host, key, next, err) != STATUS_OK))) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
-static int follow_settings(struct host *host, const InstanceSpec *spec, struct error *err)
+int instances__check_change(struct host *host, const InstanceSpec *spec,
+                            const Covey__Internal__V1__ChangedItems *changed, bool runs, struct error *err)
 {
-    health__follow(host, spec, false);
-    return configure_capture(host, spec, err);
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    const unsigned groups = changed_groups(changed);
+    const InstanceSpec checked = with_groups(spec, groups, &arena);
+    if (instances__validate(host, &checked, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return runs && check_limits(host, &checked, groups, &arena, err) != STATUS_OK ? explain_limits(spec, err)
+                                                                                  : STATUS_OK;
 }
 
-int instances__apply_limits(const struct host_job *job, const InstanceSpec *spec, struct error *err)
+/* Sets *is_left if the group is not in effect. One that is not requested is only changed if that cannot take long. */
+static int apply_group(struct limits *limits, enum limit_group group, bool is_requested, bool *is_left,
+                       struct error *err)
 {
+    json_auto_t *next = NULL;
+    int status = STATUS_OK;
+    if (group == LIMITS_MODULES) {
+        status = kernel_modules_need(config__get(limits->spec, "linux.kernel_modules"), true, err);
+    } else if (group == LIMITS_FREEZE) {
+        status = configure_capture(limits->host, limits->spec, err);
+    } else if (plan_group(limits, group, &next, err) != STATUS_OK) {
+        status = (int)err->code;
+    } else if (next != NULL && is_requested) {
+        status = set_group(limits, next, err);
+    }
+    *is_left = status != STATUS_OK || (next != NULL && !is_requested);
+    return status;
+}
+
+void instances__apply_limits(const struct host_job *job, const InstanceSpec *spec,
+                             const Covey__Internal__V1__ChangedItems *requested, struct arena *arena,
+                             struct item_failures *failures)
+{
+    const unsigned groups = changed_groups(requested);
     atomic_fetch_add(&updates, 1);
-    const int status = update_limits(job, spec, err);
+    AUTO(limits_close) struct limits limits = limits_open(job->host, job->instance->key, spec, arena);
+    for (enum limit_group group = 0; group < LIMIT_GROUPS; group++) {
+        const bool is_requested = (groups & group_bit(group)) != 0;
+        struct error why = ERROR_INIT;
+        bool is_left = false;
+        if (apply_group(&limits, group, is_requested, &is_left, &why) != STATUS_OK) {
+            explain_limits(spec, &why);
+        }
+        if (is_left) {
+            item_failures__add(failures, limit_group_name(group), is_requested ? &why : ERROR_IGNORED, arena);
+        }
+    }
     atomic_fetch_sub(&updates, 1);
-    return status == STATUS_OK ? follow_settings(job->host, spec, err) : explain_limits(spec, err);
+    health__follow(job->host, spec, false);
 }
 
 int instances__resize_root(const struct host_job *job, const InstanceSpec *spec, bool runs, struct error *err)
@@ -197,7 +294,21 @@ static int confirm_limits(struct host *host, const InstanceSpec *spec, struct er
     if (kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err) != STATUS_OK) {
         return error_prefix(err, "Instance \"%s\"", spec->name);
     }
-    return follow_settings(host, spec, err);
+    health__follow(host, spec, false);
+    return configure_capture(host, spec, err);
+}
+
+static int apply_all_limits(const struct host_job *job, const InstanceSpec *spec, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    struct item_failures failures = {0};
+    arena_init(&arena);
+    instances__apply_limits(job, spec, NULL, &arena, &failures);
+    if (failures.count == 0) {
+        return STATUS_OK;
+    }
+    *err = failures.items[0].why;
+    return (int)err->code;
 }
 
 static int apply_with_job(struct host *host, const InstanceSpec *spec, struct apply_options options, bool resizes,
@@ -210,8 +321,8 @@ static int apply_with_job(struct host *host, const InstanceSpec *spec, struct ap
         return (int)err->code;
     }
     const bool runs = instances__alive(instances__status(host, spec, NULL));
-    if (runs && (disk_growth__check_root(job, spec, err) != STATUS_OK ||
-                 instances__apply_limits(job, spec, err) != STATUS_OK)) {
+    if (runs &&
+        (disk_growth__check_root(job, spec, err) != STATUS_OK || apply_all_limits(job, spec, err) != STATUS_OK)) {
         return (int)err->code;
     }
     return resizes ? instances__resize_root(job, spec, runs, err) : STATUS_OK;
@@ -227,7 +338,7 @@ int instances__apply(struct host *host, const InstanceSpec *spec, struct apply_o
     if (options.running_only && runs && has_limits(host, spec)) {
         return confirm_limits(host, spec, err);
     }
-    if (!options.running_only && (instances__check_change(host, spec, runs, err) != STATUS_OK ||
+    if (!options.running_only && (instances__check_change(host, spec, NULL, runs, err) != STATUS_OK ||
                                   volumes__root_check_limit(host, spec, err) != STATUS_OK)) {
         return (int)err->code;
     }

@@ -3,7 +3,7 @@
 #include "covey/internal/v1/agent.rpc.h"
 #include "covey/internal/v1/change.rpc.h"
 #include "instance.h"
-#include "server/agent/devices/device_retry.h"
+#include "server/agent/devices/device_change.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/idmaps.h"
@@ -12,6 +12,7 @@
 
 typedef Covey__Internal__V1__ApplyChangeRequest ApplyChangeRequest;
 typedef Covey__Internal__V1__ApplyChangeResponse ApplyChangeResponse;
+typedef Covey__Internal__V1__ChangeFailure ChangeFailure;
 typedef Covey__Internal__V1__CheckChangesResponse CheckChangesResponse;
 typedef Covey__Internal__V1__InstanceKeys InstanceKeys;
 typedef Covey__Internal__V1__PoolGrowth PoolGrowth;
@@ -41,7 +42,7 @@ static int check_change(struct host *host, const Covey__Internal__V1__CheckedCha
         return (int)err->code;
     }
     const bool runs = instances__alive(instances__status(host, spec, NULL));
-    if (instances__check_change(host, spec, runs, err) != STATUS_OK) {
+    if (instances__check_change(host, spec, change->changed, runs, err) != STATUS_OK) {
         return (int)err->code;
     }
     return change->resizes && spec->pool != NULL
@@ -92,39 +93,85 @@ static void add_keys(const struct change *change, const InstanceKeys *keys)
     }
 }
 
-static int apply_part(const struct change *change, enum change_part part, struct error *err)
+static ChangeFailure *describe_failure(const struct change *change, enum change_part part,
+                                       const struct item_failure *item)
 {
-    const InstanceSpec *spec = change->request->spec;
-    InstanceKeys *keys = NULL;
-    int status = STATUS_OK;
-    if (part == CHANGE_SIZE) {
-        crash_point("change:size");
-        status = instances__resize_root(change->job, spec, change->is_running, err);
-    } else if (part == CHANGE_DEVICES && change->is_running) {
-        crash_point("change:devices");
-        status = change->request->may_be_withdrawn
-                     ? devices__apply(change->job, spec, change->arena, &keys, err)
-                     : devices__apply_stored(change->job, spec, change->arena, &keys, err);
-    } else if (part == CHANGE_LIMITS && change->is_running) {
-        crash_point("change:limits");
-        status = instances__apply_limits(change->job, spec, err);
-    }
-    if (status == STATUS_OK && part == CHANGE_LIMITS && change->request->chooses_id_map) {
-        idmap__next(change->job->host, spec, change->arena, &keys);
-    }
-    add_keys(change, keys);
-    return status;
-}
-
-static void note_failure(const struct change *change, enum change_part part, const struct error *why)
-{
-    Covey__Internal__V1__ChangeFailure *failure = arena_alloc(change->arena, sizeof *failure);
+    ChangeFailure *failure = arena_alloc(change->arena, sizeof *failure);
     covey__internal__v1__change_failure__init(failure);
     failure->part = part;
-    failure->code = why->code;
-    failure->cause = why->cause;
-    failure->text = arena_strdup(change->arena, why->text);
-    change->out->failure = failure;
+    failure->code = item->why.code;
+    failure->cause = item->why.cause;
+    failure->text = arena_strdup(change->arena, item->why.text);
+    failure->name = (char *)(item->name != NULL ? item->name : "");
+    failure->is_absent = item->is_absent;
+    return failure;
+}
+
+static void note_failure(const struct change *change, enum change_part part, const struct item_failure *item)
+{
+    if (change->out->failure == NULL) {
+        change->out->failure = describe_failure(change, part, item);
+    }
+}
+
+/* The part is in effect, except for these items. Their failures are the call's only if they `count`. */
+static void note_examined(const struct change *change, enum change_part part, const struct item_failures *left,
+                          bool count)
+{
+    ApplyChangeResponse *out = change->out;
+    out->examined_parts |= part;
+    out->applied_parts |= left->count == 0 ? part : 0;
+    for (size_t i = 0; i < left->count; i++) {
+        out->left = (ChangeFailure **)arena_grow(change->arena, (void *)out->left, out->n_left, sizeof(void *));
+        out->left[out->n_left++] = describe_failure(change, part, &left->items[i]);
+        if (count && left->items[i].why.code != STATUS_OK) {
+            note_failure(change, part, &left->items[i]);
+        }
+    }
+}
+
+static void apply_limits(const struct change *change)
+{
+    const ApplyChangeRequest *request = change->request;
+    struct item_failures left = {0};
+    InstanceKeys *keys = NULL;
+    if (change->is_running) {
+        crash_point("change:limits");
+        instances__apply_limits(change->job, request->spec, request->requested, change->arena, &left);
+    }
+    note_examined(change, CHANGE_LIMITS, &left, true);
+    if (request->chooses_id_map && (change->out->failure == NULL || !request->may_be_withdrawn)) {
+        idmap__next(change->job->host, request->spec, change->arena, &keys);
+        add_keys(change, keys);
+    }
+}
+
+static void apply_devices(const struct change *change)
+{
+    const ApplyChangeRequest *request = change->request;
+    struct device_change devices = {.spec = request->spec,
+                                    .has_request = request->may_be_withdrawn != 0,
+                                    .requested = request->requested,
+                                    .arena = change->arena};
+    struct item_failure whole = {.why = ERROR_INIT};
+    if (change->is_running) {
+        crash_point("change:devices");
+        if (devices__apply(change->job, &devices, &whole.why) != STATUS_OK) {
+            whole.name = devices.refused;
+            note_failure(change, CHANGE_DEVICES, &whole);
+            return;
+        }
+    }
+    add_keys(change, devices.keys);
+    note_examined(change, CHANGE_DEVICES, &devices.failures, !devices.has_request);
+}
+
+static void apply_size(const struct change *change)
+{
+    struct item_failure size = {.name = CHANGE_SIZE_NAME, .why = ERROR_INIT};
+    crash_point("change:size");
+    const int status = instances__resize_root(change->job, change->request->spec, change->is_running, &size.why);
+    note_examined(change, CHANGE_SIZE, &(struct item_failures){&size, status != STATUS_OK ? 1 : 0}, true);
 }
 
 /* This cannot be undone, so it follows everything that may fail. */
@@ -141,14 +188,15 @@ static void apply_parts(const struct change *change)
     const ApplyChangeRequest *request = change->request;
     ApplyChangeResponse *out = change->out;
     for (unsigned part = CHANGE_LIMITS; part <= CHANGE_SIZE; part <<= 1) {
-        struct error why = ERROR_INIT;
         if ((request->parts & part) == 0) {
             continue;
         }
-        if (apply_part(change, (enum change_part)part, &why) == STATUS_OK) {
-            out->applied_parts |= part;
-        } else if (out->failure == NULL) {
-            note_failure(change, (enum change_part)part, &why);
+        if (part == CHANGE_LIMITS) {
+            apply_limits(change);
+        } else if (part == CHANGE_DEVICES) {
+            apply_devices(change);
+        } else {
+            apply_size(change);
         }
         if (out->failure != NULL && request->may_be_withdrawn) {
             return;
@@ -197,6 +245,7 @@ static int apply_change(struct rpc_call *call, const ApplyChangeRequest *request
     if (request->generation != 0) {
         job->instance->change_generation = request->generation;
     }
+    change.out->is_stopped = !change.is_running;
     apply_parts(&change);
     return STATUS_OK;
 }
@@ -232,12 +281,14 @@ static int follow_devices(struct rpc_call *call, const InstanceSpec *request, In
                           struct error *err, void *ud)
 {
     AUTO(host_job_end) struct host_job *job = NULL;
+    struct device_change change = {.spec = request, .has_request = true, .arena = rpc_arena(call)};
     if (admit_devices(ud, request, err) != STATUS_OK ||
         host_job_begin_if_known(ud, (struct host_job_request){.spec = request, .call = call}, &job, err) != STATUS_OK ||
-        (job != NULL && devices__apply(job, request, rpc_arena(call), response, err) != STATUS_OK)) {
+        (job != NULL && devices__apply(job, &change, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    if (job != NULL && *response != NULL) { /* the instance is running */
+    *response = change.keys;
+    if (change.keys != NULL) { /* the instance is running */
         remove_unused_tpms(job, request, rpc_arena(call));
     }
     return STATUS_OK;

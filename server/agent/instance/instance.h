@@ -3,7 +3,9 @@
 #ifndef COVEY_SERVER_AGENT_INSTANCE_INSTANCE_H
 #define COVEY_SERVER_AGENT_INSTANCE_INSTANCE_H
 
+#include "covey/internal/v1/change.pb-c.h"
 #include "proto/rpc/rpc.h"
+#include "server/agent/devices/item_failures.h"
 #include "server/agent/registry/host_job.h"
 
 struct pool;
@@ -50,10 +52,15 @@ int instances__freeze(const struct host_job *job, bool unfreeze, struct error *e
 
 /* Checks that this host can provide the limits, ID map, kernel modules, raw.lxc lines and devices. */
 int instances__validate(struct host *host, const InstanceSpec *spec, struct error *err);
-/* The same, and for a running instance what its runtime knows about the limits. Changes nothing, and needs no job. */
-int instances__check_change(struct host *host, const InstanceSpec *spec, bool runs, struct error *err);
-/* Gives a running instance all its limits or none, and its other live settings. */
-int instances__apply_limits(const struct host_job *job, const InstanceSpec *spec, struct error *err);
+/* The same, and for a running instance what its runtime knows about the limits. Of the limits it checks only the groups
+ * with a key in `changed`, unless that is NULL. Changes nothing, and needs no job. */
+int instances__check_change(struct host *host, const InstanceSpec *spec,
+                            const Covey__Internal__V1__ChangedItems *changed, bool runs, struct error *err);
+/* Gives a running instance its limits, group by group, and its other live settings. Lists the groups that it has not
+ * got. If `requested` is not NULL, it leaves the other groups that differ to a later call. */
+void instances__apply_limits(const struct host_job *job, const InstanceSpec *spec,
+                             const Covey__Internal__V1__ChangedItems *requested, struct arena *arena,
+                             struct item_failures *failures);
 int instances__resize_root(const struct host_job *job, const InstanceSpec *spec, bool runs, struct error *err);
 
 struct apply_options {

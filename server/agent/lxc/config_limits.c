@@ -54,6 +54,37 @@ json_t *container__describe_limits(const struct host *host, const InstanceSpec *
     return list;
 }
 
+static enum limit_group group_of_value(const json_t *value)
+{
+    static const struct {
+        const char *controller;
+        enum limit_group group;
+    } groups[] = {{"pids.", LIMITS_PROCESSES}, {"memory.", LIMITS_MEMORY}, {"cpuset.", LIMITS_CPUS},
+                  {"cpu.", LIMITS_CPU_TIME}, {"blkio.", LIMITS_DISK}, {"io.", LIMITS_DISK}, {"hugetlb.", LIMITS_HUGE_PAGES}};
+    const char *file = json_string_value(json_object_get(value, "file"));
+    for (size_t i = 0; i < sizeof groups / sizeof *groups && file != NULL; i++) {
+        if (str_prefix(file, groups[i].controller)) {
+            return groups[i].group;
+        }
+    }
+    return LIMIT_GROUPS;
+}
+
+/* The groups are in the order of group_limits(), so equal limits give equal lists. */
+json_t *container__merge_limits(const json_t *present, const json_t *wanted, enum limit_group group)
+{
+    json_t *merged = json_array();
+    for (enum limit_group each = 0; each < LIMIT_GROUPS; each++) {
+        const json_t *values = each == group ? wanted : present;
+        for (size_t i = 0; i < json_array_size(values); i++) {
+            if (group_of_value(json_array_get(values, i)) == each) {
+                json_array_append(merged, json_array_get(values, i));
+            }
+        }
+    }
+    return merged;
+}
+
 /* Returns the last value for this file, or 0 if it has no limit. */
 static int64_t find_limit(const json_t *values, const char *file)
 {

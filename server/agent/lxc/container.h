@@ -9,6 +9,7 @@ json_t *container__arguments(const struct host *host, const char *key);
 int container__configure(struct runtime_start *start, struct error *err);
 int container__start(struct runtime_start *start, struct error *err);
 int container__check_limits(const struct host *host, const InstanceSpec *spec, struct error *err);
+json_t *container__merge_limits(const json_t *present, const json_t *wanted, enum limit_group group);
 json_t *container__describe_limits(const struct host *host, const InstanceSpec *spec, struct error *err);
 int container__check_memory(struct host *host, const char *key, json_t *values, struct error *err);
 int container__kill(struct host *host, const char *key, struct error *err);

@@ -261,6 +261,7 @@ const struct runtime runtime_lxc = {
     .cgroups_remain = cgroups_remain,
     .remove_cgroups = own_groups__remove,
     .describe_limits = container__describe_limits,
+    .merge_limits = container__merge_limits,
     .check_limits = container__check_memory,
     .set_limits = set_limits,
     .set_mount = set_mount,

@@ -45,6 +45,7 @@ int variables__prepare(const struct firmware *firmware, const char *volume, stru
 enum { MACHINE_PREALLOC_THREADS = 16 };
 /* Returns "cpus", "pinned" (an array of the host's CPUs, or an empty one), "memory" in bytes, and "hugepages". */
 json_t *machine__describe_limits(const struct host *host, const InstanceSpec *spec, struct error *err);
+json_t *machine__merge_limits(const json_t *present, const json_t *wanted, enum limit_group group);
 /* Returns 1 for a limit that machine__describe_limits() refuses. */
 int64_t machine__count_cpus(const InstanceSpec *spec);
 /* Returns the bounds within which a machine that starts with these limits can change: "max_cpus", "max_memory" and

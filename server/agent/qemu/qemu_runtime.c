@@ -71,6 +71,7 @@ const struct runtime runtime_qemu = {
     .cgroups_remain = machine_cgroups_remain,
     .remove_cgroups = machine_cgroups_remove,
     .describe_limits = machine__describe_limits,
+    .merge_limits = machine__merge_limits,
     .check_limits = machine__check_limits,
     .set_limits = machine__set_limits,
     .set_mount = guest_agent__set_mount,

@@ -129,6 +129,17 @@ json_t *machine__describe_limits(const struct host *host, const InstanceSpec *sp
     return limits;
 }
 
+json_t *machine__merge_limits(const json_t *present, const json_t *wanted, enum limit_group group)
+{
+    static const char *const fields[LIMIT_GROUPS][2] = {
+        [LIMITS_MEMORY] = {"memory", "hugepages"}, [LIMITS_CPUS] = {"cpus", "pinned"}};
+    json_t *merged = json_copy((json_t *)(present != NULL ? present : wanted));
+    for (size_t i = 0; i < 2 && fields[group][i] != NULL; i++) {
+        json_object_set(merged, fields[group][i], json_object_get(wanted, fields[group][i]));
+    }
+    return merged;
+}
+
 static int64_t round_up(int64_t value, int64_t step)
 {
     return (value + step - 1) / step * step;

@@ -5,6 +5,7 @@
 #define COVEY_SERVER_AGENT_RUNTIME_RUNTIME_H
 
 #include "server/agent/system/specs.h"
+#include "server/model/instances/limit_groups.h"
 #include <jansson.h>
 #include <sys/types.h>
 
@@ -114,6 +115,8 @@ struct runtime {
 
     /* Returns the limits of this configuration in the form that `set_limits` takes, or NULL with an error. */
     json_t *(*describe_limits)(const struct host *host, const InstanceSpec *spec, struct error *err);
+    /* Returns the limits `present`, which may be NULL, with this group's values from `wanted`. */
+    json_t *(*merge_limits)(const json_t *present, const json_t *wanted, enum limit_group group);
     /* Fails if `set_limits` is certain to refuse these values. Changes nothing, and needs no busy mark. May be NULL. */
     int (*check_limits)(struct host *host, const char *key, json_t *values, struct error *err);
 

@@ -95,6 +95,7 @@ static const struct feature_row features[FEATURE_COUNT] = {
     [FEATURE_SERVER_KEYS_0_5] = {.level = 9, .refusal = "Cannot set " SUBJECT UNTIL},
     [FEATURE_CALLER_KEYS] = {.level = 9},
     [FEATURE_CONTENT_CHANGES] = {.step = 54},
+    [FEATURE_PENDING_ITEMS] = {.step = 55},
 };
 
 static const struct feature_row *row_of(enum feature feature)

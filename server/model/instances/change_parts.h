@@ -11,4 +11,7 @@ enum change_part {
     CHANGE_SHRINK = 8, /* accompanies CHANGE_SIZE if the root disk may become smaller; hosts ignore it */
 };
 
+/* Limits and devices are applied one by one, and are named by their keys and names. This names the root's size. */
+#define CHANGE_SIZE_NAME "size"
+
 #endif

@@ -4,6 +4,7 @@
 
 #include "server/core/base/timestamp.h"
 #include "server/model/backups/consistency.h"
+#include "server/services/instances/read/pending_items.h"
 #include "server/services/pools/pools.h"
 #include <jansson.h>
 #include <stdlib.h>
@@ -148,5 +149,6 @@ int backup_index(struct sql *sql, const struct instance *instance, const struct 
         json_array_append_new(names, json_string(snapshots[i].name));
     }
     return serialize_index(instance_type_name(instance->type), instance->name, backup, pool, names,
-                           about_instance(sql, instance, pool, snapshots, count, arena), arena, out, err);
+                           about_instance(sql, pending_with_kept_size(instance, arena), pool, snapshots, count, arena),
+                           arena, out, err);
 }

@@ -33,6 +33,11 @@ enum {
 enum instance_code { CODE_STOPPED = 102, CODE_RUNNING = 103, CODE_FROZEN = 110, CODE_ERROR = 112 };
 enum instance_phase { PHASE_CREATED = 0, PHASE_CREATING = 1, PHASE_DELETING = 2 };
 
+struct pending_items { /* see read/pending_items.h */
+    struct pending_item *items;
+    size_t count;
+};
+
 struct instance {
     int64_t id, project_id, pool_id;
     uint64_t member;
@@ -49,6 +54,7 @@ struct instance {
     struct power power; /* only of an instance that was loaded alone; power_read() gives it for others */
     unsigned pending;          /* enum change_part: what is stored, but may not be in effect yet */
     const char *pending_error; /* why the last attempt to apply that failed, or NULL */
+    struct pending_items pending_items; /* loaded only if something is pending */
     struct job *job; /* NULL when loaded; a caller sets it for steps that need the claims of its job on other objects */
 };
 

@@ -1,6 +1,7 @@
 /* One instance from the database (scan.c reads the rows), what its agent needs of it, and its single settings.
  * Thread: any, inside a transaction. */
 #include "instance.h"
+#include "server/services/instances/read/pending_items.h"
 #include "server/services/instances/read/ovn_nics.h"
 #include "server/services/instances/run/power.h"
 #include "server/core/base/restrictions.h"
@@ -94,6 +95,10 @@ int instance_agent_spec(struct sql *sql, const struct instance *instance, struct
         if (device_type_applies(settings_get(&device->options, "type"), instance->type)) {
             devices_add(&devices, device->name, arena)->options = device->options;
         }
+    }
+    const char *kept_size = pending_kept_size(instance, &instance->expanded); /* new volumes get the size that is in effect */
+    if (kept_size != NULL) {
+        devices = devices_with_root_size(&devices, kept_size, arena);
     }
     spec->devices = devices_to_map(&devices, &covey__internal__v1__instance_spec__devices_entry__descriptor, &spec->n_devices, arena);
     for (size_t i = 0; i < spec->n_config; i++) {

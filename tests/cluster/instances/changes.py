@@ -183,12 +183,12 @@ def changes_of_a_profile_reach_every_instance():
         assert in_effect(other) == lab.last_change()
         record = lab.rest.get(URL)
         assert record["pending_changes"] == ["devices"] and str(PORT) in record["pending_error"], record
-        assert in_effect(lab.pid) == lab.last_change()._replace(mounts=["m1"])
-        lab.run("touch /mnt/m1/kept")
+        assert in_effect(lab.pid) == lab.last_change()
+        lab.run("touch /mnt/m2/kept")
         for _ in range(2):  # a repetition that mounted the tmpfs again would lose the file
             with waiting_at(lab.host, "change:devices", lambda: None):
                 pass
-        lab.run("test -e /mnt/m1/kept")
+        lab.run("test -e /mnt/m2/kept")
         lab.expect_condition("devices", str(PORT))
         lab.patch(URL, {"config": {"limits.cpu.allowance": "50%"}})  # the device blocks no other change
     assert lab.settled() == lab.last_change()

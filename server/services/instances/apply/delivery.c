@@ -12,6 +12,12 @@
 /* The reconciler has claimed the instance, so it must not wait long for work that only the host knows of. */
 enum { HOST_BUSY_MS = 1000 };
 
+bool apply__is_temporary(const struct error *err)
+{
+    return err->code == STATUS_UNAVAILABLE || err->code == STATUS_DEADLINE_EXCEEDED || err->code == STATUS_UNKNOWN ||
+           err->code == STATUS_CANCELLED || err->cause == CAUSE_BUSY || err->cause == CAUSE_IN_PROGRESS;
+}
+
 static struct agent_route route(const struct delivery *delivery)
 {
     const uint64_t member = delivery->instance->member;
@@ -32,6 +38,33 @@ static void note_failed_call(struct delivery *delivery, unsigned parts, const st
     delivery->is_unanswered |= is_lost && err->cause != CAUSE_BUSY;
 }
 
+/* The host knows only the text of the leader's reason for a volume that cannot be attached. */
+static int failure_to_error(const struct delivery *delivery, const Covey__Internal__V1__ChangeFailure *failure,
+                            struct error *err)
+{
+    for (size_t i = 0; i < delivery->refusal_count && failure->part == CHANGE_DEVICES; i++) {
+        if (str_eq(delivery->refusals[i].device, failure->name)) {
+            *err = delivery->refusals[i].why;
+            return (int)err->code;
+        }
+    }
+    return error_because(err, (enum error_cause)failure->cause, (enum status)failure->code, "%s", failure->text);
+}
+
+static void note_left(struct delivery *delivery, const Covey__Internal__V1__ChangeFailure *failure)
+{
+    struct error why = ERROR_INIT;
+    const bool lasts = failure->code != STATUS_OK && failure_to_error(delivery, failure, &why) != STATUS_OK &&
+                       !apply__is_temporary(&why);
+    delivery->left = arena_grow(delivery->arena, delivery->left, delivery->left_count, sizeof *delivery->left);
+    delivery->left[delivery->left_count++] =
+        (struct left_item){.part = (enum change_part)failure->part,
+                           .name = failure->name,
+                           .error = lasts ? arena_strdup(delivery->arena, why.text) : NULL,
+                           .needs_stop = why.cause == CAUSE_RUNNING,
+                           .is_absent = failure->is_absent != 0};
+}
+
 static int send_to_current_version(struct delivery *delivery, unsigned parts, struct error *err)
 {
     Covey__Internal__V1__ApplyChangeRequest request = COVEY__INTERNAL__V1__APPLY_CHANGE_REQUEST__INIT;
@@ -42,12 +75,18 @@ static int send_to_current_version(struct delivery *delivery, unsigned parts, st
     request.may_be_withdrawn = delivery->may_be_withdrawn;
     request.chooses_id_map = delivery->chooses_id_map;
     request.busy_wait_ms = busy_wait_ms(delivery);
+    request.requested = delivery->requested;
     if (change_agent_apply_change(route(delivery), &request, &response, err) != STATUS_OK) {
         note_failed_call(delivery, parts, err);
         return (int)err->code;
     }
     delivery->applied |= response->applied_parts;
-    delivery->touched |= response->applied_parts;
+    delivery->examined |= response->applied_parts | response->examined_parts;
+    delivery->touched |= delivery->examined;
+    delivery->is_stopped |= response->is_stopped != 0;
+    for (size_t i = 0; i < response->n_left; i++) {
+        note_left(delivery, response->left[i]);
+    }
     delivery->newer_generation = response->newer_generation;
     changes_from_map(&delivery->keys, response->volatile_, response->n_volatile_, delivery->arena);
     const Covey__Internal__V1__ChangeFailure *failure = response->failure;
@@ -55,7 +94,7 @@ static int send_to_current_version(struct delivery *delivery, unsigned parts, st
         return STATUS_OK;
     }
     delivery->touched |= failure->part;
-    return error_because(err, (enum error_cause)failure->cause, (enum status)failure->code, "%s", failure->text);
+    return failure_to_error(delivery, failure, err);
 }
 
 /* ---- members before version 0.4, which need a call for each part ---- */
@@ -99,6 +138,7 @@ static int send_part(struct delivery *delivery, enum change_part part, struct er
         changes_from_map(&delivery->keys, keys->volatile_, keys->n_volatile_, delivery->arena);
     }
     delivery->applied |= part;
+    delivery->examined |= part;
     delivery->touched |= part;
     return STATUS_OK;
 }
@@ -150,6 +190,48 @@ static int send_parts(struct delivery *delivery, unsigned parts, struct error *e
                : send_to_earlier_version(delivery, parts, err);
 }
 
+static void refuse_volume(struct delivery *delivery, Covey__Internal__V1__DeviceVolume *volume, const struct error *why)
+{
+    volume->busy = arena_strdup(delivery->arena, why->text);
+    delivery->refusals =
+        arena_grow(delivery->arena, delivery->refusals, delivery->refusal_count, sizeof *delivery->refusals);
+    delivery->refusals[delivery->refusal_count++] = (struct volume_refusal){volume->device, *why};
+}
+
+/* Makes the host refuse the volumes that cannot be attached now. Returns whether there are any. */
+static bool refuse_unavailable_volumes(struct delivery *delivery)
+{
+    for (size_t i = 0; i < delivery->spec->n_volumes; i++) {
+        AUTO(volumes_attach_end) struct volume_attachment trial = {0};
+        Covey__Internal__V1__InstanceSpec alone = *delivery->spec;
+        struct error why = ERROR_INIT;
+        alone.volumes = &delivery->spec->volumes[i];
+        alone.n_volumes = 1;
+        alone.automatic_start = true; /* the caller has waited already */
+        if (volumes_attach_begin(&alone, delivery->instance->member, NULL, delivery->arena, &trial, &why) !=
+            STATUS_OK) {
+            refuse_volume(delivery, alone.volumes[0], &why);
+        }
+    }
+    return delivery->refusal_count > 0;
+}
+
+/* A volume that cannot be attached holds up only its own device. An earlier version would refuse all devices. */
+static int claim_volumes(struct delivery *delivery, struct volume_attachment *volumes, struct error *err)
+{
+    const uint64_t member = delivery->instance->member;
+    const int status = volumes_attach_begin(delivery->spec, member, NULL, delivery->arena, volumes, err);
+    if (status == STATUS_OK || err->not_leader || !feature_is_on_member(FEATURE_RELEASE_0_5, member)) {
+        return status;
+    }
+    volumes_attach_end(volumes);
+    if (!refuse_unavailable_volumes(delivery)) {
+        return status;
+    }
+    *err = (struct error)ERROR_INIT;
+    return volumes_attach_begin(delivery->spec, member, NULL, delivery->arena, volumes, err);
+}
+
 int delivery__send(struct delivery *delivery, struct error *err)
 {
     AUTO(volumes_attach_end) struct volume_attachment volumes = {0};
@@ -163,10 +245,10 @@ int delivery__send(struct delivery *delivery, struct error *err)
     }
     if (is_stopped) { /* it must not take its volumes from other members */
         delivery->applied |= CHANGE_DEVICES;
+        delivery->is_stopped = true;
         return send_parts(delivery, others, err);
     }
-    if (volumes_attach_begin(delivery->spec, delivery->instance->member, NULL, delivery->arena, &volumes, err) ==
-        STATUS_OK) {
+    if (claim_volumes(delivery, &volumes, err) == STATUS_OK) {
         return send_parts(delivery, delivery->parts, err);
     }
     if (!delivery->may_be_withdrawn) { /* the next pass reports what is left of these */

@@ -1,6 +1,7 @@
 /* See disk_size.h. */
 #include "disk_size.h"
 
+#include "pending.h"
 #include "proto/core/size.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/quota.h"
@@ -88,4 +89,41 @@ int disk_size_check_start(const struct instance *instance, const Covey__Internal
         return (int)err->code;
     }
     return !in.limited ? STATUS_OK : disk_size_check(instance, instance->member, root_volume(spec, arena), arena, err);
+}
+
+struct inheritance {
+    const struct instance *copy;
+    const char *size; /* in effect */
+    struct arena *arena;
+};
+
+static int write_inherited(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct inheritance *in = ud;
+    const struct instance *copy = in->copy;
+    bool is_limited = false;
+    if (quota_limits_pool(sql, copy->project_id, copy->pool_id, &is_limited, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (is_limited) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The size %.64s of the source's root disk is not in effect: give the copy a size that holds "
+                         "the files, or free disk space in the source",
+                         configured_size(copy));
+    }
+    const struct spec real = {copy->expanded.config,
+                              devices_with_root_size(&copy->expanded.devices, in->size, in->arena)};
+    return pending_add_change(sql, copy->id, &real, &copy->expanded, CHANGE_SIZE | CHANGE_SHRINK, false, err);
+}
+
+int disk_size_inherit(const struct instance *copy, const struct instance *source,
+                      Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err)
+{
+    struct inheritance in = {copy, pending_kept_size(source, &source->expanded), arena};
+    if (in.size == NULL || (source->pending & CHANGE_SHRINK) == 0 || copy->type != INSTANCE_TYPE_CONTAINER ||
+        !str_eq(configured_size(copy), configured_size(source))) {
+        return STATUS_OK;
+    }
+    pending_set_spec_size(spec, in.size, arena);
+    return daemon_write(the_daemon, NULL, write_inherited, &in, NULL, NULL, NULL, err);
 }

@@ -1,6 +1,6 @@
-/* A machine's disk cannot shrink, so it can be larger than the `size` of its root device says: in a copy, or
- * after a restore. Projects count only that size. The checks accept containers, and disks that cannot be measured,
- * whose use reports the reason. On the leader; all but disk_size_follow() block. */
+/* A root can be larger than the `size` of its device says: a machine's disk cannot shrink in a copy or a restore, and a
+ * container's host can refuse a smaller size. Projects count only the device's size. The checks accept containers, and
+ * disks that cannot be measured, whose use reports the reason. On the leader; all but disk_size_follow() block. */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_APPLY_DISK_SIZE_H
 #define COVEY_SERVER_SERVICES_INSTANCES_APPLY_DISK_SIZE_H
 
@@ -18,5 +18,11 @@ int disk_size_check(const struct instance *instance, uint64_t member, const Cove
 /* The same for the instance's own disk, if its project has limits.disk. An automatic start is never refused. */
 int disk_size_check_start(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                           struct arena *arena, struct error *err);
+
+/* For a copy or a refresh of `source` into the claimed instance `copy`, whose new root `spec` describes. If both have a
+ * size that is not in effect for the source, the new root gets the source's real one, and the stored size is pending
+ * for the copy too. Fails if the project limits its disks, because it would count the wrong size. */
+int disk_size_inherit(const struct instance *copy, const struct instance *source,
+                      Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err);
 
 #endif

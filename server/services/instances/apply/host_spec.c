@@ -2,6 +2,9 @@
 #include "host_spec.h"
 
 #include "proto/core/size.h"
+#include "server/services/instances/read/pending_items.h"
+
+static const char network_priority[] = "limits.network.priority"; /* it applies to the interfaces */
 
 static bool is_id_map_key(const char *key)
 {
@@ -37,6 +40,11 @@ static bool keys_differ(const struct spec *before, const struct spec *after, boo
            has_other_value(&after->config, &before->config, counts);
 }
 
+bool device_is_same(const struct device_settings *a, const struct device_settings *b)
+{
+    return a != NULL && b != NULL ? settings_same(&a->options, &b->options) : a == b;
+}
+
 bool change_needs_check(const struct spec *before, const struct spec *after)
 {
     for (size_t i = 0; i < after->devices.count; i++) {
@@ -68,13 +76,12 @@ unsigned change_parts_when_stopped(const struct spec *before, const struct spec 
 
 unsigned change_parts(const struct spec *before, const struct spec *after)
 {
-    static const char priority[] = "limits.network.priority"; /* it applies to the interfaces */
     unsigned parts = change_parts_when_stopped(before, after);
     if (keys_differ(before, after, is_host_key)) {
         parts |= CHANGE_LIMITS;
     }
     if (!devices_same(&before->devices, &after->devices) ||
-        !str_eq(settings_get(&before->config, priority), settings_get(&after->config, priority))) {
+        !str_eq(settings_get(&before->config, network_priority), settings_get(&after->config, network_priority))) {
         parts |= CHANGE_DEVICES;
     }
     return parts;
@@ -83,6 +90,70 @@ unsigned change_parts(const struct spec *before, const struct spec *after)
 bool change_affects_id_map(const struct spec *before, const struct spec *after)
 {
     return keys_differ(before, after, is_id_map_key);
+}
+
+struct comparison {
+    const struct spec *before, *after;
+    struct changed_items changed;
+    struct arena *arena;
+};
+
+static void compare_item(struct comparison *in, enum change_part part, const char *name)
+{
+    struct changed_items *changed = &in->changed;
+    if (!str_eq(pending_value(in->before, part, name, in->arena), pending_value(in->after, part, name, in->arena))) {
+        changed->items = arena_grow(in->arena, changed->items, changed->count, sizeof *changed->items);
+        changed->items[changed->count++] = (struct changed_item){part, name};
+    }
+}
+
+/* Compares the keys and devices of `listed`, except for those that `done` has too. */
+static void compare_listed(struct comparison *in, const struct spec *listed, const struct spec *done)
+{
+    for (size_t i = 0; i < listed->config.count; i++) {
+        const char *key = listed->config.items[i].key;
+        if (is_host_key(key) && settings_get(&done->config, key) == NULL) {
+            compare_item(in, CHANGE_LIMITS, key);
+        }
+    }
+    for (size_t i = 0; i < listed->devices.count; i++) {
+        const char *name = listed->devices.items[i].name;
+        if (devices_find(&done->devices, name) == NULL &&
+            !device_is_same(devices_find(&in->before->devices, name), devices_find(&in->after->devices, name))) {
+            compare_item(in, CHANGE_DEVICES, name);
+        }
+    }
+}
+
+struct changed_items change_items(const struct spec *before, const struct spec *after, struct arena *arena)
+{
+    struct comparison in = {.before = before, .after = after, .arena = arena};
+    compare_listed(&in, before, &(const struct spec){0});
+    compare_listed(&in, after, before);
+    compare_item(&in, CHANGE_SIZE, CHANGE_SIZE_NAME);
+    return in.changed;
+}
+
+static void add_name(char ***names, size_t *count, const char *name, struct arena *arena)
+{
+    *names = (char **)arena_grow(arena, (void *)*names, *count, sizeof **names);
+    (*names)[(*count)++] = (char *)name;
+}
+
+Covey__Internal__V1__ChangedItems *change_items_message(const struct spec *before, const struct spec *after,
+                                                        struct arena *arena)
+{
+    const struct changed_items changed = change_items(before, after, arena);
+    Covey__Internal__V1__ChangedItems *out = arena_alloc(arena, sizeof *out);
+    covey__internal__v1__changed_items__init(out);
+    for (size_t i = 0; i < changed.count; i++) {
+        if (changed.items[i].part == CHANGE_LIMITS) {
+            add_name(&out->keys, &out->n_keys, changed.items[i].name, arena);
+        } else if (changed.items[i].part == CHANGE_DEVICES) {
+            add_name(&out->devices, &out->n_devices, changed.items[i].name, arena);
+        }
+    }
+    return out;
 }
 
 Covey__Internal__V1__InstanceSpec *host_spec_create(const struct instance *instance, const struct settings *config,

@@ -43,7 +43,13 @@ int own_change_end(struct sql *sql, struct own_change *change, const struct spec
     if (parts == 0) {
         return pending_keep(sql, &change->pending, arena, err);
     }
-    if (pending_raise(sql, &change->pending, parts, &former->devices, arena, err) != STATUS_OK ||
+    if (pending_raise(sql, &change->pending, parts, &former->devices, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* A stopped instance has no limits and devices that could be in effect instead. */
+    const struct stored_change stored = {former, expanded, is_running ? parts : parts & CHANGE_SIZE,
+                                         change->pending.generation};
+    if (items__record_change(sql, change->before->id, &stored, arena, err) != STATUS_OK ||
         instance_load_id(sql, change->before->id, arena, &after, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -64,18 +70,13 @@ static void revert_keys(struct settings *config, const struct settings *listed, 
     }
 }
 
-static bool is_same_device(const struct device_settings *a, const struct device_settings *b)
-{
-    return a != NULL && b != NULL ? settings_same(&a->options, &b->options) : a == b;
-}
-
 static void revert_devices(struct device_set *devices, const struct device_set *listed, const struct own_change *change,
                            struct arena *arena)
 {
     for (size_t i = 0; i < listed->count; i++) {
         const char *name = listed->items[i].name;
         const struct device_settings *former = devices_find(&change->before->own.devices, name);
-        if (!is_same_device(devices_find(devices, name), devices_find(&change->after->own.devices, name))) {
+        if (!device_is_same(devices_find(devices, name), devices_find(&change->after->own.devices, name))) {
             continue;
         }
         devices_remove(devices, name);
@@ -158,7 +159,11 @@ static int write_withdrawal(struct sql *sql, void *ud, struct buf *result, struc
     }
     buf_printf(result, "%d %d %s", (int)in->failure->code, (int)in->failure->cause, in->failure->text);
     const unsigned shrink = change_parts_when_stopped(&now->expanded, &next.expanded) & CHANGE_SHRINK;
-    return pending_raise(sql, &pending, in->touched | shrink, NULL, in->arena, err);
+    if (pending_raise(sql, &pending, in->touched | shrink, NULL, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct stored_change undone = {&now->expanded, &next.expanded, in->change->parts, pending.generation};
+    return items__record_change(sql, now->id, &undone, in->arena, err);
 }
 
 static int say_saved(struct error *err)
@@ -216,11 +221,15 @@ int own_change_apply(struct rpc_call *call, struct own_change *change, struct er
     }
     const unsigned parts = change->parts & CHANGE_ALL;
     struct apply_pass pass = {
-        .instance = change->before->id, .parts = parts, .may_be_withdrawn = true, .chooses_id_map = true};
+        .instance = change->before->id,
+        .parts = parts,
+        .may_be_withdrawn = true,
+        .chooses_id_map = true,
+        .requested = change_items_message(&change->before->expanded, &change->after->expanded, rpc_arena(call))};
     struct error why = ERROR_INIT;
     crash_point("change:stored");
     /* If only the record of the pass has failed, the reconciler repeats the pass. */
-    if (parts == 0 || apply_now(&pass, rpc_arena(call), &why) == STATUS_OK || pass.applied == parts) {
+    if (parts == 0 || apply_now(&pass, rpc_arena(call), &why) == STATUS_OK || pass.is_delivered) {
         return STATUS_OK;
     }
     if (pass.awaits_backup) {

@@ -22,15 +22,8 @@ struct run {
     struct pending pending;
     struct delivery delivery;
     struct error backup; /* set if the size must wait for one */
-    const char *error;   /* to be stored, as in struct pending_result */
+    struct pending_result result;
 };
-
-/* Such a failure ends without anybody's help. */
-static bool is_temporary(const struct error *err)
-{
-    return err->code == STATUS_UNAVAILABLE || err->code == STATUS_DEADLINE_EXCEEDED || err->code == STATUS_UNKNOWN ||
-           err->code == STATUS_CANCELLED || err->cause == CAUSE_BUSY || err->cause == CAUSE_IN_PROGRESS;
-}
 
 /* ---- one pass ---- */
 
@@ -40,7 +33,8 @@ static int read_run(struct sql *sql, void *ud, struct error *err)
     struct delivery *delivery = &run->delivery;
     *delivery = (struct delivery){.arena = run->arena,
                                   .may_be_withdrawn = run->pass->may_be_withdrawn,
-                                  .chooses_id_map = run->pass->chooses_id_map};
+                                  .chooses_id_map = run->pass->chooses_id_map,
+                                  .requested = run->pass->requested};
     if (instance_load_id(sql, run->pass->instance, run->arena, &run->instance, err) != STATUS_OK ||
         pending_read(sql, run->pass->instance, run->arena, &run->pending, err) != STATUS_OK) {
         return (int)err->code;
@@ -60,7 +54,9 @@ static int read_run(struct sql *sql, void *ud, struct error *err)
         }
         delivery->parts &= ~(unsigned)CHANGE_SIZE;
     }
-    return instance_agent_spec(sql, run->instance, run->arena, &delivery->spec, err);
+    struct instance wanted = *run->instance;
+    wanted.pending = 0; /* for the stored size instead of the one in effect */
+    return instance_agent_spec(sql, &wanted, run->arena, &delivery->spec, err);
 }
 
 /* A host can be ahead of a database that was restored. A deposed leader cannot make this write. */
@@ -92,8 +88,7 @@ static int write_result(struct sql *sql, void *ud, struct buf *result, struct er
         content_change_mark_if_stopped(sql, run->instance->id, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct pending_result done = {run->pending.generation, run->delivery.applied, run->error};
-    return pending_record(sql, run->instance, &done, run->arena, err);
+    return pending_record(sql, run->instance, &run->result, run->arena, err);
 }
 
 static int deliver(struct run *run, struct error *err)
@@ -127,18 +122,39 @@ static int deliver_current_generation(struct run *run, struct error *err)
                : error_because(err, CAUSE_BUSY, STATUS_UNAVAILABLE, "A later change has replaced this one");
 }
 
+/* The items of a stopped instance stay, so that its start can fall back on what it had. */
+static struct pending_result describe_result(const struct run *run, const struct error *failure)
+{
+    const struct delivery *delivery = &run->delivery;
+    return (struct pending_result){
+        .items = {.given = &run->instance->expanded,
+                  .parts = delivery->is_stopped ? delivery->examined & CHANGE_SIZE : delivery->examined,
+                  .left = delivery->left,
+                  .left_count = delivery->left_count,
+                  .generation = run->pending.generation},
+        .parts = delivery->applied,
+        .error = failure->code != STATUS_OK && !apply__is_temporary(failure) ? failure->text : NULL};
+}
+
+static bool has_new_keys(const struct run *run)
+{
+    const struct settings *keys = &run->delivery.keys;
+    for (size_t i = 0; i < keys->count; i++) {
+        if (!str_eq(keys->items[i].value, settings_get(&run->instance->own.config, keys->items[i].key))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* A failure that has been recorded already costs no write. */
 static int record(struct run *run, const struct error *failure, struct error *err)
 {
-    if (failure->code == STATUS_OK) {
-        run->error = NULL;
-    } else if (run->pass->may_be_withdrawn || run->delivery.parts == 0) {
+    if (run->delivery.parts == 0 || (failure->code != STATUS_OK && run->pass->may_be_withdrawn)) {
         return STATUS_OK;
-    } else if (run->pending.has_table && !is_temporary(failure)) {
-        run->error = failure->text;
     }
-    const bool is_stored = run->error == NULL || str_eq(run->error, run->pending.error);
-    if (run->delivery.applied == 0 && is_stored) {
+    run->result = describe_result(run, failure);
+    if (!has_new_keys(run) && !pending_result_is_new(&run->pending, run->instance, &run->result, run->arena)) {
         return STATUS_OK;
     }
     crash_point("change:applied");
@@ -156,6 +172,7 @@ int apply_now(struct apply_pass *pass, struct arena *arena, struct error *err)
     if (status == STATUS_OK) {
         const int recorded = record(&run, &(struct error)ERROR_INIT, err);
         pass->awaits_backup = run.backup.code != STATUS_OK;
+        pass->is_delivered = !pass->awaits_backup;
         if (recorded != STATUS_OK || !pass->awaits_backup) {
             return recorded;
         }
@@ -174,6 +191,7 @@ int apply_now(struct apply_pass *pass, struct arena *arena, struct error *err)
 struct start {
     const struct instance *instance;
     struct arena *arena;
+    const struct spec *stored;
     unsigned missed;
 };
 
@@ -184,6 +202,7 @@ static int read_missed(struct sql *sql, void *ud, struct error *err)
     if (instance_load_id(sql, start->instance->id, start->arena, &now, err) != STATUS_OK) {
         return (int)err->code;
     }
+    start->stored = &now->expanded;
     start->missed = change_parts(&start->instance->expanded, &now->expanded) & ~now->pending;
     return STATUS_OK;
 }
@@ -191,7 +210,8 @@ static int read_missed(struct sql *sql, void *ud, struct error *err)
 static int write_missed(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct start *start = ud;
-    return pending_add(sql, start->instance->id, start->missed, &start->instance->expanded.devices, err);
+    return pending_add_change(sql, start->instance->id, &start->instance->expanded, start->stored, start->missed, true,
+                              err);
 }
 
 int apply_note_start(const struct instance *instance, struct arena *arena, struct error *err)
@@ -253,23 +273,64 @@ static void outcome_list_free(struct outcome_list *list)
 
 struct waiting {
     struct rpc_call *call;
-    struct outcome_list *refused, *deferred;
+    struct outcome_list *refused, *deferred, *earlier;
 };
+
+struct blame {
+    int64_t instance;
+    struct arena *arena;
+    bool is_earlier;   /* only items of earlier changes are left */
+    const char *error; /* of the latest change's items, or "" */
+};
+
+static int read_blame(struct sql *sql, void *ud, struct error *err)
+{
+    struct blame *blame = ud;
+    struct pending pending;
+    struct pending_items all, latest = {0};
+    if (pending_read(sql, blame->instance, blame->arena, &pending, err) != STATUS_OK ||
+        pending_items_load(sql, blame->instance, blame->arena, &all, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < all.count; i++) {
+        if (all.items[i].generation == pending.generation) {
+            latest.items = arena_grow(blame->arena, latest.items, latest.count, sizeof *latest.items);
+            latest.items[latest.count++] = all.items[i];
+        }
+    }
+    blame->error = items__errors(&latest, pending.parts, blame->arena);
+    blame->is_earlier = latest.count == 0 && !str_empty(items__errors(&all, pending.parts, blame->arena));
+    return STATUS_OK;
+}
 
 /* A profile's users may be in projects that the caller must not see. */
 static void note_outcome(struct waiting *waiting, const struct instance *instance, const struct error *result)
 {
-    struct outcome_list *list = is_temporary(result) ? waiting->deferred : waiting->refused;
+    struct blame blame = {.instance = instance->id, .arena = rpc_arena(waiting->call), .error = ""};
+    struct outcome_list *list = waiting->deferred;
+    if (!apply__is_temporary(result)) {
+        daemon_read(the_daemon, DB_LOCAL, read_blame, &blame, NULL, ERROR_IGNORED); /* the failure then counts */
+        list = blame.is_earlier ? waiting->earlier : waiting->refused;
+    }
     list->count++;
     if (list->named == NAMED_MAX || !rpc_sees(rpc_caller(waiting->call), instance->project)) {
         return;
     }
     if (list == waiting->refused) {
-        buf_printf(&list->text, "\n - Project: %s, Instance: %s: %s", instance->project, instance->name, result->text);
+        buf_printf(&list->text, "\n - Project: %s, Instance: %s: %s", instance->project, instance->name,
+                   str_empty(blame.error) ? result->text : blame.error);
     } else {
         buf_printf(&list->text, "%s%s on %s", list->named > 0 ? ", " : "", instance->name, instance->member_name);
     }
     list->named++;
+}
+
+static const char *list_names(struct outcome_list *list)
+{
+    if (list->count > list->named) {
+        buf_printf(&list->text, "%s%zu not shown", list->named > 0 ? ", and " : "", list->count - list->named);
+    }
+    return list->text.data;
 }
 
 static void wait_for_all(struct waiting *waiting, const struct instance *const *instances, size_t count)
@@ -291,10 +352,11 @@ int apply_wait(struct rpc_call *call, const struct instance *const *instances, s
 {
     AUTO(outcome_list_free) struct outcome_list refused = {0};
     AUTO(outcome_list_free) struct outcome_list deferred = {0};
+    AUTO(outcome_list_free) struct outcome_list earlier = {0};
     if (count == 0) {
         return STATUS_OK;
     }
-    struct waiting waiting = {.call = call, .refused = &refused, .deferred = &deferred};
+    struct waiting waiting = {.call = call, .refused = &refused, .deferred = &deferred, .earlier = &earlier};
     wait_for_all(&waiting, instances, count);
     if (refused.count > refused.named) {
         buf_printf(&refused.text, "\n - %zu not shown; see \"covey admin doctor\"", refused.count - refused.named);
@@ -303,15 +365,15 @@ int apply_wait(struct rpc_call *call, const struct instance *const *instances, s
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The following instances failed to update (the change is still saved):%s", refused.text.data);
     }
-    if (deferred.count > deferred.named) {
-        buf_printf(&deferred.text, "%s%zu not shown", deferred.named > 0 ? ", and " : "",
-                   deferred.count - deferred.named);
+    if (earlier.count > 0) {
+        rpc_warn(call, "An earlier change is still not in effect for these instances: %s. \"covey info\" shows why.",
+                 list_names(&earlier));
     }
     if (deferred.count > 0) {
         rpc_warn(call,
                  "The change is saved, but is not in effect yet for instances that are busy or whose member is "
                  "unreachable: %s. It will be applied automatically.",
-                 deferred.text.data);
+                 list_names(&deferred));
     }
     return STATUS_OK;
 }

@@ -3,6 +3,7 @@
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_APPLY_PASS_H
 #define COVEY_SERVER_SERVICES_INSTANCES_APPLY_PASS_H
 
+#include "covey/internal/v1/change.pb-c.h"
 #include "server/core/scheduler/reconcile.h"
 #include "server/model/instances/change_parts.h"
 #include "server/services/instances/instance.h"
@@ -13,14 +14,16 @@ extern const struct reconcile_step apply_step;
 
 struct apply_pass {
     int64_t instance;
-    unsigned parts;        /* those that it may apply (enum change_part) */
-    bool may_be_withdrawn; /* a failure skips the later parts, and nothing is recorded */
-    bool chooses_id_map;   /* the host also chooses the UID/GID map of the next start */
+    unsigned parts;                               /* those that it may apply (enum change_part) */
+    bool may_be_withdrawn;                        /* a failure skips the later parts, and nothing is recorded */
+    bool chooses_id_map;                          /* the host also chooses the UID/GID map of the next start */
+    Covey__Internal__V1__ChangedItems *requested; /* with may_be_withdrawn: the only items whose failure counts */
 
     /* The results, also after a failure. */
     unsigned applied;
     unsigned touched;   /* the parts that may have changed on the host */
     bool is_unanswered; /* the host may have applied `touched` completely */
+    bool is_delivered;  /* the host has everything that counts, although the record may have failed */
     bool awaits_backup; /* only the size is left, because the root must not shrink during a backup */
 };
 
@@ -30,7 +33,8 @@ int apply_now(struct apply_pass *pass, struct arena *arena, struct error *err);
  * the instance for stopped. Call this after that write; it makes the difference pending. */
 int apply_note_start(const struct instance *instance, struct arena *arena, struct error *err);
 /* Requests passes of the reconciler, and waits for them; the caller must have no job on the instances. Fails with a
- * list of those whose hosts have refused. The call gets a warning about those that are busy or unreachable. */
+ * list of those whose hosts have refused the latest change. The call gets a warning about those that are busy or
+ * unreachable, and about those that lack only an earlier change. */
 int apply_wait(struct rpc_call *call, const struct instance *const *instances, size_t count, struct error *err);
 
 #endif

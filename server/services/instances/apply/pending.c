@@ -4,11 +4,13 @@
 #include "server/core/base/features.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include <stdlib.h>
+#include <string.h>
 
 int pending_read(struct sql *sql, int64_t instance, struct arena *arena, struct pending *out, struct error *err)
 {
     *out = (struct pending){.instance = instance, .known_devices = "", .error = ""};
-    if (feature_check(sql, FEATURE_PENDING_CHANGES, &out->has_table, err) != STATUS_OK) {
+    if (feature_check(sql, FEATURE_PENDING_CHANGES, &out->has_table, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_PENDING_ITEMS, &out->has_items, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *row = sql_query(
@@ -71,15 +73,20 @@ static int store(struct sql *sql, struct pending *pending, struct arena *arena, 
                     pending->parts != 0 ? pending->error : "");
 }
 
+static const char *dump_devices(const struct device_set *devices, struct arena *arena)
+{
+    json_auto_t *all = json_object();
+    for (size_t i = 0; i < devices->count; i++) {
+        json_object_set_new(all, devices->items[i].name, guest_device_to_json(&devices->items[i]));
+    }
+    return dump_json(all, arena);
+}
+
 int pending_raise(struct sql *sql, struct pending *pending, unsigned parts, const struct device_set *known,
                   struct arena *arena, struct error *err)
 {
     if (known != NULL && (parts & CHANGE_DEVICES) != 0 && str_empty(pending->known_devices)) {
-        json_auto_t *devices = json_object();
-        for (size_t i = 0; i < known->count; i++) {
-            json_object_set_new(devices, known->items[i].name, guest_device_to_json(&known->items[i]));
-        }
-        pending->known_devices = dump_json(devices, arena);
+        pending->known_devices = dump_devices(known, arena);
     }
     pending->generation++;
     pending->parts |= parts;
@@ -97,6 +104,21 @@ int pending_add(struct sql *sql, int64_t instance, unsigned parts, const struct 
     return pending_raise(sql, &pending, parts, known, &arena, err);
 }
 
+int pending_add_change(struct sql *sql, int64_t instance, const struct spec *before, const struct spec *after,
+                       unsigned parts, bool emits, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    struct pending pending;
+    arena_init(&arena);
+    if (pending_read(sql, instance, &arena, &pending, err) != STATUS_OK ||
+        pending_raise(sql, &pending, parts, emits ? &before->devices : NULL, &arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct stored_change change = {before, after, emits ? parts : parts & ~(unsigned)CHANGE_DEVICES,
+                                         pending.generation};
+    return items__record_change(sql, instance, &change, &arena, err);
+}
+
 int pending_add_all_limits(struct sql *sql, struct error *err)
 {
     bool has_table = false;
@@ -111,43 +133,103 @@ int pending_keep(struct sql *sql, struct pending *pending, struct arena *arena, 
     return pending->has_table || pending->parts == 0 ? STATUS_OK : store_mark(sql, pending, arena, err);
 }
 
-static void emit_device_events(const struct instance *instance, const char *known_devices, struct arena *arena)
+/* ---- the results of passes ---- */
+
+struct guest_view {
+    struct device_set before, after;
+};
+
+/* Returns whether the guest has devices to learn of. It keeps what it knows of those that are left. */
+static bool view_devices(const struct pending *pending, const struct pending_result *result, struct guest_view *out,
+                         struct arena *arena)
 {
-    json_auto_t *devices = json_loads(known_devices, 0, NULL);
-    struct device_set known = {0};
-    if (devices != NULL) {
-        guest_devices_from_json(&known, devices, arena);
-        guest_emit_devices(instance->project, instance->name, &known, &instance->expanded.devices);
+    const struct item_outcome *outcome = &result->items;
+    json_auto_t *known = json_loads(pending->known_devices, 0, NULL);
+    *out = (struct guest_view){0};
+    if (known == NULL || ((result->parts | outcome->parts) & CHANGE_DEVICES) == 0) {
+        return false;
     }
+    guest_devices_from_json(&out->before, known, arena);
+    for (size_t i = 0; i < outcome->given->devices.count; i++) {
+        const struct device_settings *device = &outcome->given->devices.items[i];
+        devices_add(&out->after, device->name, arena)->options = device->options;
+    }
+    for (const struct left_item *left = outcome->left; left < outcome->left + outcome->left_count; left++) {
+        const struct device_settings *former = devices_find(&out->before, left->name);
+        if (left->part == CHANGE_DEVICES && former != NULL) {
+            devices_add(&out->after, left->name, arena)->options = former->options;
+        } else if (left->part == CHANGE_DEVICES) {
+            devices_remove(&out->after, left->name);
+        }
+    }
+    return !devices_same(&out->before, &out->after);
+}
+
+static const char *error_after(const struct pending *pending, const struct pending_items *items,
+                               const struct pending_result *result, struct arena *arena)
+{
+    const char *errors = items__errors(items, pending->parts & ~result->parts, arena);
+    if (result->error != NULL && strstr(errors, result->error) == NULL) {
+        return str_empty(errors) ? result->error : arena_printf(arena, "%s; %s", result->error, errors);
+    }
+    return str_empty(errors) ? pending->error : errors;
+}
+
+bool pending_result_is_new(const struct pending *pending, const struct instance *instance,
+                           const struct pending_result *result, struct arena *arena)
+{
+    const struct pending_items *before = &instance->pending_items;
+    const struct pending_items after = items__after(before, &result->items, &instance->expanded, arena);
+    struct guest_view guest;
+    return result->parts != 0 || view_devices(pending, result, &guest, arena) ||
+           (pending->has_items && !items__same(before, &after)) ||
+           (pending->has_table && !str_eq(pending->error, error_after(pending, &after, result, arena)));
 }
 
 int pending_record(struct sql *sql, const struct instance *instance, const struct pending_result *result,
                    struct arena *arena, struct error *err)
 {
     struct pending now;
-    if (pending_read(sql, instance->id, arena, &now, err) != STATUS_OK) {
+    struct pending_items before;
+    struct instance *changed = NULL;
+    struct guest_view guest;
+    if (pending_read(sql, instance->id, arena, &now, err) != STATUS_OK ||
+        pending_items_load(sql, instance->id, arena, &before, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (now.generation != result->generation) {
+    const bool is_current = now.generation == result->items.generation;
+    if (!is_current && before.count == 0) {
         return STATUS_OK;
     }
-    if ((result->parts & CHANGE_DEVICES) != 0) {
-        emit_device_events(instance, now.known_devices, arena);
+    if (!is_current && instance_load_id(sql, instance->id, arena, &changed, err) != STATUS_OK) {
+        return (int)err->code;
     }
+    const struct pending_items after =
+        items__after(&before, &result->items, is_current ? &instance->expanded : &changed->expanded, arena);
+    if (items__replace(sql, instance->id, &before, &after, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!is_current) {
+        return STATUS_OK;
+    }
+    if (view_devices(&now, result, &guest, arena)) {
+        guest_emit_devices(instance->project, instance->name, &guest.before, &guest.after);
+        now.known_devices = dump_devices(&guest.after, arena);
+    }
+    now.error = error_after(&now, &after, result, arena);
     now.parts &= ~result->parts;
-    now.error = result->error != NULL ? result->error : now.error;
     return store(sql, &now, arena, err);
 }
 
 struct sql_stmt *pending_query_all(struct sql *sql, bool has_table)
 {
     return sql_query(sql,
-                     has_table ? "SELECT i.id, i.node_id, c.generation, c.parts, c.error, p.name, i.name"
+                     has_table ? "SELECT i.id, i.node_id, c.generation, c.error, p.name, i.name"
                                  " FROM instances_changes c INDEXED BY instances_changes_pending"
                                  " CROSS JOIN instances i ON i.id = c.instance_id"
                                  " CROSS JOIN projects p ON p.id = i.project_id"
                                  " WHERE c.parts <> 0 AND i.phase = ?1 ORDER BY c.instance_id"
-                               : "SELECT i.id, i.node_id, c.id, c.value, '', p.name, i.name FROM instances i"
+                               : "SELECT i.id, i.node_id, c.id, '', p.name, i.name FROM instances i"
                                  " CROSS JOIN instances_config c ON c.instance_id = i.id"
                                  " CROSS JOIN projects p ON p.id = i.project_id"
                                  " WHERE c.key = '" PENDING_MARK_KEY "' AND i.phase = ?1 ORDER BY i.id",

@@ -3,6 +3,7 @@
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_APPLY_PENDING_H
 #define COVEY_SERVER_SERVICES_INSTANCES_APPLY_PENDING_H
 
+#include "items.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/read/pending_mark.h"
 
@@ -14,6 +15,7 @@
 struct pending {
     int64_t instance;
     bool has_table; /* otherwise hosts get no generation, and `error` is not stored */
+    bool has_items; /* its table exists too */
     int64_t generation;
     unsigned parts;            /* enum change_part */
     const char *known_devices; /* JSON, or "" unless the guest's events are waiting for the host */
@@ -27,21 +29,28 @@ int pending_raise(struct sql *sql, struct pending *pending, unsigned parts, cons
                   struct arena *arena, struct error *err);
 /* Both steps together. */
 int pending_add(struct sql *sql, int64_t instance, unsigned parts, const struct device_set *known, struct error *err);
+/* The same for a change between these expanded configurations, whose items it records too. Without `emits` the caller
+ * emits the guest's events itself, because the devices would not fit into the write. */
+int pending_add_change(struct sql *sql, int64_t instance, const struct spec *before, const struct spec *after,
+                       unsigned parts, bool emits, struct error *err);
 /* After the database has lost writes: instances that keep running may have the limits of a later configuration. */
 int pending_add_all_limits(struct sql *sql, struct error *err);
 /* Call this after spec_store(), which deletes PENDING_MARK_KEY. */
 int pending_keep(struct sql *sql, struct pending *pending, struct arena *arena, struct error *err);
 
 struct pending_result {
-    int64_t generation; /* that the pass has applied */
-    unsigned parts;     /* that the host now has of it */
-    const char *error;  /* NULL keeps the stored one while any part is left */
+    struct item_outcome items; /* with the generation that the pass has applied */
+    unsigned parts;            /* that the host now has completely */
+    const char *error;         /* unless the items have errors; NULL keeps the stored one while any part is left */
 };
-/* Records a pass, and emits the guest's events if it has its devices. A newer generation stays pending. */
+/* Whether pending_record() would change anything, if `pending` and the instance's items are still current. Pure. */
+bool pending_result_is_new(const struct pending *pending, const struct instance *instance,
+                           const struct pending_result *result, struct arena *arena);
+/* Records a pass, and emits the guest's events for the devices that it has got. A newer generation stays pending. */
 int pending_record(struct sql *sql, const struct instance *instance, const struct pending_result *result,
                    struct arena *arena, struct error *err);
 
-/* The columns are the ID, the member, the generation, the parts, the error, the project and the name. */
+/* The columns are the ID, the member, the generation, the error, the project and the name. */
 struct sql_stmt *pending_query_all(struct sql *sql, bool has_table);
 
 #endif

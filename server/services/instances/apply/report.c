@@ -9,6 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { ITEMS_NAMED_MAX = 8 }; /* of one part; the instance's record has all */
+
 struct sighting {
     int64_t instance, generation;
     int64_t since_ms;
@@ -33,12 +35,35 @@ static struct sighting note_sighting(int64_t instance, int64_t generation)
     return before != NULL && before->generation == generation ? *before : now;
 }
 
-static const char *describe(unsigned parts, const char *error, uint64_t member, struct arena *arena)
+/* Such as "devices (data, web)". */
+static const char *describe_part(enum change_part part, const struct instance *instance, struct arena *arena)
 {
-    const char *names[PENDING_NAMES_MAX], *list = "";
-    const size_t count = pending_names(parts, names);
-    for (size_t i = 0; i < count; i++) {
-        list = i == 0 ? names[i] : arena_printf(arena, "%s%s%s", list, i + 1 < count ? ", " : " and ", names[i]);
+    const char *name[PENDING_NAMES_MAX] = {0}, *list = "";
+    size_t count = 0;
+    pending_names(part, name);
+    for (size_t i = 0; i < instance->pending_items.count && part != CHANGE_SIZE; i++) {
+        const struct pending_item *item = &instance->pending_items.items[i];
+        if (pending_item_is_open(item, part, &instance->expanded) && count++ < ITEMS_NAMED_MAX) {
+            list = arena_printf(arena, "%s%s%s", list, count > 1 ? ", " : "", item->name);
+        }
+    }
+    if (count > ITEMS_NAMED_MAX) {
+        list = arena_printf(arena, "%s and %zu more", list, count - ITEMS_NAMED_MAX);
+    }
+    return count > 0 ? arena_printf(arena, "%s (%s)", name[0], list) : name[0];
+}
+
+static const char *describe(const struct instance *instance, struct arena *arena)
+{
+    const uint64_t member = instance->member;
+    const char *list = "", *error = instance->pending_error;
+    for (unsigned part = CHANGE_LIMITS; part <= CHANGE_SIZE; part <<= 1) {
+        const bool is_last = (instance->pending & (CHANGE_SHRINK - 1)) < part << 1;
+        if ((instance->pending & part) != 0) {
+            const char *separator = is_last ? " and " : ", ";
+            list = arena_printf(arena, "%s%s%s", list, str_empty(list) ? "" : separator,
+                                describe_part((enum change_part)part, instance, arena));
+        }
     }
     if (!member_online(the_daemon, member)) {
         error = "Its cluster member is offline";
@@ -65,18 +90,22 @@ int apply__find_and_report(struct sql *sql, struct reconcile_list *owed, struct 
         reconcile_list_add(owed, item);
         seen = arena_grow(arena, seen, count, sizeof *seen);
         seen[count++] = sighting;
-        if (str_empty(sql_text(rows, 4)) &&
+        if (str_empty(sql_text(rows, 3)) &&
             time_mono_ms() - sighting.since_ms < speedup_shorten(JOB_WAIT_AUTOMATIC_MS)) {
             continue;
         }
-        const unsigned parts = has_table ? (unsigned)sql_int(rows, 3) : pending_mark_parts(sql_text(rows, 3));
+        struct instance *instance = NULL;
+        if (instance_load_id(sql, item.id, arena, &instance, err) != STATUS_OK) {
+            sql_done(rows, ERROR_IGNORED);
+            return (int)err->code;
+        }
         conditions = arena_grow(arena, conditions, reported, sizeof *conditions);
         conditions[reported++] = (struct condition){.kind = WARNING_CHANGE_PENDING,
                                                     .object = CONDITION_INSTANCE,
-                                                    .project = arena_strdup(arena, sql_text(rows, 5)),
-                                                    .name = arena_strdup(arena, sql_text(rows, 6)),
+                                                    .project = arena_strdup(arena, sql_text(rows, 4)),
+                                                    .name = arena_strdup(arena, sql_text(rows, 5)),
                                                     .member = item.member,
-                                                    .cause = describe(parts, sql_text(rows, 4), item.member, arena)};
+                                                    .cause = describe(instance, arena)};
     }
     if (sql_done(rows, err) != STATUS_OK) {
         return (int)err->code;

@@ -2,6 +2,7 @@
  * that pending changes precede the name. */
 #include "record.h"
 
+#include "pending_items.h"
 #include "pending_mark.h"
 #include "proto/core/cleanup.h"
 #include "proto/rpc/codec.h"
@@ -29,10 +30,12 @@ enum {
     FIELD_FULL = 18,
     FIELD_PENDING_CHANGES = 40,
     FIELD_PENDING_ERROR = 41,
+    FIELD_PENDING_ITEMS = 42,
     FIELD_STATUS_ENUM = 90,
     FIELD_TYPE_ENUM = 91,
 };
 enum { FULL_STATE = 2, FULL_SNAPSHOTS = 3, LIST_INSTANCES = 2, DEVICE_OPTIONS = 1 };
+enum { ITEM_PART = 1, ITEM_NAME = 2, ITEM_IN_EFFECT = 3, ITEM_ERROR = 4 };
 enum { ENTRY_KEY = 1, ENTRY_VALUE = 2, TIME_SECONDS = 1, TIME_NANOS = 2 };
 enum { HEADER_BYTES_MAX = 12 }; /* the tag of one of these fields, and a number or a length */
 
@@ -213,6 +216,18 @@ static void add_devices(struct buf *out, unsigned field, const struct device_set
 
 /* ---- the parts of a record ---- */
 
+static void add_pending_item(struct buf *out, const struct pending_item *item)
+{
+    AUTO(buf_free) struct buf fields = {0};
+    const char *part[PENDING_NAMES_MAX] = {0};
+    pending_names(item->part, part);
+    add_text(&fields, ITEM_PART, part[0]);
+    add_text(&fields, ITEM_NAME, item->name);
+    add_text(&fields, ITEM_IN_EFFECT, item->in_effect != NULL && item->in_effect[0] == '\0' ? "none" : item->in_effect);
+    add_text(&fields, ITEM_ERROR, item->error);
+    add_bytes(out, FIELD_PENDING_ITEMS, fields.data, fields.len);
+}
+
 void record_add_settings(struct buf *out, const struct instance *instance)
 {
     add_text(out, FIELD_ARCHITECTURE, architecture_name((int)instance->architecture));
@@ -236,6 +251,11 @@ void record_add_settings(struct buf *out, const struct instance *instance)
         add_text(out, FIELD_PENDING_CHANGES, pending[i]);
     }
     add_text(out, FIELD_PENDING_ERROR, instance->pending_error);
+    for (size_t i = 0; i < instance->pending_items.count; i++) {
+        if (pending_item_is_open(&instance->pending_items.items[i], instance->pending, &instance->expanded)) {
+            add_pending_item(out, &instance->pending_items.items[i]);
+        }
+    }
 }
 
 void record_add_summary(struct buf *out, const struct instance_summary *summary)

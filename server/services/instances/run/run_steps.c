@@ -17,6 +17,7 @@
 #include "server/services/instances/apply/disk_size.h"
 #include "server/services/instances/apply/pass.h"
 #include "server/services/instances/apply/pending.h"
+#include "server/services/instances/apply/start.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/machines/state_files.h"
@@ -158,7 +159,7 @@ static int write_started(struct sql *sql, void *ud, struct buf *result, struct e
         return pending_add(sql, id, CHANGE_LIMITS, NULL, err);
     }
     if (instance_store_started_keys(sql, id, in->started, err) != STATUS_OK ||
-        due_start_delete(sql, id, err) != STATUS_OK) {
+        start_record_items(sql, in->instance, err) != STATUS_OK || due_start_delete(sql, id, err) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_exec(sql, err, "UPDATE instances SET last_use_date = ?2 WHERE id = ?1", "ii", id, time_unix_ns());
@@ -197,11 +198,65 @@ static int call_start(struct op *op, uint64_t member, Covey__Internal__V1__Insta
     }
 }
 
+static int try_start(struct op *op, const struct start_attempt *attempt, struct start_record *in, struct arena *arena,
+                     struct error *err)
+{
+    const struct instance *instance = attempt->instance;
+    Covey__Internal__V1__InstanceSpec *spec = attempt->spec;
+    AUTO(volumes_attach_end) struct volume_attachment volumes = {0};
+    in->instance = instance;
+    if (instance_nics_prepare_start(instance, err) != STATUS_OK ||
+        machine_prepare_start(instance, spec, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* Before the start, because the new guest may declare itself ready before the start is recorded. */
+    if (instance_is_ready(instance) &&
+        instance_step(op, "not-ready", write_not_ready, in, instance->id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (volumes_attach_begin(spec, instance->member, instance->job, arena, &volumes, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = call_start(op, instance->member, spec, arena, &in->started, err);
+    if (status == STATUS_FAILED_PRECONDITION && shared_volumes_bring(spec, instance->member, arena)) {
+        *err = (struct error)ERROR_INIT;
+        return call_start(op, instance->member, spec, arena, &in->started, err);
+    }
+    return status;
+}
+
+/* Returns the error of the stored configuration if no other one starts either. */
+static int try_starts(struct op *op, struct start_attempt *attempt, struct start_record *in, struct arena *arena,
+                      struct error *err)
+{
+    if (try_start(op, attempt, in, arena, err) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    for (struct error why = *err; start_attempt_next(attempt, &why);) {
+        why = (struct error)ERROR_INIT;
+        if (try_start(op, attempt, in, arena, &why) == STATUS_OK) {
+            log_warn("instance.start", "instance=%s kept=\"%s\" error=\"%s\"", in->instance->name, attempt->kept,
+                     err->text);
+            if (op != NULL) {
+                op_warn(op, "Instance %s has started without the change of %s. %s.", in->instance->name, attempt->kept,
+                        err->text);
+            }
+            *err = (struct error)ERROR_INIT;
+            return STATUS_OK;
+        }
+        if (why.not_leader || why.code == STATUS_UNKNOWN || why.code == STATUS_UNAVAILABLE ||
+            why.code == STATUS_ABORTED) { /* these decide what becomes of the start */
+            *err = why;
+        }
+    }
+    return (int)err->code;
+}
+
 int instance_start_accepted(struct op *op, const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec,
                             struct arena *arena, struct error *err)
 {
     struct start_record in = {.instance = instance, .by_operation = op != NULL};
-    AUTO(volumes_attach_end) struct volume_attachment volumes = {0};
+    struct start_attempt attempt = start_attempt_first(instance, spec, arena);
     if (start_protection_check(&instance->expanded.config, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -210,26 +265,8 @@ int instance_start_accepted(struct op *op, const struct instance *instance, Cove
     }
     if (apply_note_start(instance, arena, err) != STATUS_OK ||
         disk_size_check_start(instance, spec, arena, err) != STATUS_OK ||
-        instance_nics_prepare_start(instance, err) != STATUS_OK ||
-        machine_prepare_start(instance, spec, arena, err) != STATUS_OK) {
+        try_starts(op, &attempt, &in, arena, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    /* Before the start, because the new guest may declare itself ready before the start is recorded. */
-    if (instance_is_ready(instance) &&
-        instance_step(op, "not-ready", write_not_ready, &in, instance->id, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (volumes_attach_begin(spec, instance->member, instance->job, arena, &volumes, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    int status = call_start(op, instance->member, spec, arena, &in.started, err);
-    if (status == STATUS_FAILED_PRECONDITION && shared_volumes_bring(spec, instance->member, arena)) {
-        *err = (struct error)ERROR_INIT;
-        status = call_start(op, instance->member, spec, arena, &in.started, err);
-    }
-    volumes_attach_end(&volumes);
-    if (status != STATUS_OK) {
-        return status;
     }
     if (in.started != NULL && in.started->pid > 0) {
         instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_RUNNING);

@@ -11,6 +11,7 @@
 #include "server/services/instances/machines/state_files.h"
 #include "server/services/instances/move/destination.h"
 #include "server/services/instances/policy/protection_keys.h"
+#include "server/services/instances/read/pending_items.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/lifecycle.h"
@@ -287,18 +288,22 @@ static int stop_instance(struct restoring *in, struct error *err)
     return status;
 }
 
-/* Returns the admitted size, or 0 for no limit. The snapshot's can differ if it was imported or a profile changed. */
-static int64_t root_size(const struct spec *expanded)
+/* Returns the admitted size, or 0 for no limit. The snapshot's can differ if it was imported or a profile changed. A
+ * size that is not in effect does not take effect through a restore. */
+static int64_t root_size(const struct restoring *in)
 {
     int64_t bytes = 0;
-    const struct device_settings *root = root_device(&expanded->devices);
-    const char *size = root != NULL ? settings_get(&root->options, "size") : NULL;
+    const struct device_settings *root = root_device(&in->next.expanded.devices);
+    const char *size = pending_kept_size(in->instance, &in->next.expanded);
+    if (size == NULL && root != NULL) {
+        size = settings_get(&root->options, "size");
+    }
     return size != NULL && size_parse(size, &bytes) == 0 ? bytes : 0;
 }
 
 static int restore_root(struct restoring *in, struct error *err)
 {
-    in->target.volume->size = root_size(&in->next.expanded);
+    in->target.volume->size = root_size(in);
     if (snapshot_restore_content(&instance_snapshot_owner, &in->target, err) != STATUS_OK ||
         content_change_record_instance(in->instance_id, err) != STATUS_OK) {
         return err->code;
