@@ -8,6 +8,7 @@
  * Thread: an operation's. */
 #include "server/core/base/features.h"
 #include "server/core/operations/interrupt.h"
+#include "server/services/instances/apply/disk_size.h"
 #include "server/services/instances/apply/pending.h"
 #include "server/services/instances/move/cargo.h"
 #include "server/services/instances/admission/nics.h"
@@ -34,6 +35,7 @@ struct move {
     bool shared;                 /* the volumes stay in a pool that all members share */
     bool keeps_snapshots;        /* only they stay there, in a live move */
     unsigned unapplied_size;     /* the pending parts of the root's size when the new root was planned */
+    const char *kept_size;       /* that the new root has instead of the stored one, or NULL */
     struct instance *now, there; /* as it is, and as it will be */
     Covey__Internal__V1__InstanceSpec *source;
 };
@@ -83,6 +85,7 @@ static int plan_transfer(struct sql *sql, struct move *move, struct error *err)
     transfer->moved = move->source;
     transfer->moves = true;
     move->unapplied_size = move->now->pending & (CHANGE_SIZE | CHANGE_SHRINK);
+    move->kept_size = pending_kept_size(&move->there, &move->there.expanded);
     for (size_t i = 0; i < count; i++) {
         transfer_add_snapshot(transfer, root_transfer_snapshot(&snapshots[i], move->source, move->arena));
     }
@@ -201,8 +204,12 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
         return (int)err->code;
     }
     /* The reconciler may have resized the former root during the copy. */
+    struct spec real = there->expanded;
+    if (move->kept_size != NULL) {
+        real.devices = devices_with_root_size(&real.devices, move->kept_size, move->arena);
+    }
     if (!move->shared && (move->unapplied_size & ~now->pending) != 0 &&
-        pending_add(sql, now->id, move->unapplied_size, &there->expanded.devices, err) != STATUS_OK) {
+        pending_add_change(sql, now->id, &real, &there->expanded, move->unapplied_size, false, err) != STATUS_OK) {
         return (int)err->code;
     }
     return there->member != now->member ? record_arrival(sql, move, err) : STATUS_OK;
@@ -331,6 +338,11 @@ int move_begin(struct op *op, const struct instance *instance, const struct dest
     transfer_init(&move->transfer, op);
     if (cargo_lock(&move->cargo, op, instance, to, err) != STATUS_OK ||
         transfer_write(&move->transfer, "move", write_begin, move, err) != STATUS_OK) {
+        move_end(move);
+        return (int)err->code;
+    }
+    if (!move->done && !move->shared && disk_size_check_shrink(&move->there, move->now, &move->transfer, err) != STATUS_OK) {
+        undo_move(move);
         move_end(move);
         return (int)err->code;
     }

@@ -222,8 +222,8 @@ static int mark_pending(struct sql *sql, const struct profile_update *update, co
         return STATUS_OK;
     }
     after->pending |= parts;
-    const struct device_set *known = update->events == EVENTS_WITH_CHANGE ? &before->expanded.devices : NULL;
-    return pending_add(sql, after->id, parts, known, err);
+    return pending_add_change(sql, after->id, &before->expanded, &after->expanded, parts,
+                              update->events == EVENTS_WITH_CHANGE, err);
 }
 
 static int renew_guest_id(struct sql *sql, const struct instance *before, const struct instance *after,

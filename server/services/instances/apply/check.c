@@ -81,6 +81,7 @@ static int describe_change(struct sql *sql, struct subject *one, struct arena *a
     covey__internal__v1__checked_change__init(&one->change);
     one->change.spec = spec;
     one->change.resizes = parts != 0;
+    one->change.changed = change_items_message(&instance->expanded, one->expanded, arena);
     if ((parts & CHANGE_SHRINK) != 0 && change_check_shrink(sql, instance, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -9,6 +9,10 @@
 #include "server/model/machines/machine_files.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/read/snapshots.h"
+#include "server/services/transfer/transfer.h"
+
+/* A full volume can be beyond its limit by a constant and a share. */
+enum { OVERRUN_BYTES = 1 << 20, OVERRUN_DIVISOR = 32 };
 
 static const char *configured_size(const struct instance *instance)
 {
@@ -91,6 +95,32 @@ int disk_size_check_start(const struct instance *instance, const Covey__Internal
     return !in.limited ? STATUS_OK : disk_size_check(instance, instance->member, root_volume(spec, arena), arena, err);
 }
 
+/* ---- new roots of containers ---- */
+
+/* INT64_MAX means that it has no size. */
+static int64_t new_root_bytes(const struct instance *instance)
+{
+    const char *kept = pending_kept_size(instance, &instance->expanded);
+    const char *text = kept != NULL ? kept : configured_size(instance);
+    int64_t bytes = 0;
+    return text != NULL && size_parse(text, &bytes) == 0 && bytes > 0 ? bytes : INT64_MAX;
+}
+
+int disk_size_check_shrink(const struct instance *next, const struct instance *source, const struct transfer *transfer,
+                           struct error *err)
+{
+    const int64_t size = new_root_bytes(next);
+    Covey__Internal__V1__VolumeUsage *usage = NULL;
+    if (next->type != INSTANCE_TYPE_CONTAINER || size >= new_root_bytes(source) ||
+        agent_get_volume_usage(to_agent(transfer->from, op_arena(transfer->op), 0), transfer->volume.source, &usage,
+                               ERROR_IGNORED) != STATUS_OK ||
+        usage->used - OVERRUN_BYTES - size / OVERRUN_DIVISOR <= size) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION, "The volume holds %lld bytes, more than a size of %lld allows",
+                     (long long)usage->used, (long long)size);
+}
+
 struct inheritance {
     const struct instance *copy;
     const char *size; /* in effect */
@@ -116,14 +146,14 @@ static int write_inherited(struct sql *sql, void *ud, struct buf *result, struct
     return pending_add_change(sql, copy->id, &real, &copy->expanded, CHANGE_SIZE | CHANGE_SHRINK, false, err);
 }
 
-int disk_size_inherit(const struct instance *copy, const struct instance *source,
-                      Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err)
+int disk_size_inherit(const struct instance *copy, const struct instance *source, const struct transfer *transfer,
+                      struct error *err)
 {
-    struct inheritance in = {copy, pending_kept_size(source, &source->expanded), arena};
+    struct inheritance in = {copy, pending_kept_size(source, &source->expanded), op_arena(transfer->op)};
     if (in.size == NULL || (source->pending & CHANGE_SHRINK) == 0 || copy->type != INSTANCE_TYPE_CONTAINER ||
         !str_eq(configured_size(copy), configured_size(source))) {
-        return STATUS_OK;
+        return disk_size_check_shrink(copy, source, transfer, err);
     }
-    pending_set_spec_size(spec, in.size, arena);
+    pending_set_spec_size(transfer->instance, in.size, in.arena);
     return daemon_write(the_daemon, NULL, write_inherited, &in, NULL, NULL, NULL, err);
 }

@@ -19,10 +19,15 @@ int disk_size_check(const struct instance *instance, uint64_t member, const Cove
 int disk_size_check_start(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                           struct arena *arena, struct error *err);
 
-/* For a copy or a refresh of `source` into the claimed instance `copy`, whose new root `spec` describes. If both have a
- * size that is not in effect for the source, the new root gets the source's real one, and the stored size is pending
- * for the copy too. Fails if the project limits its disks, because it would count the wrong size. */
-int disk_size_inherit(const struct instance *copy, const struct instance *source,
-                      Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err);
+struct transfer;
+/* Before a transfer makes the new root of the container `next` from one of `source`: fails if that gets a smaller size
+ * than the source has, and the files do not fit. */
+int disk_size_check_shrink(const struct instance *next, const struct instance *source, const struct transfer *transfer,
+                           struct error *err);
+/* The same for a copy or a refresh into the claimed instance `copy`. But if both have a size that is not in effect for
+ * the source, the new root gets the source's real one, and the stored size is pending for the copy too. That fails if
+ * the project limits its disks, because it would count the wrong size. */
+int disk_size_inherit(const struct instance *copy, const struct instance *source, const struct transfer *transfer,
+                      struct error *err);
 
 #endif

@@ -2,6 +2,7 @@
  * with them, so the cost depends on the selected instances and not on the others. */
 #include "scan.h"
 
+#include "pending_items.h"
 #include "pending_mark.h"
 #include "server/core/base/features.h"
 #include "server/model/instances/oci_rules.h"
@@ -396,7 +397,9 @@ static int visit_instance(struct reading *in, const struct instance_scan *scan, 
         read_config(in, &one);
         read_pending(in, &one);
         read_devices(in, &one);
-        if (read_profiles(in, &one, err) != STATUS_OK) {
+        if (read_profiles(in, &one, err) != STATUS_OK ||
+            (one.pending != 0 &&
+             pending_items_load(in->sql, one.id, in->arena, &one.pending_items, err) != STATUS_OK)) {
             return (int)err->code;
         }
     }
