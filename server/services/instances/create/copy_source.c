@@ -209,6 +209,7 @@ static int plan_snapshots(struct transfer *transfer, const struct instance *inst
     struct snapshot *rows = NULL;
     size_t count = 0;
     if (disk_size_check(instance, transfer->from, transfer->volume.source, op_arena(transfer->op), err) != STATUS_OK ||
+        disk_size_inherit(instance, from->instance, transfer, err) != STATUS_OK ||
         creation_load_snapshots(transfer->op, instance, &rows, &count, err) != STATUS_OK) {
         return (int)err->code;
     }

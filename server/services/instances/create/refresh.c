@@ -166,6 +166,9 @@ static int refresh_from_cluster(struct refresh *in, struct job *job, struct erro
     for (size_t i = 0; i < in->from.other_count; i++) {
         transfer_add_snapshot(&in->transfer, root_transfer_snapshot(&in->from.others[i], in->from.spec, in->arena));
     }
+    if (disk_size_inherit(in->now, in->from.instance, &in->transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     in->disk_bytes = disk_size_if_larger(in->now, in->transfer.from, in->transfer.volume.source, in->arena);
     struct source_claim claim = {&in->transfer, job, JOB_COPY, in->from.instance->id, in->from.instance->pool_id};
     const int status = source_claim_shorten(&claim, err) == STATUS_OK ? transfer_and_switch(in, err) : (int)err->code;

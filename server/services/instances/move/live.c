@@ -6,6 +6,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/operations/typed.h"
+#include "server/services/instances/apply/start.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/networks/delivery/catch_up.h"
 #include "server/services/transfer/passes.h"
@@ -54,8 +55,12 @@ static int follow_devices(const struct live_move *live, const struct instance *n
         return STATUS_OK;
     }
     cargo_unlock(live->cargo);
-    if (machine_follow_devices(now, op_arena(op), err) != STATUS_OK) {
-        return (int)err->code;
+    struct error why = ERROR_INIT;
+    const int status = machine_follow_devices(now, op_arena(op), &why);
+    if (status != STATUS_OK &&
+        (status != STATUS_FAILED_PRECONDITION || !start_can_keep_devices(now->id, op_arena(op)))) {
+        *err = why;
+        return status;
     }
     return cargo_lock(live->cargo, op, now, live->cargo->to, err);
 }
@@ -92,7 +97,8 @@ int live_begin(struct live_move *live, const struct instance *instance, struct e
 
 /* ---- the writes ---- */
 
-static int plan_arrival(struct sql *sql, struct live_move *live, const struct instance *now, struct error *err)
+static int plan_arrival(struct sql *sql, struct live_move *live, const struct instance *now,
+                        const struct instance *there, struct error *err)
 {
     const struct transfer *root = live->root;
     char *address = NULL;
@@ -102,6 +108,10 @@ static int plan_arrival(struct sql *sql, struct live_move *live, const struct in
     }
     live->target_address = arena_strdup(op_arena(root->op), address);
     free(address);
+    if (start_keep_all(sql, now, root->moved, op_arena(root->op), err) != STATUS_OK ||
+        start_keep_all(sql, there, root->instance, op_arena(root->op), err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return cargo_attach(live->cargo, now, root->moved, root->instance, err);
 }
 
@@ -109,7 +119,7 @@ int live_record(struct sql *sql, struct live_move *live, const struct instance *
                 struct error *err)
 {
     live->target_address = "";
-    if (there->member != now->member && plan_arrival(sql, live, now, err) != STATUS_OK) {
+    if (there->member != now->member && plan_arrival(sql, live, now, there, err) != STATUS_OK) {
         return (int)err->code;
     }
     return live_row_add(sql, live->root->id, now, live->root->moved->volume, there->member, err);
