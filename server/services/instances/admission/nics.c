@@ -135,15 +135,18 @@ static int find_used_registries(struct sql *sql, void *ud, struct error *err)
 
 static int call_registries(struct sql *sql, struct hook_run *run, struct error *err)
 {
-    struct instance *instances = run->users != NULL ? run->users->after : NULL;
-    const size_t count = run->users != NULL ? run->users->count : 1;
+    struct instance *instances = NULL;
+    size_t count = 1;
     if (find_used_registries(sql, run, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!run->any_used) {
         return STATUS_OK;
     }
-    if (run->users == NULL && instance_load_id(sql, run->instance, run->arena, &instances, err) != STATUS_OK) {
+    if (run->users != NULL) {
+        instances = run->users->after;
+        count = run->users->count;
+    } else if (instance_load_id(sql, run->instance, run->arena, &instances, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {

@@ -141,8 +141,9 @@ static int begin_plan(struct sql *sql, const struct instance_update *update, str
                       struct error *err)
 {
     struct instance *before = NULL;
-    if (instance_load(sql, update->project, update->request->name, update->arena, &before, err) != STATUS_OK) {
-        return (int)err->code;
+    const int status = instance_load(sql, update->project, update->request->name, update->arena, &before, err);
+    if (status != STATUS_OK) {
+        return status;
     }
     *plan = change_plan_begin(before, update->arena);
     return STATUS_OK;
