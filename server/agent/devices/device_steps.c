@@ -175,4 +175,7 @@ void device_steps__each(struct device_steps *steps)
     }
     exchange_together(steps, &round);
     json_object_set_new(steps->record, "failures", round.failures);
+    if (json_object_size(round.failures) == 0) {
+        json_object_del(steps->record, "failures");
+    }
 }
