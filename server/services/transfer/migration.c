@@ -1,7 +1,6 @@
 /* See migration.h. */
 #include "migration.h"
 
-#include "route.h"
 #include "source.h"
 
 #include "server/cluster/agents.h"
@@ -289,7 +288,7 @@ int migration_send(const struct transfer *transfer, const Covey__V1__MigrationTa
         request.snapshots[request.n_snapshots++] = offer_snapshot(&transfer->snapshots[i], arena);
     }
     Covey__Internal__V1__SendMigrationResponse *sent = NULL;
-    if (agent_send_migration(to_agent_until_cancelled(transfer->op, transfer->from, TRANSFER_MS), &request, &sent,
+    if (agent_send_migration(transfer__route_to(transfer, transfer->from, transfer->freezes_source), &request, &sent,
                              err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -5,6 +5,7 @@
 #include "server/services/instances/create/copy_source.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/transfer/migration.h"
+#include "server/services/transfer/source_claim.h"
 #include "server/services/volumes/volumes.h"
 #include <string.h>
 
@@ -29,6 +30,20 @@ static int read_volume_settings(struct sql *sql, void *ud, struct error *err)
                                 &transfer->volume.config, &transfer->volume.description, err);
 }
 
+/* The client may delete the instance afterwards, so a running container stays frozen instead of being read from a
+ * hidden snapshot: its writes would be lost. */
+static int shorten_claim(struct sending *in, struct source_claim *claim, struct error *err)
+{
+    if (in->from.snapshot != NULL) {
+        return source_claim_shorten(claim, err);
+    }
+    in->transfer.freezes_source = true;
+    if (code_alive(instance_live_status(in->from.instance, in->from.spec, op_arena(in->transfer.op)))) {
+        return STATUS_OK;
+    }
+    return job_enter_phase(claim->job, JOB_PHASE_COPY, claim->id, err);
+}
+
 static int claim_and_send(struct sending *in, const Covey__V1__RenameInstanceRequest *request, struct error *err)
 {
     struct arena *arena = op_arena(in->transfer.op);
@@ -48,8 +63,10 @@ static int claim_and_send(struct sending *in, const Covey__V1__RenameInstanceReq
     for (size_t i = 0; i < in->from.other_count; i++) {
         transfer_add_snapshot(&in->transfer, root_transfer_snapshot(&in->from.others[i], in->from.spec, arena));
     }
+    AUTO(source_claim_end)
+    struct source_claim claim = {&in->transfer, job, JOB_SEND, in->from.instance->id, in->from.instance->pool_id};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_volume_settings, in, NULL, err) != STATUS_OK ||
-        job_enter_phase(job, JOB_PHASE_COPY, in->from.instance->id, err) != STATUS_OK) {
+        shorten_claim(in, &claim, err) != STATUS_OK) {
         return (int)err->code;
     }
     return migration_send(&in->transfer, request->push, false, err);
