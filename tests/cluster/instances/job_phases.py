@@ -1,5 +1,6 @@
 """Holds each kind of long job in each of its phases, and then forces a stop, cancels it, or cuts its member's power.
 jobs.py does the first for the short kinds. Both check their lists against the table in docs/design/jobs.md."""
+import os
 import pathlib
 import re
 import signal
@@ -45,7 +46,7 @@ ON_VOLUMES = [
     Hold("copy", "transfer", "POST", VOLUMES + "?target=node3", {"name": "copy-of-{}", "source": VOLUME}),
     Hold("refresh", "transfer", "POST", VOLUMES + "?target=node3",
          {"name": "older", "source": VOLUME | {"refresh": True}}),
-    Hold("move", "transfer", "POST", VOLUMES + "/{}?target=node2", {"name": "{}", "location": "node3"}),
+    Hold("move", "transfer", "POST", VOLUMES + "/{}?target=node2", {"name": "{}", "to_member": "node3"}),
 ]
 # Their claims last for seconds, or they need another server or a backup target.
 NOT_HELD = {"create", "start", "stop", "force-stop", "force-stop-ephemeral", "restart", "force-restart", "freeze",
@@ -275,6 +276,27 @@ def forced_stop_of_an_ephemeral_instance_ends_only_its_step_of_an_evacuation():
 
 
 @test(300, cost="long")
+def cancelling_ends_a_copy_within_a_member():
+    """A stopped helper stands for a copy that would take hours."""
+    lab = Lab("dir")
+    lab.launch("c1")
+    lab.shell("c1", "yes | dd of=/large bs=1M count=300 iflag=fullblock")
+    before = lab.stored()
+    for ending in ("Cancelled", "Failure"):
+        body = {"name": "c2", "source": {"type": "copy", "source": "c1"}}
+        operation = lab.rest.post(f"{INSTANCES}?target=node2", body, wait=False)["id"]
+        helpers = wait_until(lambda: lab.source.children("covey-archive")[1:], SECONDS, "the helpers", every=0.005)
+        os.kill(helpers[0], signal.SIGSTOP)
+        if ending == "Cancelled":
+            lab.rest.delete(f"/1.0/operations/{operation}")
+        else:
+            lab.power("c1", "stop", force=True)
+        assert (found := lab.outcome(operation, PROMPTLY))["status"] == ending, found
+        wait_until_nothing_is_left(lab, before)
+        lab.set_running("c1", True)
+
+
+@test(300, cost="long")
 def interrupting_the_client_cancels_a_move():
     lab = Lab("dir")
     lab.launch("c1")
@@ -292,7 +314,7 @@ def interrupting_the_client_cancels_a_move():
 def held_jobs_end_with_their_member_and_their_instances_fail_over():
     """A thread of the leader that waits at a crash point would not notice the loss."""
     holds = [one for one in MOVES + OTHERS if one.running and one.kind != "refresh" and one.where[0] != 1]
-    holds.sort(key=lambda one: one.where == SLOW_LINK)  # the others copy their data first
+    holds.sort(key=lambda one: (one.where == SLOW_LINK, one.where == GUEST))  # these two affect all instances
     lab = Lab("dir", replicated.HEALING)
     names = [f"c{number}" for number in range(len(holds))]
     for name in names:
@@ -301,20 +323,17 @@ def held_jobs_end_with_their_member_and_their_instances_fail_over():
         replicate(lab, name)
         lab.write(name)
     operations = []
-    lab.let_guests_stop(False)
     for hold, name in zip(holds, names):
-        if hold.kind == "restore" and hold.where != GUEST:
-            lab.set_running(name, False)
         if hold.where != SLOW_LINK:
+            lab.let_guests_stop(hold.where != GUEST)
             operations.append(lab.begin(hold, name))
     with lab.slow_link():
         operations += [lab.begin(hold, name) for hold, name in zip(holds, names) if hold.where == SLOW_LINK]
         leftovers.power_off(lab.source, silently=True)
     for operation in operations:
         assert (found := lab.outcome(operation))["status"] == "Failure", found
-    wait_until(lambda: replicated.locations(lab.leader) == dict.fromkeys(names, "node3"), SECONDS, "the failover")
-    running = [name for hold, name in zip(holds, names) if hold.kind != "restore" or hold.where == GUEST]
-    wait_until(lambda: sorted(replicated.locations(lab.leader, "Running")) == running, SECONDS, "the starts")
+    wait_until(lambda: replicated.locations(lab.leader, "Running") == dict.fromkeys(names, "node3"), SECONDS,
+               "the failover")
 
 
 main()
