@@ -12,7 +12,7 @@ import uuid
 from unittest import mock
 
 import machines
-from applied import MIB, Applied, in_effect, wait_until_applied
+from applied import MIB, Applied, in_effect, pending_items, wait_until_applied
 from browser import run_script
 from clock import Clock
 from crashes import allow_crashes, crash_during
@@ -159,6 +159,30 @@ def earlier_host_changes_a_container():
     change["devices"]["web"] = {"type": "proxy", "listen": f"tcp:{host.address}", "connect": "tcp:127.0.0.1:80"}
     refused((400, 500), "already in use", leader.rest.patch, "/1.0/instances/c1", change)
     assert wait_until_applied(leader, "c1", pid) == before
+
+
+@test(300)
+def stuck_device_outlasts_an_upgrade():
+    """The earlier version has stored the device, and has not recorded what is in effect."""
+    if BEFORE_0_4:
+        raise Skip("the earlier version stores no device that fails")
+    leader, host = cluster = Hosts(2, config={"cluster.offline_threshold": "300"})
+    cluster.import_image()
+    pid = launch(host, "c1")
+
+    def add_mount(name):
+        return {"devices": {name: {"type": "disk", "source": "tmpfs:", "path": f"/mnt/{name}"}}}
+    web = {"type": "proxy", "listen": f"tcp:{host.address}", "connect": "tcp:127.0.0.1:80"}
+    refused(400, "still saved", leader.rest.patch, "/1.0/profiles/default", {"devices": {"web": web}})
+    host.upgrade()
+    cluster.wait_online(SECONDS)
+    leader.covey("profile", "device", "add", "default", "a", "disk", "source=tmpfs:", "path=/mnt/a", check=False)
+    wait_until(lambda: in_effect(pid).mounts == ["a"], SECONDS, "the mount from the earlier leader")
+    leader.upgrade()
+    wait_until(lambda: pending_items(leader.rest.get("/1.0/instances/c1")) == {"web": "none"}, SECONDS, "the item")
+    leader.rest.patch("/1.0/instances/c1", add_mount("b"))
+    leader.covey("restart", "--force", "c1")
+    assert in_effect(leader.rest.get("/1.0/instances/c1/state")["pid"]).mounts == ["a", "b"]
 
 
 @test()

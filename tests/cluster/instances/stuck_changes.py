@@ -160,6 +160,7 @@ def stuck_changes_of_a_machine():
     leader, host = cluster = start_pair()
     machines.prepare(cluster)
     disks = {name: {"type": "disk", "source": f"{harness.CURRENT.dir}/{name}.raw"} for name in ("good", "own", "gone")}
+    disks["gone"]["readonly"] = "true"  # a writable file prevents live moves
     for name in "good", "own":
         pathlib.Path(disks[name]["source"]).write_bytes(bytes(MIB))
     machines.init(leader, "c1", "--target", host.name)

@@ -209,7 +209,6 @@ static int read_can_keep(struct sql *sql, void *ud, struct error *err)
 {
     struct question *in = ud;
     struct instance *now = NULL;
-    struct spec unused = {0};
     if (instance_load_id(sql, in->instance, in->arena, &now, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -217,7 +216,7 @@ static int read_can_keep(struct sql *sql, void *ud, struct error *err)
     for (size_t i = 0; i < now->pending_items.count && in->can_keep; i++) {
         const struct pending_item *item = &now->pending_items.items[i];
         in->can_keep = !pending_item_is_open(item, CHANGE_DEVICES, &now->expanded) ||
-                       (is_kept(item, now, KEEPS_ALL_ITEMS) && keep_item(sql, item, now, &unused, in->arena));
+                       (item->in_effect != NULL && str_empty(item->in_effect));
     }
     return STATUS_OK;
 }

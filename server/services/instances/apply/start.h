@@ -25,7 +25,8 @@ bool start_attempt_next(struct start_attempt *attempt, const struct error *why);
 int start_record_items(struct sql *sql, const struct instance *started, struct error *err);
 
 /* The target of a live move must start with what the machine has. The first says whether devices have failed, and the
- * former values of all are known; it blocks. The second puts the values in effect into `spec`, inside a transaction. */
+ * machine has nothing of them: only its stored devices are checked for the move. It blocks. The second puts the values
+ * in effect into `spec`, inside a transaction. */
 bool start_can_keep_devices(int64_t instance, struct arena *arena);
 int start_keep_all(struct sql *sql, const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec,
                    struct arena *arena, struct error *err);
