@@ -7,7 +7,7 @@ import leftovers
 import loads
 import prepare
 import replicated
-from hanging_guests import hang_in
+from hanging_guests import hang_in, outlast_host_wait
 from mass_failover import SECONDS, Rows, timestamp
 from moving import create_pool
 
@@ -39,6 +39,7 @@ def late_seconds(count: int) -> float:
     replicated.wait_for_updates(lost)
     for name in names[::HELD_EVERY]:
         hang_in(leader, name, "restart")
+    outlast_host_wait()
     died = time.time()
     leftovers.power_off(lost)
 

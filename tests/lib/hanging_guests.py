@@ -1,7 +1,10 @@
 """Busybox containers whose shutdown never ends, and the requests that wait for them."""
+import time
+
 from harness import Member, wait_until
 
 SECONDS = 90
+HOST_WAIT_SECONDS = 3  # INSTANCE_PATIENT_MS
 HANG = 'sed -i "s#^::shutdown.*#::shutdown:/bin/sleep 100000#" /etc/inittab; kill -HUP 1'
 
 
@@ -21,6 +24,11 @@ def hang_in(member: Member, name: str, action: str, timeout: int = -1, project: 
                                 {"action": action, "timeout": timeout}, wait=False)["id"]
     await_hang(member, name, project)
     return str(operation)
+
+
+def outlast_host_wait() -> None:
+    """A stop without a time limit first waits in a call to its host, and then on the leader. Nothing shows when."""
+    time.sleep(2 * HOST_WAIT_SECONDS)
 
 
 def status_of(member: Member, operation: str) -> str:

@@ -19,11 +19,6 @@ void job_owner_set_operation(struct op *op)
     thread_op = op;
 }
 
-struct op *job_owner_operation(void)
-{
-    return thread_op;
-}
-
 static void set_caller(struct job_owner *owner, const struct caller *caller)
 {
     if (caller->protocol[0] != '\0' && !str_eq(caller->protocol, "cluster")) {

@@ -21,7 +21,6 @@ struct job_owner {
 
 /* The jobs that this thread begins from now on belong to `op`, which may be a branch. NULL ends that. */
 void job_owner_set_operation(struct op *op);
-struct op *job_owner_operation(void); /* of this thread, or NULL */
 void job_owner_of_thread(struct job_owner *out);
 
 /* Adds to a refusal who is in the way, since when, and how to end that, as far as the thread's client may know it. */

@@ -4,7 +4,7 @@ import signal
 import leftovers
 import replicated
 from background import SHORT_OFFLINE, speed_up
-from hanging_guests import SECONDS, await_end, await_hang, hang_in, make_hang, status_of
+from hanging_guests import SECONDS, await_end, await_hang, hang_in, make_hang, outlast_host_wait, status_of
 from harness import Cluster, main, needs_covey, test, wait_until
 from replicated import locations
 
@@ -46,6 +46,7 @@ def failover_takes_over_from_hanging_requests():
         leader.covey("replica", "update", name)
     replicated.settle(leader)
     restart, stop = hang_in(leader, "a-restarts", "restart"), hang_in(leader, "b-stops", "stop")
+    outlast_host_wait()
     leftovers.power_off(lost)
     assert lost.name in await_end(leader, restart)["err"]
     assert "the stop is recorded" in await_end(leader, stop)["err"]

@@ -531,7 +531,8 @@ static void a_forced_stop_outwaits_work_past_its_switch(void **state)
     branch.parent = &batch;
     struct job *holder = hold_for(&branch, JOB_REBUILD, ID);
     assert_int_equal(op_end_cancellation(&branch, ERROR_IGNORED), STATUS_OK);
-    batch.cancelled = polls = true;
+    batch.cancelled = true;
+    polls = true;
     assert_true(arrive(&kill));
     assert_true(still_waits_after(&kill, INT64_C(3) * JOB_WAIT_USER_MS));
     assert_false(op_cancelled(&branch));
