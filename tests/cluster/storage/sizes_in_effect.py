@@ -145,5 +145,18 @@ def full_volumes_obstruct_no_own_file():
     assert quota(member, "c1") == FULL
     assert run(member, "c1", "head -c 1000000 /dev/urandom >/data/more", check=False).returncode != 0
 
+    # New volumes are as full as their source, and get templates and other owners at their first start.
+    fill(member, "/")
+    member.covey("storage", "volume", "detach", "limited", "data", "c1")
+    member.covey("snapshot", "create", "c1", "s1")
+    member.covey("snapshot", "restore", "c1", "s1", seconds=SECONDS)
+    member.covey("copy", "c1", "copied", seconds=SECONDS)
+    archive = f"{harness.CURRENT.dir}/c1.tar"
+    member.covey("export", "c1", archive, "--compression", "none", seconds=SECONDS)
+    member.covey("import", archive, "imported", seconds=SECONDS)
+    for name in "copied", "imported":
+        member.covey("start", name, seconds=SECONDS)
+        assert run(member, name, f"head -c {len(name)} /motd").stdout == name and quota(member, name) == FULL
+
 
 main()

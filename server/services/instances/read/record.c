@@ -225,6 +225,7 @@ static void add_pending_item(struct buf *out, const struct pending_item *item)
     add_text(&fields, ITEM_NAME, item->name);
     add_text(&fields, ITEM_IN_EFFECT, item->in_effect != NULL && item->in_effect[0] == '\0' ? "none" : item->in_effect);
     add_text(&fields, ITEM_ERROR, item->error);
+    covey_assert(fields.data != NULL); /* every item has a name */
     add_bytes(out, FIELD_PENDING_ITEMS, fields.data, fields.len);
 }
 
