@@ -7,6 +7,7 @@ import signal
 import subprocess
 
 import leftovers
+import machines
 import replicated
 from applied import process_limit_file
 from harness import ROOT, main, program, refused, test, wait_until
@@ -308,6 +309,24 @@ def interrupting_the_client_cancels_a_move():
         assert "canceled by user" in client.communicate(timeout=PROMPTLY)[1] and client.returncode != 0
     wait_until_nothing_is_left(lab, before)
     assert lab.rest.get(f"{INSTANCES}/c1/state")["pid"] == pid
+
+
+@test(900, cost="long", needs="live-move")
+def forced_stop_cancels_a_live_move():
+    lab = Lab("dir")
+    machines.prepare(lab.cluster)
+    machines.init(lab.leader, "v1", "--target", "node2")
+    lab.power("v1", "start")
+    machines.wait_for_agent(lab.leader, "v1")
+    before = lab.stored()
+    with lab.holding(Hold("migrate", "live", *MOVE[:2], {"migration": True}), "v1") as operation:
+        stop = lab.rest.put(f"{INSTANCES}/v1/state", {"action": "stop", "force": True}, wait=False)["id"]
+        assert (found := lab.outcome(stop, PROMPTLY))["status"] == "Success", found
+        assert (found := lab.outcome(operation, PROMPTLY))["status"] == "Cancelled", found
+    wait_until_nothing_is_left(lab, before)
+    assert replicated.locations(lab.leader, "Stopped") == {"v1": "node2"}
+    lab.power("v1", "start")
+    machines.wait_for_agent(lab.leader, "v1")
 
 
 @test(600, cost="long")
