@@ -51,7 +51,7 @@ def expect_nothing_pending(member):
     assert not pending_items(member.rest.get(URL))
 
 
-@test(300)
+@test(300, cost="costly")
 def stuck_device_holds_up_no_other():
     member = start_member()
     share = pathlib.Path(harness.CURRENT.dir, "share")
@@ -84,7 +84,7 @@ def stuck_device_holds_up_no_other():
     assert is_listening(TAKEN)
 
 
-@test(300)
+@test(300, cost="costly")
 def stuck_device_keeps_no_instance_down():
     member = start_member()
     member.rest.patch(PROFILE, {"devices": {"web": proxy(FREE)}})
