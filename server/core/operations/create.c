@@ -391,12 +391,14 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
 {
     struct load *load = ud;
     struct sql_stmt *s = sql_query(sql,
-        "SELECT uuid, coalesce(node_id, 0), coalesce(projects.name, ''), type, status, created_at, updated_at, resources, metadata, err, err_code, requestor, request"
-        " FROM operations LEFT JOIN projects ON projects.id = project_id WHERE ?1 IS NULL OR uuid = ?1 ORDER BY operations.id", "s", load->uuid);
+        "SELECT uuid, coalesce(node_id, 0), coalesce(projects.name, ''), type, status, created_at, updated_at, resources, metadata, err, err_code, requestor, request,"
+        " may_cancel FROM operations LEFT JOIN projects ON projects.id = project_id WHERE ?1 IS NULL OR uuid = ?1 ORDER BY operations.id", "s", load->uuid);
     while (sql_next(s)) {
         struct op *op = op__new(sql_text(s, 0), op__kind((int)sql_int(s, 3)), sql_text(s, 2));
         op->member = (uint64_t)sql_int(s, 1);
         op->status = (enum op_status)sql_int(s, 4);
+        op->cancelled = sql_int(s, 13) == OPERATION_STORED_CANCELLED && !op_final(op);
+        op->status = op->cancelled ? OP_CANCELLING : op->status;
         op->created_ns = sql_int(s, 5);
         op->updated_ns = sql_int(s, 6);
         op->resources = load_object(sql_text(s, 7));

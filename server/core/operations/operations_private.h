@@ -36,6 +36,10 @@ enum {
     CONNECT_OPENING_MAX = 256,         /* streams being attached at one time, a short-lived thread each */
 };
 
+/* The column may_cancel has this instead of 0 or 1 once a cancellation is accepted. The status stays, because queries
+ * and earlier versions take any other for a finished operation. */
+enum { OPERATION_STORED_CANCELLED = 2 };
+
 struct waiter;
 
 struct op_progress {

@@ -259,12 +259,25 @@ bool op__cancel(struct op *op)
     return first;
 }
 
+static int write_cancelled(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct op *op = ud;
+    return sql_exec(sql, err, "UPDATE operations SET may_cancel = ?2 WHERE uuid = ?1", "si", op->uuid, (int64_t)OPERATION_STORED_CANCELLED);
+}
+
+/* The answer waits for a write, so that the next leader does not resume the work. Streams end with their leader anyway. */
 static int cancel_task(struct rpc_call *call, struct op *op, struct error *err)
 {
     if (op__cancel(op)) {
         cancelled_event(call, op->uuid, op->project);
     }
-    return STATUS_OK;
+    pthread_mutex_lock(&ops.lock);
+    const bool is_cancelled = op->cancelled;
+    pthread_mutex_unlock(&ops.lock);
+    if (!is_cancelled) { /* it has just ended, or passed its switch */
+        return error_set(err, STATUS_INVALID_ARGUMENT, "This operation can't be cancelled");
+    }
+    return op->local || op->kind->class != OP_TASK ? STATUS_OK : daemon_write(the_daemon, NULL, write_cancelled, op, NULL, NULL, NULL, err);
 }
 
 static int cancel(struct rpc_call *call, const Covey__V1__CancelOperationRequest *request, Covey__V1__Empty **response,

@@ -298,6 +298,21 @@ def cancelling_ends_a_copy_within_a_member():
 
 
 @test(300, cost="long")
+def cancellation_outlives_its_leader():
+    """The leader dies before the move has noticed anything, and the instance is stopped by then."""
+    lab = Lab("dir")
+    lab.launch("c1")
+    before = lab.stored()
+    with lab.holding(MOVES[3], "c1") as operation:
+        lab.rest.delete(f"/1.0/operations/{operation}")
+        lab.leader.kill()
+    lab.leader.start()
+    assert (found := lab.outcome(operation))["status"] == "Cancelled", found
+    assert replicated.locations(lab.leader, "Running") == {"c1": "node2"}
+    wait_until_nothing_is_left(lab, before)
+
+
+@test(300, cost="long")
 def interrupting_the_client_cancels_a_move():
     lab = Lab("dir")
     lab.launch("c1")
