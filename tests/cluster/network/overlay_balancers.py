@@ -179,6 +179,28 @@ def check_planned_stops(cluster):
         wait_for_both(cluster)
 
 
+def check_interrupted_drains(cluster):
+    """A move would wait for a minute, until httpd closes the idle connections."""
+    member = cluster[3]
+    home = member.rest.get("/1.0/instances/a")["location"]
+    body = {"name": "a", "migration": True, "live": False}
+    balancer(member, "set", "drain.timeout=300")
+    for ending in ("Cancelled", "Success"):
+        with connect(cluster.outside, LISTEN, source_of(cluster[2])), \
+                connect(cluster.outside, LISTEN, source_of(cluster[2])):
+            url = "/1.0/operations/" + member.rest.post("/1.0/instances/a?target=node2", body, wait=False)["id"]
+            wait_until(lambda: health(cluster)["first"] == "draining", SECONDS, "the draining")
+            if ending == "Cancelled":
+                member.rest.delete(url)
+            else:
+                member.covey("stop", "--force", "a")
+            assert member.rest.get(f"{url}/wait?timeout=25")["status"] == ending
+        if ending == "Success":
+            member.covey("move", "a", "--target", home)
+            member.covey("start", "a")
+        wait_for_both(cluster)
+
+
 def check_open_connections(cluster):
     member = cluster[3]
     balancer(member, "set", "drain.timeout=300")
@@ -322,9 +344,10 @@ def overlay_balancer_drains_backends():
     for name in "ab":
         cluster[1].covey("exec", name, "--", "sh", "-ec", SERVICE)
     check_creation(cluster, *places)
-    need_members = (check_planned_stops, check_degraded, check_shutdown, check_forced_shutdown)
-    for check in (check_planned_stops, check_open_connections, check_health, check_degraded, check_udp,
-                  check_udp_forward, check_shutdown, check_forced_shutdown):
+    need_members = (check_planned_stops, check_interrupted_drains, check_degraded, check_shutdown,
+                    check_forced_shutdown)
+    for check in (check_planned_stops, check_interrupted_drains, check_open_connections, check_health, check_degraded,
+                  check_udp, check_udp_forward, check_shutdown, check_forced_shutdown):
         if not cluster.single or check not in need_members:
             check(cluster)
     cluster[3].rest.delete(BALANCER)

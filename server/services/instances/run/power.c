@@ -270,10 +270,26 @@ static bool releases_backends(bool is_stop, int status)
     return status == STATUS_OK || (is_stop && (status == STATUS_FAILED_PRECONDITION || status == STATUS_ABORTED));
 }
 
-static int call_drained(const struct agent_route *route, const char *method, const ProtobufCMessage *request,
-                        Covey__Internal__V1__InstanceSpec *spec, ProtobufCMessage **answer, struct error *err)
+struct drained_stop {
+    const struct op *op; /* NULL if the stop cannot be cancelled */
+    uint64_t member;
+    const Covey__Internal__V1__InstanceSpec *spec;
+};
+
+/* A forced stop may have overtaken this one. */
+static bool is_wait_needless(const void *ud)
+{
+    const struct drained_stop *stop = ud;
+    return (stop->op != NULL && op_cancelled(stop->op)) ||
+           instance_status(the_daemon, stop->member, stop->spec->project, stop->spec->name, NULL) == CODE_STOPPED;
+}
+
+static int call_drained(const struct op *op, const struct agent_route *route, const char *method,
+                        const ProtobufCMessage *request, Covey__Internal__V1__InstanceSpec *spec,
+                        ProtobufCMessage **answer, struct error *err)
 {
     const bool is_stop = request->descriptor == &covey__internal__v1__stop_instance_request__descriptor;
+    const struct drained_stop stop = {op, route->member, spec};
     struct drain drain;
     struct ovn_drain ovn;
     drain_init(&drain);
@@ -284,11 +300,14 @@ static int call_drained(const struct agent_route *route, const char *method, con
     if (is_stop) {
         const bool patient = !((const Covey__Internal__V1__StopInstanceRequest *)request)->force;
         drain.term = daemon_leading_term(the_daemon);
+        drain.is_needless = ovn.is_needless = is_wait_needless;
+        drain.ud = ovn.ud = &stop;
         ovn_drain_begin(&ovn, route->timeout_ms, patient);
         drain_begin(&drain, route->timeout_ms, patient);
     }
     /* The wait may have outlasted the leadership, and a call without it would pass the host's check. */
     int status = is_stop && drain.backends.n_addresses + ovn.request.n_instances > 0 ? leads_still(err) : STATUS_OK;
+    const bool is_withdrawn = status == STATUS_OK && op != NULL && op_cancelled(op); /* the guest is never asked */
     if (status == STATUS_OK) {
         status = call_with_generation(route, method, request, spec, answer, err);
     }
@@ -297,7 +316,7 @@ static int call_drained(const struct agent_route *route, const char *method, con
         ovn_drain_begin(&ovn, UNHEALTHY_HOLD_MS, false);
         drain_begin(&drain, UNHEALTHY_HOLD_MS, false);
         unhealthy_withhold(spec->project, spec->name);
-    } else if (releases_backends(is_stop, status)) {
+    } else if (is_withdrawn || releases_backends(is_stop, status)) {
         drain_release(&drain);
         ovn_drain_release(&ovn);
     }
@@ -310,7 +329,7 @@ int power_call(uint64_t member, const char *method, const ProtobufCMessage *requ
                int64_t timeout_ms, struct error *err)
 {
     const struct agent_route route = to_agent(member, arena, timeout_ms);
-    return call_drained(&route, method, request, spec, answer, err);
+    return call_drained(NULL, &route, method, request, spec, answer, err);
 }
 
 static int send_with_generation(const struct agent_route *route, const char *service, const char *method,
@@ -327,6 +346,7 @@ struct agent_route power_route(uint64_t member, Covey__Internal__V1__InstanceSpe
 }
 
 struct cancellable_call {
+    const struct op *op;
     struct agent_route route;
     Covey__Internal__V1__InstanceSpec *spec;
 };
@@ -335,13 +355,13 @@ static int send_until_cancelled(const struct agent_route *route, const char *ser
                                 const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err)
 {
     const struct cancellable_call *call = route->ud;
-    return call_drained(&call->route, method, request, call->spec, response, err);
+    return call_drained(call->op, &call->route, method, request, call->spec, response, err);
 }
 
 struct agent_route power_route_until_cancelled(struct op *op, uint64_t member, Covey__Internal__V1__InstanceSpec *spec,
                                                int64_t timeout_ms)
 {
-    const struct cancellable_call call = {to_agent_until_cancelled(op, member, timeout_ms), spec};
+    const struct cancellable_call call = {op, to_agent_until_cancelled(op, member, timeout_ms), spec};
     struct agent_route route = call.route;
     route.send = send_until_cancelled;
     route.ud = arena_memdup(route.arena, &call, sizeof call);

@@ -289,6 +289,9 @@ void ovn_drain_begin(struct ovn_drain *drain, int64_t hold_ms, bool patient)
     drain->request.patient = patient;
     int64_t wait_ms = request_step(drain);
     for (const int64_t begun_ms = time_mono_ms(); time_mono_ms() - begun_ms < wait_ms; wait_ms = request_step(drain)) {
+        if (patient && drain->is_needless != NULL && drain->is_needless(drain->ud)) {
+            return;
+        }
         usleep(POLL_MS * 1000);
     }
 }

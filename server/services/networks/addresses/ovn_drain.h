@@ -10,6 +10,8 @@ struct ovn_drain {
     struct arena *arena;
     Covey__Internal__V1__DrainInstancesRequest request;
     bool failed;
+    bool (*is_needless)(const void *ud); /* optional: ends the wait for open connections */
+    const void *ud;
 };
 
 /* The steps are those of delivery/drain.h, and cost nothing without instances. Any member may call them. */

@@ -85,7 +85,7 @@ void drain_begin(struct drain *drain, int64_t hold_ms, bool patient)
         for (size_t i = 0; i < drain->member_count; i++) {
             waits = waits || (!drain->members[i].failed && time_mono_ms() - begun_ms < drain->members[i].wait_ms);
         }
-        if (!patient || !waits) {
+        if (!patient || !waits || (drain->is_needless != NULL && drain->is_needless(drain->ud))) {
             return;
         }
         pause_ms = pause_ms < PAUSE_MS_MAX ? pause_ms : PAUSE_MS_MAX;

@@ -14,7 +14,9 @@ struct drain {
     struct drain_member *members;
     size_t member_count;
     int64_t hold_ms;
-    uint64_t term; /* a leader sets this if the draining is to end with its leadership */
+    uint64_t term;                       /* a leader sets this if the draining is to end with its leadership */
+    bool (*is_needless)(const void *ud); /* optional: ends the wait for open connections */
+    const void *ud;
 };
 
 /* Both steps cost nothing without backends. */
