@@ -36,6 +36,8 @@ struct run {
     struct output out[OUTPUTS];
     struct buf line;
     bool started, returned, killed;
+    bool has_promise;  /* the client ends its input with a final message */
+    bool guards_input; /* the helper kills the process group when the command exits */
     int64_t start_until, quiet_since;
 };
 
@@ -152,6 +154,17 @@ static void signal_command(struct run *run, int signo)
     send_to_helper(run, text);
 }
 
+/* If a signal ends the command in the middle of its input, its children must not take that for the input's end. */
+static void forward_signal(struct run *run, int signo)
+{
+    const bool may_end = signo == SIGHUP || signo == SIGINT || signo == SIGQUIT || signo == SIGTERM || signo == SIGKILL;
+    if (may_end && run->has_promise && run->input >= 0 && !run->guards_input) {
+        run->guards_input = true;
+        send_to_helper(run, "{\"ends_group\":true}\n");
+    }
+    signal_command(run, signo);
+}
+
 /* A program on a terminal of its own gets SIGWINCH from the kernel. The terminal of a virtual machine's command is in the
  * guest, and the daemon has only a socket. */
 static void resize_terminal(struct run *run, const struct winsize *size)
@@ -185,12 +198,15 @@ static void take_requests(struct run *run)
     const struct exec_stream *control = &s->streams[EXEC_CONTROL], *main_out = &s->streams[s->interactive ? EXEC_STDIN : EXEC_STDOUT];
     bool lost = s->wait && (control->used ? control->lost || (s->console && main_out->lost) : main_out->lost);
     bool kill_it = (s->kill || s->cancelled || s->in_broken || lost) && run->started && !run->killed;
-    const bool kills_group = s->call || s->in_broken; /* otherwise ExecInstance leaves the command's children, as LXD does */
+    const struct exec_link *input = s->streams[EXEC_STDIN].link;
+    run->has_promise = run->has_promise || (!s->interactive && (s->in_promised || (input && input->explicit_end)));
+    /* Otherwise ExecInstance leaves the command's children, as LXD does. */
+    const bool kills_group = s->call || s->in_broken || (run->has_promise && run->input >= 0);
     pthread_mutex_unlock(&s->lock);
     if (run->master >= 0 && size.ws_col)
         resize_terminal(run, &size);
     for (unsigned i = 0; i < count; i++)
-        signal_command(run, signals[i]);
+        forward_signal(run, signals[i]);
     if (kill_it) {
         run->killed = true;
         if (kills_group)
@@ -223,6 +239,10 @@ static void feed(struct run *run)
     }
     bool end = s->in_end && !s->in.len;
     pthread_mutex_unlock(&s->lock);
+    if (end && run->guards_input) {
+        run->guards_input = false;
+        send_to_helper(run, "{\"ends_group\":false}\n");
+    }
     if (end && !s->interactive)
         close_fd(&run->input);
     if (resume)

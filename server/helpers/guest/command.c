@@ -30,6 +30,7 @@ struct guest_command {
     int children; /* a signalfd for SIGCHLD, which the main process has blocked */
     pid_t pid;    /* 0 once it has exited */
     int wait_status;
+    bool ends_group; /* its process group is killed when it exits */
 };
 
 struct start_failure {
@@ -167,6 +168,9 @@ static void follow_control(struct guest_command *command)
         if (command->pid > 0 && number > 0 && number < NSIG) {
             kill(json_is_true(json_object_get(line, "group")) ? -command->pid : command->pid, (int)number);
         }
+        if (json_object_get(line, "ends_group") != NULL) {
+            command->ends_group = json_is_true(json_object_get(line, "ends_group"));
+        }
         resize(command, line);
     }
 }
@@ -177,6 +181,9 @@ static void follow_exit(struct guest_command *command)
     struct signalfd_siginfo signal;
     if (read(command->children, &signal, sizeof signal) > 0 &&
         waitpid(command->pid, &command->wait_status, WNOHANG) == command->pid) {
+        if (command->ends_group) {
+            kill(-command->pid, SIGKILL); /* no process can get the ID of a group that has members */
+        }
         command->pid = 0;
         close_fd(&command->children);
         close_their_ends(command);

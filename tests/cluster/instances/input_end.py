@@ -1,10 +1,13 @@
 """An upload or a command's input that has promised a final message counts only with that message."""
+import os
 import pathlib
+import signal
 import socket
+import subprocess
 import threading
 
 import harness
-from harness import Cluster, Member, main, needs_covey, request_in_world, test, wait_until
+from harness import Cluster, Member, main, needs_covey, program, request_in_world, test, wait_until
 from replicated import shell
 from typed_api import Api, fails
 
@@ -126,6 +129,25 @@ def command_sees_no_end_of_an_input_that_broke_off() -> None:
     assert not outcome(member)
     exec_with_input(member, api, {})
     assert outcome(member)
+
+
+@test(120)
+def children_see_no_end_of_the_input_of_an_interrupted_client() -> None:
+    member, _ = start()
+    script = "cat | { cat >/new && mv /new /conf; }"
+
+    def succeeds(*command: str) -> bool:
+        return member.covey("exec", "c1", "--", *command, check=False).returncode == 0
+    for number in (signal.SIGTERM, signal.SIGHUP, *[signal.SIGKILL] * 4):
+        member.covey("exec", "c1", "--", "sh", "-c", "echo old >/conf; rm -f /new")
+        with subprocess.Popen([program("covey"), "exec", "c1", "--", "sh", "-c", script], env=member.environment(),
+                              stdin=subprocess.PIPE) as client:
+            os.write(client.stdin.fileno(), b"HALF\n")
+            wait_until(lambda: succeeds("grep", "-q", "HALF", "/new"), SECONDS, "the first half")
+            client.send_signal(number)
+            client.wait(SECONDS)
+        wait_until(lambda: not succeeds("pidof", "cat"), SECONDS, "the end of the children")
+        assert member.covey("exec", "c1", "--", "cat", "/conf").stdout == "old\n", number
 
 
 main()

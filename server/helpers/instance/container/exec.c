@@ -2,6 +2,7 @@
  * that carries lines of JSON:
  *   daemon: {"lxcpath","name","command":[…],"environment":[…],"uid","gid","cwd","needs_cwd","pty","width","height","sets_home"},
  *           later {"signal":N}, with "group":true for the command's whole process group;
+ *           {"ends_group":BOOL} decides whether that group is killed when the command exits;
  *           of a console {"lxcpath","name","console":true,"pty":true,"width","height"}
  *   helper: {"pty":true} with the pty's master as SCM_RIGHTS, {"started":PID}, at last {"return":N} or {"return":N,"error":"text"};
  *           with "bad_cwd":true if the command needs its directory and cannot enter it
@@ -364,7 +365,7 @@ static int supervise(struct session *s, pid_t pid)
 {
     int pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
     struct start_report report = {START_NOTHING, 0};
-    bool starting = true, lost = false;
+    bool starting = true, lost = false, ends_group = false;
     if (pidfd < 0)
         kill(pid, SIGKILL);
     while (pidfd >= 0) {
@@ -382,6 +383,8 @@ static int supervise(struct session *s, pid_t pid)
         while (fds[1].revents && (line = next_line(s, &lost))) {
             int64_t signo = helper__number(line, "signal", 0);
             const bool group = json_is_true(json_object_get(line, "group"));
+            if (json_object_get(line, "ends_group"))
+                ends_group = json_is_true(json_object_get(line, "ends_group"));
             json_decref(line);
             if (signo > 0 && signo < NSIG)
                 kill(group ? -pid : pid, (int)signo);
@@ -389,6 +392,8 @@ static int supervise(struct session *s, pid_t pid)
         if (lost)
             kill(pid, SIGKILL);
     }
+    if (ends_group)
+        kill(-pid, SIGKILL);
     int status = 0;
     while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
         ;
