@@ -4,6 +4,7 @@
 #include "failover.h"
 
 #include "server/core/base/quota.h"
+#include "server/core/warnings/warnings.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/create/copy_source.h"
 #include "server/services/instances/guest/guest_changes.h"
@@ -137,6 +138,18 @@ static int take_snapshots(struct sql *sql, const struct switchover *work, struct
     return status;
 }
 
+/* The data that a verification has doubted stays with the lost copy. */
+static int end_holds(struct sql *sql, const struct switchover *work, struct error *err)
+{
+    const struct instance *now = work->now;
+    const char *url = instance_url(work->in->arena, "instances", now->project, now->name);
+    if (work->chosen->state == REPLICA_HELD &&
+        warnings_settle(sql, WARNING_REPLICA_UNVERIFIED, url, time_unix_ns(), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return replicas_release(sql, now->id, err);
+}
+
 static int switch_to_replica(struct sql *sql, struct switchover *work, struct error *err)
 {
     const struct instance *now = work->now;
@@ -147,7 +160,7 @@ static int switch_to_replica(struct sql *sql, struct switchover *work, struct er
                  work->in->operation != NULL ? work->in->operation : "") != STATUS_OK ||
         instance_nics_hook(sql, NIC_MOVE, now->id, err) != STATUS_OK ||
         sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", chosen->id) != STATUS_OK ||
-        replicas_release(sql, now->id, err) != STATUS_OK ||
+        end_holds(sql, work, err) != STATUS_OK ||
         change_release_base(sql, now, chosen->member, chosen->pool_id, chosen->volume, err) != STATUS_OK ||
         replica_parts_drop_orphans(sql, now->id, err) != STATUS_OK ||
         placement_record(sql, now->id, "", &work->replicas.place, work->in->arena, err) != STATUS_OK) {

@@ -54,11 +54,10 @@ static int check_stopped(struct sql *sql, const struct promotion_check *in, stru
                              instance->member_name);
     }
     if (may_run) {
-        return error_set(
-            err, STATUS_FAILED_PRECONDITION,
-            "The instance's member %s is online; \"covey move\" relocates it without losing data. "
-            "If that member has lost the instance's files, run \"covey admin shutdown --force\" there first",
-            instance->member_name);
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The instance's member %s is online; \"covey move\" relocates it with its present files. "
+                         "If that member has lost or damaged them, run \"covey admin shutdown --force\" there first",
+                         instance->member_name);
     }
     if (lease_ms == 0 && !in->request->host_is_off) {
         return error_set(err, STATUS_FAILED_PRECONDITION,

@@ -32,7 +32,7 @@ struct comparison {
     const char *name;
     bool is_snapshot, is_missing;
     bool is_replaced;  /* it differs, and the sweep sends it again */
-    bool is_held;      /* it equals what was sent, and the instance's current data may be damaged */
+    bool is_held;      /* the evidence points to its source */
     bool lacks_change; /* it equals what was sent, but not the instance's current data */
     VolumeSpec *copy;
     const VolumeSpec *live; /* the instance's own root or volume; NULL for a snapshot */
@@ -56,6 +56,8 @@ struct verification {
     struct idle_check idle;
     bool needs_update;  /* the replicas lack a write that updates would not notice */
     bool doubts_source; /* an update would replace good replicas */
+    bool was_held;      /* by an earlier verification */
+    bool is_intact;     /* the current volumes are known to have the data that was sent */
 };
 
 /* ---- what to compare ---- */
@@ -224,20 +226,29 @@ static int read_copy(struct verification *in, struct comparison *one, struct err
                               : replica_digest(one->replica->member, one->copy, &one->found, in->arena, err);
 }
 
-/* If two copies of a snapshot agree and none equals it, the snapshot itself is probably damaged. */
-static bool outvotes_source(struct verification *in, const struct comparison *one)
+enum vote { SOURCE_STANDS, SOURCE_OUTVOTED, VOTE_INCOMPLETE };
+
+/* If two copies of a snapshot agree and none equals it, the snapshot itself is probably damaged. A copy that cannot be
+ * read may be the second one. */
+static enum vote vote_on_source(struct verification *in, const struct comparison *one)
 {
-    size_t agreeing = 0;
+    size_t agreeing = 0, unread = 0;
     for (struct comparison *other = in->items; other < in->items + in->count; other++) {
-        if (other->source != NULL && str_eq(other->source->id, one->source->id) &&
-            read_copy(in, other, ERROR_IGNORED) == STATUS_OK) {
-            if (str_eq(other->found, one->expected)) {
-                return false;
-            }
+        if (other->source == NULL || !str_eq(other->source->id, one->source->id)) {
+            continue;
+        }
+        if (read_copy(in, other, ERROR_IGNORED) != STATUS_OK) {
+            unread++;
+        } else if (str_eq(other->found, one->expected)) {
+            return SOURCE_STANDS;
+        } else {
             agreeing += str_eq(other->found, one->found);
         }
     }
-    return agreeing >= 2;
+    if (agreeing >= 2) {
+        return SOURCE_OUTVOTED;
+    }
+    return unread > 0 && one->is_snapshot ? VOTE_INCOMPLETE : SOURCE_STANDS;
 }
 
 static int compare(struct verification *in, struct comparison *one, struct error *err)
@@ -249,8 +260,15 @@ static int compare(struct verification *in, struct comparison *one, struct error
         one->outcome = OUTCOME_EQUAL;
         return STATUS_OK;
     }
-    if (one->source != NULL && !str_empty(one->found) && outvotes_source(in, one)) {
+    const enum vote vote = one->source != NULL && !str_empty(one->found) ? vote_on_source(in, one) : SOURCE_STANDS;
+    if (vote == VOTE_INCOMPLETE) {
         one->outcome = OUTCOME_DIFFERENT;
+        one->reason = "it differs from its source, and is kept until the other copies can be read";
+        return STATUS_OK;
+    }
+    if (vote == SOURCE_OUTVOTED) {
+        one->outcome = OUTCOME_DIFFERENT;
+        one->is_held = in->doubts_source = true;
         one->reason = arena_printf(in->arena, "it equals another copy and is kept; the snapshot on %s may be damaged",
                                    in->instance->member_name);
         return STATUS_OK;
@@ -327,15 +345,14 @@ static void report_silent_change(struct verification *in, struct comparison *one
         one->is_replaced = one->lacks_change = in->needs_update = true;
         return;
     }
-    one->reason = arena_printf(in->arena,
-                               "it has the data that was sent and is kept; the data on %s has changed without a "
-                               "recorded write, and may be damaged",
-                               member);
+    one->reason =
+        arena_printf(in->arena, "it %sis kept; the data on %s has changed without a recorded write, and may be damaged",
+                     one->found != NULL ? "has the data that was sent and " : "", member);
     one->is_held = in->doubts_source = true;
 }
 
-/* Only a copy that still has the data that was sent says anything about the volume. Returns whether the volume has
- * that data too. */
+/* Returns whether the volume has the data that was sent. If not, a copy that lacks that data too says nothing about the
+ * volume. One that cannot be read may be the only sound one. */
 static bool compare_current(struct verification *in, const VolumeSpec *live)
 {
     struct error failure = ERROR_INIT;
@@ -349,7 +366,7 @@ static bool compare_current(struct verification *in, const VolumeSpec *live)
         }
         if (str_eq(digest, one->expected)) {
             is_intact = true;
-        } else if (read_copy(in, one, ERROR_IGNORED) == STATUS_OK && str_eq(one->found, one->expected) &&
+        } else if ((read_copy(in, one, ERROR_IGNORED) != STATUS_OK || str_eq(one->found, one->expected)) &&
                    idle_check_source(&in->idle, TRANSFER_MS, in->arena)) { /* the instance may have written meanwhile */
             report_silent_change(in, one, &failure);
         }
@@ -370,16 +387,37 @@ static bool compare_current_volumes(struct verification *in)
     return is_intact;
 }
 
+static int compare_all_current(struct verification *in, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_idle_check, in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (const struct comparison *one = in->items; one < in->items + in->count; one++) {
+        in->was_held = in->was_held || one->replica->state == REPLICA_HELD;
+    }
+    in->is_intact = compare_current_volumes(in);
+    in->doubts_source = in->doubts_source || (in->was_held && !in->is_intact);
+    return leads_still(err);
+}
+
+/* ---- holds ---- */
+
+/* The verification of snapshots runs beside updates, which replace the rows of the replicas. */
 static int write_holds(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct verification *in = ud;
     for (const struct comparison *one = in->items; one < in->items + in->count; one++) {
-        if (one->is_held &&
-            replicas_mark(sql, &(struct replica_filter){.id = one->replica->id}, REPLICA_HELD, err) != STATUS_OK) {
+        const struct replica_filter filter = {.instance = in->instance->id, .member = one->replica->member};
+        if (one->is_held && replicas_mark(sql, &filter, REPLICA_HELD, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
     return STATUS_OK;
+}
+
+static int store_holds(struct verification *in, struct error *err)
+{
+    return in->doubts_source ? daemon_write(the_daemon, NULL, write_holds, in, NULL, NULL, NULL, err) : STATUS_OK;
 }
 
 static int write_release(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -388,22 +426,19 @@ static int write_release(struct sql *sql, void *ud, struct buf *result, struct e
     return replicas_release(sql, in->instance->id, err);
 }
 
-/* An earlier doubt ends if the volumes are read again and are right, which is impossible after a write. */
-static int compare_all_current(struct verification *in, struct error *err)
+/* An earlier doubt ends if everything is read again and is right, which is impossible after a write. */
+static int release_holds(struct verification *in, struct error *err)
 {
-    bool was_held = false;
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_idle_check, in, NULL, err) != STATUS_OK) {
-        return (int)err->code;
+    if (!in->was_held || in->doubts_source) {
+        return STATUS_OK;
     }
     for (const struct comparison *one = in->items; one < in->items + in->count; one++) {
-        was_held = was_held || one->replica->state == REPLICA_HELD;
+        if (one->outcome != OUTCOME_EQUAL && !one->is_replaced) {
+            in->doubts_source = true;
+            return STATUS_OK;
+        }
     }
-    if (compare_current_volumes(in)) {
-        return was_held ? daemon_write(the_daemon, NULL, write_release, in, NULL, NULL, NULL, err) : leads_still(err);
-    }
-    in->doubts_source = in->doubts_source || was_held;
-    return in->doubts_source ? daemon_write(the_daemon, NULL, write_holds, in, NULL, NULL, NULL, err)
-                             : leads_still(err);
+    return daemon_write(the_daemon, NULL, write_release, in, NULL, NULL, NULL, err);
 }
 
 /* A held replica that equals what was sent must not end the warning. */
@@ -566,7 +601,8 @@ static const char *describe_source_fix(const struct verification *in)
     return arena_printf(
         in->arena,
         "Check the instance's files and the disks of its member. If the files are damaged, promote a replica or "
-        "restore a backup. When they are right, run \"covey replica update --read-all %s\" and "
+        "restore a backup; a damaged snapshot can also be deleted. When they are right, run \"covey replica update "
+        "--read-all %s\" and "
         "\"covey replica verify %s\".",
         object, object);
 }
@@ -628,9 +664,10 @@ static int verify_run(struct op *op, struct error *err)
         return (int)err->code;
     }
     const bool compared = plan(&in, err) == STATUS_OK && compare_all_current(&in, err) == STATUS_OK &&
-                          compare_all(&in, false, err) == STATUS_OK;
+                          compare_all(&in, false, err) == STATUS_OK && store_holds(&in, err) == STATUS_OK;
     name_unlock(REPLICAS_LOCK, uuid);
-    if (!compared || compare_all(&in, true, err) != STATUS_OK) {
+    if (!compared || compare_all(&in, true, err) != STATUS_OK || store_holds(&in, err) != STATUS_OK ||
+        release_holds(&in, err) != STATUS_OK) {
         return (int)err->code;
     }
     report_earlier_doubt(&in);

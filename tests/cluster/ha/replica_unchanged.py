@@ -89,6 +89,22 @@ def replica_is_kept_when_the_source_changes_silently() -> None:
         assert table_in(copies).read_text() == "other contents"
 
 
+@test(300, cost="slow")
+def replica_on_an_absent_member_is_held() -> None:
+    with Disk("disk") as disk:
+        home, copies = start_on(disk)
+        holder, = [one for one in home.test.members if one.dir == str(copies.parents[1])]
+        holder.kill()
+        wait_until(lambda: home.rest.get(f"/1.0/cluster/members/{holder.name}")["status"] == "Offline", SECONDS,
+                   "an offline member")
+        disk.alter(table_in(disk.pool), b"first contents", b"other contents")
+        fails(home, "may be damaged", "replica", "verify", "db")
+        holder.start().wait_ready()
+        home.covey("file", "push", "-", "db/later", stdin="a later write")
+        fails(home, f"The replica on {holder.name} is kept", "replica", "update", "db")
+        assert table_in(copies).read_text() == "first contents"
+
+
 @test(300)
 def held_replica_is_released_when_the_source_is_right_again() -> None:
     with Disk("disk") as disk:

@@ -151,8 +151,13 @@ def damaged_snapshot_does_not_spread():
     assert path(home) == intact, "an equal copy is not sent again"
     flip_a_byte(intact)
     fails(first, f"the snapshot on {home.name} may be damaged", "replica", "verify", "db")
+    fails(first, f"The replica on {holder.name} is kept", "move", "db", "--target", holder.name, "--stateless")
     settle(first)
     assert path(first).read_text() == path(holder).read_text() == "good\n"
+    holder.kill()
+    wait_until(lambda: first.rest.get(f"/1.0/cluster/members/{holder.name}")["status"] == "Offline", 120, "offline")
+    fails(first, "until the other copies can be read", "replica", "verify", "db")
+    assert path(first).read_text() == "good\n"
 
 
 @test(300, cost="long")
