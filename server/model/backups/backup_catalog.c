@@ -320,6 +320,11 @@ static bool needs_consistent(struct stored *const *history, size_t count)
     return false;
 }
 
+static bool is_trusted(const struct stored *backup)
+{
+    return !backup->facts.is_suspect && !backup->has_expiry;
+}
+
 /* The failed backup may have been deleted. The later ones then say that rehearsals were failing when they were made. */
 static bool needs_rehearsed(struct stored *const *history, size_t count)
 {
@@ -385,6 +390,9 @@ static void decide_history(struct stored *const *history, size_t count)
         hold_last(history, count, catalog__is_verified, HOLD_LAST_WHOLE) == NULL) {
         hold_last(history, count, has_no_finding, HOLD_LAST_WHOLE);
     }
+    if (last->facts.is_suspect) {
+        hold_last(history, count, is_trusted, HOLD_LAST_TRUSTED);
+    }
     if (needs_consistent(history, count)) {
         hold_last(history, count, is_consistent_scheduled, HOLD_LAST_CONSISTENT);
     }
@@ -441,6 +449,7 @@ struct backup_catalog catalog_build(struct stored *backups, size_t count, int64_
 const char *backup_hold_name(enum backup_hold hold)
 {
     static const char *const names[] = {[HOLD_NONE] = "",
+                                        [HOLD_LAST_TRUSTED] = "last-trusted",
                                         [HOLD_LAST_CONSISTENT] = "last-consistent",
                                         [HOLD_LAST_WHOLE] = "last-whole",
                                         [HOLD_LAST_REHEARSED] = "last-rehearsed",
@@ -451,6 +460,7 @@ const char *backup_hold_name(enum backup_hold hold)
 const char *catalog_explain_hold(const struct stored *backup, struct arena *arena)
 {
     static const char *const reasons[] = {
+        [HOLD_LAST_TRUSTED] = "before its files changed without a recorded write",
         [HOLD_LAST_CONSISTENT] = "that is scheduled and consistent",
         [HOLD_LAST_WHOLE] = "that is not damaged, incomplete or dated in the future",
         [HOLD_LAST_REHEARSED] = "that has passed a rehearsal",

@@ -13,7 +13,14 @@
 enum { CATALOG_CLOCK_TOLERANCE_MS = 5 * 60 * 1000 }; /* a time that is less far ahead does not lie in the future */
 
 /* Why retention keeps a backup, whatever its rule says. */
-enum backup_hold { HOLD_NONE, HOLD_LAST_CONSISTENT, HOLD_LAST_WHOLE, HOLD_LAST_REHEARSED, HOLD_LAST_CONTENTS };
+enum backup_hold {
+    HOLD_NONE,
+    HOLD_LAST_TRUSTED,
+    HOLD_LAST_CONSISTENT,
+    HOLD_LAST_WHOLE,
+    HOLD_LAST_REHEARSED,
+    HOLD_LAST_CONTENTS
+};
 
 /* What was known when a backup was made. All zero for an ordinary backup, and for those of versions before 0.4. */
 struct backup_facts {
@@ -27,6 +34,7 @@ struct backup_facts {
     const char *consistency; /* see consistency.h; may be NULL */
     const char *omitted;     /* see omissions.h; may be NULL */
     bool unmeasured;         /* it could not be determined whether the root or volume had contents */
+    bool is_suspect;         /* it has found a silent change, or the warning about one was not acknowledged yet */
 };
 
 struct stored {

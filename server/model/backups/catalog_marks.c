@@ -18,6 +18,7 @@ static const struct {
              {"emptied", offsetof(struct backup_facts, emptied)},
              {"unmeasured", offsetof(struct backup_facts, unmeasured)},
              {"spool", offsetof(struct backup_facts, is_spool)},
+             {"suspect", offsetof(struct backup_facts, is_suspect)},
              {"rehearses", offsetof(struct backup_facts, holds_rehearsed)}};
 
 static int64_t *number_at(struct backup_facts *facts, size_t index)

@@ -6,6 +6,7 @@
 #include "rehearse.h"
 #include "retention.h"
 #include "server/core/base/features.h"
+#include "server/core/warnings/warnings.h"
 #include "server/model/backups/consistency.h"
 #include "server/services/volumes/volumes.h"
 
@@ -71,6 +72,36 @@ int facts_begin(const struct bucket *bucket, struct backup_set *set, struct aren
     return STATUS_OK;
 }
 
+/* ---- silent changes ---- */
+
+const char *facts_owner_url(const struct backup_owner *owner, struct arena *arena)
+{
+    return owner->volume != NULL ? volume_url(owner->volume, "custom", arena)
+                                 : instance_url(arena, "instances", owner->project, owner->name);
+}
+
+struct suspicion {
+    const char *url;
+    int64_t warnings;
+};
+
+static int read_suspicion(struct sql *sql, void *ud, struct error *err)
+{
+    struct suspicion *in = ud;
+    return sql_get_int(sql, &in->warnings, err,
+                       "SELECT count(*) FROM warnings WHERE type_code = ?1 AND entity = ?2 AND status = ?3", "isi",
+                       (int64_t)WARNING_SILENT_CHANGE, in->url, (int64_t)WARNING_NEW);
+}
+
+/* Retention keeps the backup from before a silent change until a user has acknowledged the warning. */
+static int note_suspicion(struct backup_part *part, struct arena *arena, struct error *err)
+{
+    struct suspicion suspicion = {.url = facts_owner_url(&part->owner, arena)};
+    const int status = daemon_read(the_daemon, DB_LOCAL, read_suspicion, &suspicion, NULL, err);
+    part->facts.is_suspect = part->facts.is_suspect || suspicion.warnings > 0;
+    return status;
+}
+
 /* ---- contents ---- */
 
 struct past {
@@ -127,7 +158,7 @@ int facts_store(struct op *op, const struct bucket *bucket, struct backup_part *
     struct arena *arena = op_arena(op);
     part->facts.consistency = part->row.consistency;
     part->facts.omitted = part->row.omitted;
-    if (note_contents(part, err) != STATUS_OK) {
+    if (note_contents(part, err) != STATUS_OK || note_suspicion(part, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     inventory_note_facts(&(struct stored_object){bucket->name, part->name.kind, part->name.id},

@@ -9,4 +9,7 @@ int facts_begin(const struct bucket *bucket, struct backup_set *set, struct aren
 /* After the part was read, and before it is stored: completes its facts, and stores them in the target. */
 int facts_store(struct op *op, const struct bucket *bucket, struct backup_part *part, struct error *err);
 
+/* The entity of the warnings about the owner. */
+const char *facts_owner_url(const struct backup_owner *owner, struct arena *arena);
+
 #endif

@@ -3,6 +3,7 @@
  * becomes visible: its file is removed when it has been sent, and its row at the end. See set.h. */
 #include "set.h"
 
+#include "facts.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/operations/warn.h"
@@ -111,8 +112,7 @@ static void report_silent_changes(struct op *op, const struct backup_part *part,
     const struct warning warning = {
         .kind = WARNING_SILENT_CHANGE,
         .project = owner->project,
-        .entity_url = is_volume ? volume_url(owner->volume, "custom", arena)
-                                : instance_url(arena, "instances", owner->project, owner->name),
+        .entity_url = facts_owner_url(owner, arena),
         .message = arena_printf(arena, "%s \"%s\": %s", is_volume ? "Volume" : "Instance", owner->name, changes)};
     op_warn(op, "%s", warning.message);
     warnings_resolve(the_daemon, &warning); /* the acknowledgement of other files must not hide these */
@@ -128,6 +128,7 @@ static void note_result(struct op *op, struct backup_part *part, const Covey__In
     part->row.omitted = omissions_words(made->omitted, op_arena(op));
     part->in_use = made->in_use;
     if (!str_empty(made->silent_changes)) {
+        part->facts.is_suspect = true;
         report_silent_changes(op, part, made->silent_changes);
     }
     if (made->omitted != 0) {

@@ -7,6 +7,7 @@
 #include "policy.h"
 #include "proto/core/time_text.h"
 #include "server/agent/system/conditions.h"
+#include "server/core/base/advice.h"
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/scheduler/timetable.h"
@@ -270,8 +271,8 @@ static const char *advise_backup(const struct backup_age *age, struct arena *are
     const char *object = age->kind == STORED_DATABASE ? "--database" : age->name;
     if (age->kind == STORED_VOLUME) {
         const bool needs_member = daemon_clustered(the_daemon) && !str_empty(age->member);
-        object = arena_printf(arena, "%s/%s%s%s", age->pool, age->name, needs_member ? " --target " : "",
-                              needs_member ? age->member : "");
+        object = arena_printf(arena, "%s/%s%s%s", advice_word(age->pool, arena), advice_word(age->name, arena),
+                              needs_member ? " --target " : "", needs_member ? age->member : "");
     }
     return arena_printf(arena,
                         "Correct the reported error. To have a backup before the next scheduled one, run \"covey "

@@ -2,6 +2,7 @@
 #include "watch.h"
 
 #include "retention.h"
+#include "server/core/base/advice.h"
 #include "server/model/keys/project_name.h"
 
 enum { NS_PER_MS = 1000000 };
@@ -78,8 +79,8 @@ static const char *advise(const struct flawed_object *one, const struct conditio
     const char *object = condition->name;
     if (volume != NULL) {
         const bool needs_member = daemon_clustered(the_daemon) && !volume->remote;
-        object = arena_printf(arena, "%s/%s%s%s", volume->pool, volume->name, needs_member ? " --target " : "",
-                              needs_member ? volume->member_name : "");
+        object = arena_printf(arena, "%s/%s%s%s", advice_word(volume->pool, arena), advice_word(volume->name, arena),
+                              needs_member ? " --target " : "", needs_member ? volume->member_name : "");
     }
     const char *again = str_empty(one->object.target)
                             ? "wait for the next backup"

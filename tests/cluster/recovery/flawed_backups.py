@@ -78,6 +78,19 @@ def torn_sets_keep_the_last_consistent_one() -> None:
 
 
 @test(300)
+def advice_about_a_torn_backup_quotes_the_name_of_its_volume() -> None:
+    server = start_with_small_pool()
+    server.covey("storage", "volume", "create", "default", "x;id")
+    server.covey("storage", "volume", "attach", "default", "x;id", "web", "odd", "/odd")
+    server.covey("exec", "web", "--", "touch", "/odd/note")
+    fill_pool(server)
+    back_up(server, f"{VOLUMES}/x%3Bid", scheduled=True)
+    problem, = wait_until(lambda: problems(server, "backup-flawed"), SECONDS, "the condition")
+    assert "covey backup create off default/'x;id'" in problem["fix"], problem
+    remove_pool(server)
+
+
+@test(300)
 def torn_backups_on_a_member_keep_the_last_consistent_one() -> None:
     server = start_with_small_pool()
     backups = f"{VOLUMES}/data/backups"

@@ -126,6 +126,26 @@ def restic_reads_all_on_request_and_without_a_parent() -> None:
         assert pull(member, back_up(member, VOLUME), "/table") == b"parent is gone"
 
 
+@test(300)
+def backup_before_a_silent_change_is_held_until_the_warning_is_acknowledged() -> None:
+    with volume_on_disk() as (member, disk, files):
+        def holds() -> dict[str, str]:
+            return {one["key"]: one["hold"] for one in member.rest.get(f"{TARGET}/backups") if one["hold"]}
+        (files / "table").write_bytes(b"first contents")
+        wait_until_settled(files)
+        member.covey("storage", "volume", "set", "own", "v", "backups.target=off", "backups.keep=1")
+        sound = back_up(member, VOLUME, scheduled=True)
+        disk.alter(files / "table", b"first contents", b"other contents")
+        back_up(member, VOLUME, scheduled=True, read_all=True)
+        back_up(member, VOLUME, scheduled=True)
+        assert holds() == {sound: "last-trusted"}
+        assert pull(member, sound, "/table") == b"first contents"
+        uuid, = [one["uuid"] for one in member.rest.get("/1.0/warnings?recursion=1") if "/table" in one["last_message"]]
+        member.covey("warning", "ack", uuid)
+        last = back_up(member, VOLUME, scheduled=True)
+        assert [one["key"] for one in member.rest.get(f"{TARGET}/backups") if one["name"] == "v"] == [last]
+
+
 @test(900, cost="long")
 def restic_reads_every_file_within_thirty_backups() -> None:
     with volume_on_disk() as (member, disk, files):
