@@ -15,6 +15,7 @@ struct cached {
     uint64_t id;
     char address[ADDRESS_MAX], name[128];
     struct rpc_channel *channel;
+    struct rpc_channel *bulk; /* for volumes and images, behind which other calls would queue; NULL until it is needed */
     UT_hash_handle hh;
 };
 
@@ -44,7 +45,24 @@ static struct rpc_channel *self_channel(struct daemon *daemon)
     return channel;
 }
 
-struct rpc_channel *member_channel(struct daemon *daemon, uint64_t id, struct error *err)
+/* With the lock. */
+static void forget(struct cached *cached)
+{
+    HASH_DEL(channels.by_id, cached);
+    rpc_channel_unref(cached->channel);
+    rpc_channel_unref(cached->bulk);
+    free(cached);
+}
+
+static struct rpc_channel *connect_to(struct daemon *daemon, const char *address, const char *name)
+{
+    char *who = xasprintf("cluster member %s", name);
+    struct rpc_channel *channel = rpc_channel_peer(address, who, identity_cluster_accepts, NULL, &daemon->server);
+    free(who);
+    return channel;
+}
+
+static struct rpc_channel *find_channel(struct daemon *daemon, uint64_t id, bool is_bulk, struct error *err)
 {
     if (id == daemon_id(daemon)) {
         return self_channel(daemon);
@@ -62,9 +80,7 @@ struct rpc_channel *member_channel(struct daemon *daemon, uint64_t id, struct er
         HASH_FIND(hh, channels.located, &id, sizeof id, located);
         const char *address = located != NULL ? located->address : member->address;
         if (cached != NULL && (strcmp(cached->address, address) != 0 || strcmp(cached->name, member->name) != 0)) {
-            HASH_DEL(channels.by_id, cached);
-            rpc_channel_unref(cached->channel);
-            free(cached);
+            forget(cached);
             cached = NULL;
         }
         if (cached == NULL) {
@@ -72,16 +88,22 @@ struct rpc_channel *member_channel(struct daemon *daemon, uint64_t id, struct er
             cached->id = id;
             snprintf(cached->address, sizeof cached->address, "%s", address);
             snprintf(cached->name, sizeof cached->name, "%s", member->name);
-            char *who = xasprintf("cluster member %s", member->name);
-            cached->channel = rpc_channel_peer(address, who, identity_cluster_accepts, NULL, &daemon->server);
-            free(who);
+            cached->channel = connect_to(daemon, address, member->name);
             HASH_ADD(hh, channels.by_id, id, sizeof cached->id, cached);
         }
-        channel = rpc_channel_ref(cached->channel);
+        if (is_bulk && cached->bulk == NULL) {
+            cached->bulk = connect_to(daemon, address, member->name);
+        }
+        channel = rpc_channel_ref(is_bulk ? cached->bulk : cached->channel);
         pthread_mutex_unlock(&channels.lock);
     }
     view_unref(view);
     return channel;
+}
+
+struct rpc_channel *member_channel(struct daemon *daemon, uint64_t id, struct error *err)
+{
+    return find_channel(daemon, id, false, err);
 }
 
 static void locate(uint64_t id, const char *address)
@@ -112,7 +134,12 @@ static void end_backoff(uint64_t id)
     struct cached *cached = NULL;
     HASH_FIND(hh, channels.by_id, &id, sizeof id, cached);
     struct rpc_channel *channel = cached != NULL ? rpc_channel_ref(cached->channel) : NULL;
+    struct rpc_channel *bulk = cached != NULL && cached->bulk != NULL ? rpc_channel_ref(cached->bulk) : NULL;
     pthread_mutex_unlock(&channels.lock);
+    if (bulk != NULL) {
+        rpc_channel_end_backoff(bulk);
+        rpc_channel_unref(bulk);
+    }
     if (channel != NULL) {
         rpc_channel_end_backoff(channel);
         rpc_channel_unref(channel);
@@ -150,9 +177,7 @@ void member_reconnect(uint64_t id)
     struct cached *cached = NULL;
     HASH_FIND(hh, channels.by_id, &id, sizeof id, cached);
     if (cached != NULL) {
-        HASH_DEL(channels.by_id, cached);
-        rpc_channel_unref(cached->channel);
-        free(cached);
+        forget(cached);
     }
     pthread_mutex_unlock(&channels.lock);
 }
@@ -174,7 +199,7 @@ struct rpc_channel *member_channel_by_address(struct daemon *daemon, const char 
     }
     view_unref(view);
     if (id != 0) {
-        return member_channel(daemon, id, ERROR_IGNORED);
+        return find_channel(daemon, id, true, ERROR_IGNORED);
     }
     return daemon_clustered(daemon) ? rpc_channel_peer(address, "a member", identity_cluster_accepts, NULL, &daemon->server) : NULL;
 }
@@ -184,9 +209,7 @@ void members_forget_channels(void)
     pthread_mutex_lock(&channels.lock);
     struct cached *cached, *next;
     HASH_ITER(hh, channels.by_id, cached, next) {
-        HASH_DEL(channels.by_id, cached);
-        rpc_channel_unref(cached->channel);
-        free(cached);
+        forget(cached);
     }
     struct located *located, *after;
     HASH_ITER(hh, channels.located, located, after) {

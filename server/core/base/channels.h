@@ -6,7 +6,9 @@
 
 enum { ADDRESS_MAX = 300 }; /* bytes of a canonical address, with its end */
 
-struct rpc_channel *member_channel_by_address(struct daemon *daemon, const char *address); /* NULL = not clustered */
+/* For the agent's transfers. Its connection is not that of member_channel(), so no other call queues behind their data.
+ * NULL on a server that is not clustered. */
+struct rpc_channel *member_channel_by_address(struct daemon *daemon, const char *address);
 void members_forget_channels(void);
 /* A member proved who it is and says where it is reached: used for it at once, until a view has another address than before. Ignored unless it is a
  * concrete address that no other member has. In any case, a failed channel to the member reconnects without delay. */
