@@ -2,6 +2,7 @@
  * client certificate in client.crt and client.key, made when first needed. Connections are opened once per command and remote. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/config_merge.h"
 #include "client/cli/core/oidc_tokens.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
@@ -11,13 +12,15 @@
 #include "proto/core/hint.h"
 #include "registry_remote.h"
 #include <errno.h>
+#include <fcntl.h>
 #include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { CONFIG_BYTES_MAX = 1 << 20, CERTIFICATE_TIMEOUT_MS = 10 * 1000 };
+enum { CONFIG_BYTES_MAX = 1 << 20, CONFIG_LOCK_MS = 60 * 1000, CERTIFICATE_TIMEOUT_MS = 10 * 1000 };
 
 char *remote_config_path(const char *file)
 {
@@ -41,21 +44,19 @@ static int make_config_dir(struct error *err)
     return status;
 }
 
-static int load(struct cli *cli, struct error *err)
+static int read_config(json_t **out, struct error *err)
 {
-    if (cli->remotes)
-        return STATUS_OK;
     char *path = remote_config_path("config.yml");
     struct buf text = {0};
     int status = file_read(path, CONFIG_BYTES_MAX, &text, err);
     if (status == STATUS_NOT_FOUND) {
-        cli->remotes = json_pack("{s:s,s:{}}", "default-remote", "local", "remotes");
+        *out = json_pack("{s:s,s:{}}", "default-remote", "local", "remotes");
         status = STATUS_OK;
     } else if (!status) {
-        cli->remotes = yaml_parse(text.data ? text.data : "", text.len, false, err);
-        if (!json_is_object(cli->remotes) || !json_is_object(json_object_get(cli->remotes, "remotes"))) {
-            json_decref(cli->remotes);
-            cli->remotes = NULL;
+        *out = yaml_parse(text.data ? text.data : "", text.len, false, err);
+        if (!json_is_object(*out) || !json_is_object(json_object_get(*out, "remotes"))) {
+            json_decref(*out);
+            *out = NULL;
             status = error_set(err, STATUS_INVALID_ARGUMENT, "%s: expected the keys default-remote and remotes", path);
         }
     }
@@ -64,15 +65,45 @@ static int load(struct cli *cli, struct error *err)
     return status;
 }
 
+static json_t *as_loaded; /* cli->remotes without this command's unsaved changes */
+
+static int load(struct cli *cli, struct error *err)
+{
+    if (cli->remotes)
+        return STATUS_OK;
+    const int status = read_config(&cli->remotes, err);
+    json_decref(as_loaded);
+    as_loaded = json_deep_copy(cli->remotes);
+    return status;
+}
+
+/* Another command may have changed the file since it was loaded. */
 static int save(struct cli *cli, struct error *err)
 {
     int status = make_config_dir(err);
     if (status)
         return status;
     struct buf text = {0};
-    yaml_write(cli->remotes, &text);
-    char *path = remote_config_path("config.yml");
-    status = file_write_atomic(path, text.data, text.len, 0600, err);
+    json_t *current = NULL;
+    char *path = remote_config_path("config.yml"), *directory = remote_config_path(".");
+    const int lock = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    for (const int64_t until_ms = time_mono_ms() + CONFIG_LOCK_MS; !status && flock(lock, LOCK_EX | LOCK_NB) < 0 && errno == EWOULDBLOCK; usleep(10 * 1000))
+        if (time_mono_ms() >= until_ms) /* a file system without locks gives another error, and is written without one */
+            status = error_set(err, STATUS_UNAVAILABLE, "Another command is writing %s", path);
+    status = status ? status : read_config(&current, err);
+    if (!status) {
+        config_merge(current, as_loaded, cli->remotes);
+        yaml_write(current, &text);
+        status = file_write_atomic(path, text.data, text.len, 0600, err);
+    }
+    if (!status) {
+        json_decref(as_loaded);
+        as_loaded = json_deep_copy(cli->remotes);
+    }
+    if (lock >= 0)
+        close(lock);
+    json_decref(current);
+    free(directory);
     free(path);
     buf_free(&text);
     return status;

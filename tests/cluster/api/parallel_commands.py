@@ -104,4 +104,16 @@ def edit_keeps_its_conflict():
     assert member.rest.get("/1.0/profiles/default")["config"] == {"user.other": "1"}
 
 
+@test(120)
+def parallel_commands_change_the_configuration_of_the_client():
+    member = single_member()
+
+    def aliases():
+        return [line for line in member.covey("alias", "list", "-f", "csv").stdout.splitlines() if "list" in line]
+    run_together(member, "alias add short# list")
+    assert len(aliases()) == len(NUMBERS)
+    run_together(member, "alias remove short#")
+    assert not aliases()
+
+
 main()
