@@ -181,11 +181,11 @@ struct waiting {
     volatile sig_atomic_t cancelled;
 };
 
-/* Signal thread: the first interrupt asks the server to cancel, the second gives up. */
+/* Signal thread: the first interrupt asks the server to cancel, the second gives up. A lost terminal cancels nothing. */
 static void interrupted(int signal_number, void *ud)
 {
     struct waiting *waiting = ud;
-    if (signal_number != SIGINT && signal_number != SIGTERM && signal_number != SIGHUP && signal_number != SIGQUIT)
+    if (signal_number != SIGINT && signal_number != SIGTERM && signal_number != SIGQUIT)
         return;
     if (++waiting->seen > 1)
         signals_exit(signal_number); /* the user insists; the operation goes on without us */

@@ -25,6 +25,9 @@ static void fill(sigset_t *set)
     sigemptyset(set);
     for (size_t i = 0; i < sizeof(handled) / sizeof(*handled); i++)
         sigaddset(set, handled[i]);
+    struct sigaction inherited; /* nohup has set it to be ignored, but a blocked signal would still arrive */
+    if (sigaction(SIGHUP, NULL, &inherited) == 0 && inherited.sa_handler == SIG_IGN)
+        sigdelset(set, SIGHUP);
 }
 
 /* lock held. */
