@@ -80,10 +80,9 @@ def torn_sets_keep_the_last_consistent_one() -> None:
 @test(300)
 def advice_about_a_torn_backup_quotes_the_name_of_its_volume() -> None:
     server = start_with_small_pool()
-    server.covey("storage", "volume", "create", "default", "x;id")
+    server.covey("storage", "volume", "create", "default", "x;id", "backups.target=off", "backups.schedule=0 0 29 2 *")
     server.covey("storage", "volume", "attach", "default", "x;id", "web", "odd", "/odd")
-    server.covey("exec", "web", "--", "touch", "/odd/note")
-    fill_pool(server)
+    server.covey("exec", "web", "--", "dd", "if=/dev/zero", "of=/odd/bulk", "bs=1M", "count=20")
     back_up(server, f"{VOLUMES}/x%3Bid", scheduled=True)
     problem, = wait_until(lambda: problems(server, "backup-flawed"), SECONDS, "the condition")
     assert "covey backup create off default/'x;id'" in problem["fix"], problem
