@@ -206,6 +206,24 @@ static enum job_kind job_kind_of(const struct change *change, const struct insta
     return str_eq(change->action, "freeze") ? JOB_FREEZE : JOB_UNFREEZE;
 }
 
+/* The deletion of an ephemeral instance must wait for the job that holds it, but its processes can be killed at once. */
+static void kill_ahead(const struct change *change, const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec, struct arena *arena)
+{
+    if (!change->accepted || instance->id != change->id || !power_stopped_by_user(instance->power.state) ||
+        job_kind_of(change, instance) != JOB_FORCE_STOP_EPHEMERAL || !feature_is_on_member(FEATURE_RELEASE_0_5, instance->member)) {
+        return;
+    }
+    AUTO(job_end) struct job *whole = job_try(JOB_FORCE_STOP_EPHEMERAL, instance->id);
+    AUTO(job_end) struct job *kill = whole == NULL ? job_try(JOB_FORCE_STOP, instance->id) : NULL;
+    Covey__Internal__V1__StopInstanceRequest request = COVEY__INTERNAL__V1__STOP_INSTANCE_REQUEST__INIT;
+    ProtobufCMessage *answer = NULL;
+    request.spec = spec;
+    request.force = true;
+    if (kill != NULL) { /* the stop itself follows, and reports a failure */
+        power_call(instance->member, "StopInstance", &request.base, spec, &answer, arena, INSTANCE_STOP_SLACK_MS, ERROR_IGNORED);
+    }
+}
+
 /* A forced stop may run during the shutdown of a restart, but not during its start. Sets `replaced` if one has run. */
 static int claim_second_half(const struct instance *instance, const struct job *first, struct job **job, bool *replaced, struct arena *arena, struct error *err)
 {
@@ -300,10 +318,13 @@ static int refuse_phase(const struct instance *instance, struct error *err)
                                instance->phase == PHASE_CREATING ? "create" : "delete");
 }
 
-/* Evacuated since the request, perhaps: whatever runs there would stop the maintenance. */
+/* Evacuated since the request, perhaps: whatever runs there would stop the maintenance. An instance that
+ * has not left yet can still be paused. */
 static int refuse_evacuated(const struct instance *instance, const char *action, struct error *err)
 {
-    return instance->member_state != MEMBER_EVACUATED || strcmp(action, "stop") == 0
+    const bool pauses = instance->member_state == MEMBER_EVACUATED && (str_eq(action, "freeze") || str_eq(action, "unfreeze")) &&
+                        code_alive(instance_status(the_daemon, instance->member, instance->project, instance->name, NULL));
+    return instance->member_state != MEMBER_EVACUATED || strcmp(action, "stop") == 0 || pauses
                ? STATUS_OK
                : error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
 }
@@ -360,6 +381,9 @@ static int change_run(struct op *op, const void *ud, struct arena *arena, struct
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     AUTO(job_end) struct job *job = NULL;
     int status = instance_find(change->project, change->name, arena, &instance, &spec, err);
+    if (status == STATUS_OK) {
+        kill_ahead(change, instance, spec, arena);
+    }
     bulk_begin_wait(change->of_all);
     status = status == STATUS_OK ? job_begin_one(job_kind_of(change, instance), instance->id, JOB_WAIT_USER, &job, err) : status;
     bulk_end_wait(change->of_all);

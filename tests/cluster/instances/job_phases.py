@@ -272,8 +272,29 @@ def forced_stop_of_an_ephemeral_instance_ends_only_its_step_of_an_evacuation():
     with lab.holding(Hold("migrate", "copy", *EVACUATE), "brief") as operation:
         stop = lab.rest.put(f"{INSTANCES}/brief/state", {"action": "stop", "force": True}, wait=False)["id"]
         assert (found := lab.outcome(stop, PROMPTLY))["status"] == "Success", found
-    lab.outcome(operation)
+    assert (found := lab.outcome(operation))["status"] == "Success", found
     assert replicated.locations(lab.leader) == replicated.locations(lab.leader, "Running") == {"other": "node3"}
+
+
+@test(300, cost="long")
+def instance_can_be_paused_while_an_evacuation_copies_it():
+    lab = Lab("dir")
+    lab.launch("c1")
+    with lab.holding(Hold("migrate", "copy", *EVACUATE), "c1") as operation:
+        lab.power("c1", "freeze")
+    assert (found := lab.outcome(operation))["status"] == "Success", found
+    assert replicated.locations(lab.leader, "Frozen") == {"c1": "node3"}
+
+
+@test(300, cost="long")
+def ephemeral_instance_is_killed_during_a_restart_with_a_timeout():
+    lab = Lab("dir")
+    lab.launch("brief", ephemeral=True)
+    restart = Hold("restart", "stop", "PUT", INSTANCES + "/{}/state", {"action": "restart", "timeout": 250}, GUEST)
+    with lab.holding(restart, "brief"):
+        stop = lab.rest.put(f"{INSTANCES}/brief/state", {"action": "stop", "force": True}, wait=False)["id"]
+        assert (found := lab.outcome(stop, PROMPTLY))["status"] == "Success", found
+        assert not replicated.locations(lab.leader)
 
 
 @test(300, cost="long")
@@ -324,6 +345,20 @@ def interrupting_the_client_cancels_a_move():
         assert "canceled by user" in client.communicate(timeout=PROMPTLY)[1] and client.returncode != 0
     wait_until_nothing_is_left(lab, before)
     assert lab.rest.get(f"{INSTANCES}/c1/state")["pid"] == pid
+
+
+@test(300, cost="long")
+def lost_terminal_cancels_no_move():
+    lab = Lab("dir")
+    lab.launch("c1")
+    before = lab.stored()
+    with lab.slow_link():
+        client = subprocess.Popen([program("covey"), "move", "c1", "--target", "node3", "--stateless"],
+                                  env=lab.leader.environment())
+        wait_until(lambda: lab.stored() != before, SECONDS, "the copy")
+        client.send_signal(signal.SIGHUP)
+    assert client.wait(SECONDS) == 0
+    assert replicated.locations(lab.leader, "Running") == {"c1": "node3"}
 
 
 @test(900, cost="long", needs="live-move")

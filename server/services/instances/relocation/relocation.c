@@ -341,7 +341,9 @@ enum relocation_result relocation_run(struct relocation *relocation, struct erro
     work.state->revives =
         op_taken_up(held->op) && held->spec->pool != NULL && !pool_driver_remote(held->spec->pool->driver);
     read_activity(&work);
-    work.was_paused = work.state->activity == ACTIVITY_RUNNING && held_status(held) == CODE_FROZEN;
+    /* A resumed run cannot tell when the pause began, and keeps it. */
+    work.was_paused =
+        !op_taken_up(held->op) && work.state->activity == ACTIVITY_RUNNING && held_status(held) == CODE_FROZEN;
     const enum relocation_result result = relocation_drive(work.state, &steps, &work, err);
     end_move(&work);
     if (result == RELOCATION_FAILED && err->code == STATUS_CANCELLED) {
