@@ -61,8 +61,6 @@ def refused_size_survives_moves_and_copies():
     leader.covey("move", "c1", "--target", other.name, "--stateless", seconds=SECONDS)
     expect_refused_size(leader, "c1", LARGE)
     leader.covey("snapshot", "create", "c1", "s1")
-    leader.covey("snapshot", "restore", "c1", "s1", seconds=SECONDS)
-    expect_refused_size(leader, "c1", LARGE)
 
     for options in ("--target", leader.name), ("--refresh",):
         leader.covey("copy", "c1", "copied", *options, seconds=SECONDS)
@@ -84,6 +82,8 @@ def refused_size_survives_moves_and_copies():
     run(leader, "c1", "rm /big; sync -f /")
     wait_until(lambda: "pending_changes" not in leader.rest.get("/1.0/instances/c1"), SECONDS, "the smaller size")
     expect_size(leader, "c1", SMALL)
+    leader.covey("snapshot", "restore", "c1", "s1", seconds=SECONDS)
+    expect_size(leader, "c1", LARGE)
 
 
 @test(600, cost="long")

@@ -6,6 +6,7 @@
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/machines/state_files.h"
+#include "server/services/instances/read/pending_items.h"
 #include "server/services/instances/read/scheduled.h"
 #include "server/services/instances/read/snapshots.h"
 #include "snapshot_restore.h"
@@ -153,12 +154,14 @@ static int reserve_state(struct sql *sql, const struct snapshot_target *target, 
 static int insert_snapshot(struct sql *sql, const struct snapshot_request *request,
                            const struct snapshot_target *target, const char *operation, struct error *err)
 {
+    /* A restore must not enforce a root size that does not hold the snapshot's files. */
+    const struct instance *described = pending_with_kept_size(instance_of(&target->object), target->arena);
     const struct snapshot snapshot = {.instance_id = target->object.id,
                                       .name = target->row.name,
                                       .volume = target->row.volume,
                                       .created_ns = target->row.created_ns,
                                       .expires_ns = target->row.expires_ns,
-                                      .was = snapshot_describe_instance(instance_of(&target->object), target->arena)};
+                                      .was = snapshot_describe_instance(described, target->arena)};
     const char *volumes = NULL;
     const enum attached_volumes which = request->with_companions ? ATTACHED_EXCLUSIVE : ATTACHED_DEPENDENT;
     if (attached_volumes_insert(sql, target, which, operation, &volumes, err) != STATUS_OK) {
