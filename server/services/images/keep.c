@@ -12,6 +12,7 @@
 #include "server/core/base/names.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
+#include "server/core/operations/interrupt.h"
 #include "server/services/volumes/admission.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -153,6 +154,10 @@ int image_keep(struct op *op, const char *step, const Covey__Internal__V1__Regis
     snprintf(size, sizeof size, "%" PRId64, request->size);
     op_set_metadata(op, "fingerprint", json_string(request->fingerprint));
     op_set_metadata(op, "size", json_string(size));
+    /* The record is the switch of a user's request. The copies to other members follow it in any case. */
+    if (!request->cached && str_empty(request->replaces) && op_end_cancellation(op, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     int status = name_lock(IMAGE_LOCK, request->fingerprint, err);
     if (status == STATUS_OK) {
         status = record_locked(op, step, request, err);
