@@ -52,6 +52,7 @@ int rename__read_there(struct sql *sql, void *ud, struct error *err)
     int status = read_instance(sql, run, err);
     to.leaves = status == STATUS_OK && to.member != 0 && to.member != run->instance->member; /* before a fence */
     to.member = 0; /* otherwise it is there */
+    to.began = run->began;
     return status == STATUS_OK ? destination_compose(sql, run->instance, &to, op_arena(run->op), &run->there, err)
                                : status;
 }

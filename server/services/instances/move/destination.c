@@ -93,13 +93,48 @@ static int name_member(struct sql *sql, struct arena *arena, struct instance *th
                : status;
 }
 
+static void keep_later_value(struct settings *next, const char *key, const struct settings *began,
+                             const struct settings *now, struct arena *arena)
+{
+    if (!str_eq(settings_get(began, key), settings_get(now, key))) {
+        settings_set(next, key, settings_get(now, key), arena);
+    }
+}
+
+/* The request names whole devices, and must not undo a limit or a disconnection that was set during the copy. */
+static void keep_later_changes(const struct spec *began, const struct spec *now,
+                               const Covey__Internal__V1__MoveRequest *more, struct spec *next, struct arena *arena)
+{
+    for (size_t i = 0; i < more->n_config; i++) {
+        keep_later_value(&next->config, more->config[i]->key, &began->config, &now->config, arena);
+    }
+    for (size_t i = 0; i < more->n_devices; i++) {
+        const char *name = more->devices[i]->key;
+        const struct device_settings *before = devices_find(&began->devices, name);
+        const struct device_settings *after = devices_find(&now->devices, name);
+        struct device_settings *device = devices_find(&next->devices, name);
+        if (before == NULL || after == NULL || device == NULL) {
+            continue;
+        }
+        for (size_t k = 0; k < before->options.count; k++) {
+            keep_later_value(&device->options, before->options.items[k].key, &before->options, &after->options, arena);
+        }
+        for (size_t k = 0; k < after->options.count; k++) {
+            keep_later_value(&device->options, after->options.items[k].key, &before->options, &after->options, arena);
+        }
+    }
+}
+
 static int apply_request(struct sql *sql, const struct instance *now, const Covey__Internal__V1__MoveRequest *more,
-                         struct arena *arena, struct instance *there, struct error *err)
+                         const struct spec *began, struct arena *arena, struct instance *there, struct error *err)
 {
     there->own = (struct spec){0};
     spec_overlay(&there->own, &now->own, arena);
     settings_from_map(&there->own.config, more->config, more->n_config, arena);
     devices_from_map(&there->own.devices, more->devices, more->n_devices, arena);
+    if (began != NULL) {
+        keep_later_changes(began, &now->expanded, more, &there->own, arena);
+    }
     if (choose_profiles(sql, now, more->profiles, arena, there, err) != STATUS_OK ||
         expand_settings(sql, there, arena, err) != STATUS_OK) {
         return (int)err->code;
@@ -149,7 +184,7 @@ int destination_compose(struct sql *sql, const struct instance *now, const struc
         }
     }
     if ((there->project_id != now->project_id || to->more != NULL) &&
-        apply_request(sql, now, more, arena, there, err) != STATUS_OK) {
+        apply_request(sql, now, more, to->began, arena, there, err) != STATUS_OK) {
         return (int)err->code;
     }
     int64_t snapshots = 0;

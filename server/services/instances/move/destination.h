@@ -19,6 +19,7 @@ struct destination {
     bool asked; /* the request has just arrived: protected volatile keys in it are refused, not dropped */
     const char *project, *name;                   /* NULL = unchanged */
     const Covey__Internal__V1__MoveRequest *more; /* pool, configuration, devices, profiles; NULL = unchanged */
+    const struct spec *began; /* the expanded settings before the copy, or NULL; later changes outrank `more` */
 };
 
 /* Computes and admits the instance as it will be. Only `volume` is left unchanged. */

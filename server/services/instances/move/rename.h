@@ -12,8 +12,9 @@ struct rename_run {
     MoveRequest request;
     struct instance *instance; /* as it is */
     Covey__Internal__V1__InstanceSpec *spec;
-    struct instance there;   /* as it will be */
-    struct settings decided; /* by its host, for the new configuration */
+    struct instance there;    /* as it will be */
+    struct settings decided;  /* by its host, for the new configuration */
+    const struct spec *began; /* see struct destination */
 };
 
 /* Creates the operation of a plain rename. */

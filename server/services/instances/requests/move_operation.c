@@ -118,6 +118,7 @@ static int relocate_held(struct rename_run *run, struct held *held, struct error
                                     .cancels_boot_start = !run->request.was_running,
                                     .finish = finish_request,
                                     .ud = run};
+    relocation.to.began = run->began = &run->instance->expanded;
     relocation.to.abandoned = !member_online(the_daemon, run->instance->member);
     if ((relocation.to.abandoned ? fence_source(run, err) : read_progress(run, &relocation, err)) != STATUS_OK) {
         return (int)err->code;
