@@ -5,7 +5,8 @@
 #include "server/model/backups/consistency.h"
 #include "source.h"
 
-#define RECORD_NAME "source" /* the operation may own other volumes too */
+#define RECORD_NAME "source"      /* the operation may own other volumes too */
+#define TAKEN_NAME "source-taken" /* once the snapshot is complete */
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
@@ -17,8 +18,8 @@ struct hidden_snapshot {
 static int write_given_up(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct hidden_snapshot *in = ud;
-    return sql_exec(sql, err, "UPDATE volume_copies SET operation = '' WHERE uuid = ?1 AND name = '" RECORD_NAME "'",
-                    "s", op_uuid(in->claim->transfer->op));
+    return sql_exec(sql, err, "UPDATE volume_copies SET operation = '' WHERE uuid = ?1 AND name IN (?2, ?3)", "sss",
+                    op_uuid(in->claim->transfer->op), RECORD_NAME, TAKEN_NAME);
 }
 
 /* An earlier run may have left its own. */
@@ -31,6 +32,31 @@ static int write_record(struct sql *sql, void *ud, struct buf *result, struct er
         return (int)err->code;
     }
     return copy_add(sql, owner, VOLUME_SNAPSHOT, transfer->from, in->id, op_uuid(transfer->op), err);
+}
+
+static int write_taken(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct hidden_snapshot *in = ud;
+    return sql_exec(sql, err, "UPDATE volume_copies SET name = ?2 WHERE volume = ?1", "ss", in->id, TAKEN_NAME);
+}
+
+/* Leaves the ID NULL if no earlier run has completed a snapshot. */
+static int read_taken(struct sql *sql, void *ud, struct error *err)
+{
+    struct hidden_snapshot *in = ud;
+    const struct transfer *transfer = in->claim->transfer;
+    struct sql_stmt *row =
+        sql_query(sql,
+                  "SELECT volume, node_id = ?3 AND storage_pool_id = ?4 FROM volume_copies"
+                  " WHERE uuid = ?1 AND operation = ?1 AND name = ?2",
+                  "ssii", op_uuid(transfer->op), TAKEN_NAME, (int64_t)transfer->from, in->claim->pool);
+    const bool exists = sql_next(row), has_moved = exists && sql_int(row, 1) == 0;
+    in->id = exists ? arena_strdup(op_arena(transfer->op), sql_text(row, 0)) : NULL;
+    if (sql_done(row, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return has_moved ? error_set(err, STATUS_ABORTED, "The copy was interrupted after its source had moved: try again")
+                     : STATUS_OK;
 }
 
 static bool is_directory_pool(const VolumeSpec *volume)
@@ -89,8 +115,26 @@ static int take_snapshot(struct source_claim *claim, bool *is_in_use, struct err
                                "or could not be paused");
     }
     *is_in_use = taken->in_use;
-    if (!taken->skipped) {
-        transfer->volume.source = request.snapshot;
+    if (taken->skipped) {
+        return STATUS_OK;
+    }
+    transfer->volume.source = request.snapshot;
+    return transfer_write(transfer, "source-taken", write_taken, &record, err);
+}
+
+/* Users may have changed the source since an earlier run released it. */
+static int find_earlier_snapshot(struct source_claim *claim, struct error *err)
+{
+    struct transfer *transfer = claim->transfer;
+    struct hidden_snapshot earlier = {claim};
+    if (op_taken_up(transfer->op) &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_taken, &earlier, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (earlier.id != NULL) {
+        claim->is_recorded = true;
+        transfer->volume.source = describe_snapshot(transfer->volume.source, op_arena(transfer->op));
+        transfer->volume.source->id = (char *)earlier.id;
     }
     return STATUS_OK;
 }
@@ -109,6 +153,10 @@ int source_claim_shorten(struct source_claim *claim, struct error *err)
 {
     struct transfer *transfer = claim->transfer;
     bool is_in_use = true;
+    claim->outcome = err;
+    if (find_earlier_snapshot(claim, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const bool tries = transfer->volume.source->kind != VOLUME_SNAPSHOT && gains_from_snapshot(transfer);
     if (tries && take_snapshot(claim, &is_in_use, err) != STATUS_OK) {
         return (int)err->code;
@@ -129,9 +177,10 @@ int source_claim_shorten(struct source_claim *claim, struct error *err)
 void source_claim_end(struct source_claim *claim)
 {
     copies_unpin(&claim->pin);
-    /* After a failure of the write, the reconciler removes the snapshot. */
-    if (claim->is_recorded && transfer_write(claim->transfer, "source-over", write_given_up,
-                                             &(struct hidden_snapshot){claim}, ERROR_IGNORED) == STATUS_OK) {
+    /* A failed operation may run again. The reconciler removes its snapshot once it has ended. */
+    if (claim->is_recorded && (claim->outcome->code == STATUS_OK || op_cancelled(claim->transfer->op)) &&
+        transfer_write(claim->transfer, "source-over", write_given_up, &(struct hidden_snapshot){claim},
+                       ERROR_IGNORED) == STATUS_OK) {
         copies_remove_later(op_uuid(claim->transfer->op));
     }
     claim->is_recorded = false;

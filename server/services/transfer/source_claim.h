@@ -17,10 +17,12 @@ struct source_claim {
 
     bool is_recorded; /* the hidden snapshot */
     struct copies_pin *pin;
+    const struct error *outcome;
 };
 
 /* The claim stays if a snapshot would cost as much as the copy, or if a pool that cannot clone has no space for one or
- * no writer. It then admits limits and pauses, unless the instance is paused for the copy. */
+ * no writer. It then admits limits and pauses, unless the instance is paused for the copy. A resumed operation reads
+ * the snapshot of its earlier run. `err` must also get the transfer's failure, and last until source_claim_end(). */
 int source_claim_shorten(struct source_claim *claim, struct error *err);
 /* Lets the snapshots be removed. Call it after a failure too. Accepts a zeroed struct. */
 void source_claim_end(struct source_claim *claim);

@@ -265,6 +265,35 @@ def copy_frees_its_source_on_btrfs():
 
 
 @test(300, cost="long")
+def resumed_copy_shows_the_instant_of_its_snapshot():
+    lab = Lab("dir")
+    lab.launch("c1")
+    data, before = lab.digest("c1"), lab.stored()
+    with lab.holding(Hold("copy", "transfer", *COPY, (1, "copy:released")), "c1") as operation:
+        lab.write("c1")
+        lab.leader.kill()
+    lab.leader.start()
+    assert (found := lab.outcome(operation))["status"] == "Success", found
+    lab.set_running("copy-of-c1", True)
+    assert lab.digest("copy-of-c1") == data
+    lab.leader.covey("delete", "--force", "copy-of-c1")
+    wait_until_nothing_is_left(lab, before)
+
+
+@test(300, cost="long")
+def device_of_a_move_keeps_a_change_from_during_its_copy():
+    lab = Lab("dir")
+    lab.launch("c1")
+    nic = {"type": "nic", "nictype": "p2p", "name": "eth0"}
+    lab.rest.patch(f"{INSTANCES}/c1", {"devices": {"eth0": nic}})
+    move = MOVES[0]._replace(body=MOVE[2] | {"devices": {"eth0": nic | {"mtu": "1400"}}})
+    with lab.holding(move, "c1") as operation:
+        lab.leader.covey("config", "device", "set", "c1", "eth0", "connected=false")
+    assert (found := lab.outcome(operation))["status"] == "Success", found
+    assert (device := lab.record("c1")["devices"]["eth0"]) == nic | {"mtu": "1400", "connected": "false"}, device
+
+
+@test(300, cost="long")
 def forced_stop_of_an_ephemeral_instance_ends_only_its_step_of_an_evacuation():
     lab = Lab("dir")
     lab.launch("brief", ephemeral=True)
