@@ -1,10 +1,13 @@
 """`covey admin migrate-from` moves a working application from real LXD and Incus servers into a formed cluster."""
+import concurrent.futures
 import os
+import pathlib
 import signal
 import struct
 import subprocess
 from datetime import datetime
 
+from crashes import waiting_at
 from forming import Form, assert_formed, write_preseed
 from harness import main, needs_covey, program, refused, test, wait_until
 from host_cluster import HostCluster
@@ -147,19 +150,22 @@ def check_application(site, members, client):
 
 
 def check_damaged_copy(site, members):
-    """A file that rsync takes for unchanged is found, and the migration works again after the copy's deletion."""
+    """A file that differs after the last pass is found, and the migration works again after the copy's deletion."""
     site.create("app", "77:1a:be")
     site.source.client("start", "app")
     shell(site.source.client, "app", "echo good >/root/file")
     assert site.migrate(*POOL, env={"COVEY_TEST_CRASH_AT": "migrate-from:instance-stopping"},
                         check=False).returncode == -9
     holder = next(one.dir for one in members if one.name == site.copy("app")["location"])
-    path = f"{holder}/storage-pools/local/containers/app/rootfs/root/file"
-    was = os.stat(path)
-    with open(path, "w", encoding="ascii") as file:
-        file.write("evil\n")
-    os.utime(path, ns=(was.st_atime_ns, was.st_mtime_ns))
-    result = site.migrate(*POOL, check=False)
+    roles = {one["server_name"]: one["roles"] for one in site.member.rest.get("/1.0/cluster/members?recursion=1")}
+    leader = next(one for one in members if "database-leader" in roles[one.name])
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        with waiting_at(leader, "refresh:copied", lambda: pool.submit(site.migrate, *POOL, check=False)) as migration:
+            for path in pathlib.Path(holder).glob("storage-pools/local/containers/*/rootfs/root/file"):
+                was = os.stat(path)
+                path.write_text("evil\n", encoding="ascii")
+                os.utime(path, ns=(was.st_atime_ns, was.st_mtime_ns))
+        result = migration.result()
     assert result.returncode == 1 and "Difference: instance/app: /root/file has other content" in result.stdout, result
     assert (site.original("app")["status"], site.copy("app")["status"]) == ("Running", "Stopped")
 
