@@ -61,7 +61,7 @@ int image_replicate(const char *fingerprint, struct error *err)
     int status = image_holders_read(fingerprint, holders, err);
     size_t n = status == STATUS_OK ? candidates(holders, targets) : 0, have = holders->count;
     for (size_t i = 0; i < n && status == STATUS_OK && (wanted < 0 || have < (uint64_t)wanted); i++) {
-        status = image_file_copy(holders, targets[i], err);
+        status = image_file_copy(NULL, holders, targets[i], err);
         if (status == STATUS_OK) {
             status = record_holder(fingerprint, targets[i], err);
             have += status == STATUS_OK;

@@ -1,8 +1,10 @@
 /* See holders.h. */
 #include "holders.h"
 
+#include "proto/core/cleanup.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/services/transfer/route.h"
 #include <stdlib.h>
 
 enum { COPY_TIMEOUT_MS = 2 * 60 * 60 * 1000 };
@@ -81,7 +83,7 @@ int image_holder(const char *fingerprint, uint64_t *member, int64_t *records, st
     *member = 0;
     *records = holders->records;
     for (size_t i = 0; status == STATUS_OK && i < holders->count && *member == 0; i++) {
-        if (image_file_fetch(fingerprint, holders->members[i], NULL, 0, ERROR_IGNORED) == STATUS_OK) {
+        if (image_file_check(fingerprint, holders->members[i], ERROR_IGNORED) == STATUS_OK) {
             *member = holders->members[i];
         }
     }
@@ -98,7 +100,18 @@ int image_is_available(const char *fingerprint, bool *available, struct error *e
     return status;
 }
 
-int image_file_copy(const struct holders *holders, uint64_t member, struct error *err)
+/* Without addresses, the member only checks that it has the file. */
+static int pull_file(struct agent_route route, const char *fingerprint, char **addresses, size_t count,
+                     struct error *err)
+{
+    Covey__Internal__V1__PullImageRequest request = COVEY__INTERNAL__V1__PULL_IMAGE_REQUEST__INIT;
+    request.fingerprint = (char *)fingerprint;
+    request.addresses = addresses;
+    request.n_addresses = count;
+    return agent_pull_image(route, &request, NULL, err);
+}
+
+int image_file_copy(struct op *op, const struct holders *holders, uint64_t member, struct error *err)
 {
     struct arena arena;
     arena_init(&arena);
@@ -114,7 +127,9 @@ int image_file_copy(const struct holders *holders, uint64_t member, struct error
         }
     }
     view_unref(view);
-    const int status = count > 0 ? image_file_fetch(holders->fingerprint, member, addresses, count, err)
+    const struct agent_route route =
+        op != NULL ? to_agent_until_cancelled(op, member, COPY_TIMEOUT_MS) : to_agent(member, &arena, COPY_TIMEOUT_MS);
+    const int status = count > 0 ? pull_file(route, holders->fingerprint, addresses, count, err)
                                  : error_set(err, STATUS_UNAVAILABLE, IMAGE_UNAVAILABLE);
     arena_clear(&arena);
     return status;
@@ -172,15 +187,9 @@ int image_hold(const char *fingerprint, uint64_t member, struct error *err)
     return daemon_write(the_daemon, NULL, hold_write, &hold, NULL, NULL, NULL, err);
 }
 
-int image_file_fetch(const char *fingerprint, uint64_t member, char **addresses, size_t count, struct error *err)
+int image_file_check(const char *fingerprint, uint64_t member, struct error *err)
 {
-    struct arena arena;
-    Covey__Internal__V1__PullImageRequest request = COVEY__INTERNAL__V1__PULL_IMAGE_REQUEST__INIT;
-    request.fingerprint = (char *)fingerprint;
-    request.addresses = addresses;
-    request.n_addresses = count;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    int status = agent_pull_image(to_agent(member, &arena, COPY_TIMEOUT_MS), &request, NULL, err);
-    arena_clear(&arena);
-    return status;
+    return pull_file(to_agent(member, &arena, COPY_TIMEOUT_MS), fingerprint, NULL, 0, err);
 }

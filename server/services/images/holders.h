@@ -7,6 +7,8 @@
 #define IMAGE_LOCK "Image" /* for name_lock(): rows and files of a fingerprint change together */
 #define IMAGE_UNAVAILABLE "Image not available on any online node"
 
+struct op;
+
 struct holders {
     const char *fingerprint;
     int64_t records; /* image rows of all projects */
@@ -24,10 +26,11 @@ bool image_holds(const struct holders *in, uint64_t member);
 /* Records that the member has the file; STATUS_NOT_FOUND when no project has the image. */
 int image_hold(const char *fingerprint, uint64_t member, struct error *err);
 int image_file_remove(const char *fingerprint, uint64_t member, struct error *err);
-/* Has the member fetch the file from one of the addresses. Without addresses, only checks that it has the file. */
-int image_file_fetch(const char *fingerprint, uint64_t member, char **addresses, size_t count, struct error *err);
-/* Has the member fetch the file from the other holders that are online. */
-int image_file_copy(const struct holders *holders, uint64_t member, struct error *err);
+/* NOT_FOUND unless the member has the file. */
+int image_file_check(const char *fingerprint, uint64_t member, struct error *err);
+/* Has the member fetch the file from the other holders that are online. The cancellation of `op`, which may be NULL,
+ * ends that. */
+int image_file_copy(struct op *op, const struct holders *holders, uint64_t member, struct error *err);
 
 /* watch.c; on the leader */
 /* Requests a synchronization for the time when every online member answers. */

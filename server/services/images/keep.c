@@ -124,7 +124,7 @@ static int record_locked(struct op *op, const char *step, const Covey__Internal_
 {
     struct new_record in = {.request = request, .now = time_unix_ns()};
     /* A deletion may have removed the file meanwhile. */
-    int status = image_file_fetch(request->fingerprint, request->member, NULL, 0, err);
+    int status = image_file_check(request->fingerprint, request->member, err);
     if (status == STATUS_OK) {
         status = op_write(op, step, record_write, &in, NULL, err);
     }

@@ -89,10 +89,10 @@ static int copy_from_holders(const struct image_need *need, struct error *err)
 {
     /* Only a definite answer counts here. The caller's next step reports a member that does not answer. */
     if (image_holds(&need->holders, need->member) &&
-        image_file_fetch(need->fingerprint, need->member, NULL, 0, ERROR_IGNORED) != STATUS_NOT_FOUND) {
+        image_file_check(need->fingerprint, need->member, ERROR_IGNORED) != STATUS_NOT_FOUND) {
         return STATUS_OK;
     }
-    if (image_file_copy(&need->holders, need->member, err) != STATUS_OK) {
+    if (image_file_copy(need->op, &need->holders, need->member, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct error failure = ERROR_INIT;
@@ -118,7 +118,7 @@ int image_provide(struct op *op, const char *project, const char *fingerprint, u
     if (!failure.not_leader && image_is_available(fingerprint, &available, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (failure.not_leader || available) { /* a download would not help */
+    if (failure.not_leader || failure.code == STATUS_CANCELLED || available) { /* a download would not help */
         *err = failure;
         return (int)err->code;
     }
