@@ -9,20 +9,14 @@
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
-static int request_digest(struct agent_route route, const VolumeSpec *volume, const char **digest, struct error *err)
+int replica_digest(struct op *op, uint64_t member, const VolumeSpec *volume, const char **digest, struct error *err)
 {
     Covey__Internal__V1__VolumeDigest *answer = NULL;
-    if (agent_digest_volume(route, volume, &answer, err) != STATUS_OK) {
+    if (agent_digest_volume(to_agent_until_cancelled(op, member, TRANSFER_MS), volume, &answer, err) != STATUS_OK) {
         return (int)err->code;
     }
     *digest = answer->digest;
     return STATUS_OK;
-}
-
-int replica_digest(uint64_t member, const VolumeSpec *volume, const char **digest, struct arena *arena,
-                   struct error *err)
-{
-    return request_digest(to_agent_as_leader(member, arena, TRANSFER_MS), volume, digest, err);
 }
 
 /* Only a replica with a fingerprint gets new dates without being sent. */
@@ -77,7 +71,7 @@ static void record_digest(uint64_t member, const VolumeSpec *source, struct reco
         return;
     }
     if (daemon_read(the_daemon, DB_LOCAL, read_known, &known, NULL, &err) == STATUS_OK && known &&
-        request_digest(to_agent_until_cancelled(op, member, TRANSFER_MS), source, &record.digest, &err) != STATUS_OK) {
+        replica_digest(op, member, source, &record.digest, &err) != STATUS_OK) {
         if (err.code == STATUS_CANCELLED) { /* the earlier replicas stay, and keep their digests */
             return;
         }

@@ -13,6 +13,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/features.h"
 #include "server/core/base/names.h"
+#include "server/core/operations/interrupt.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/move/replica_swap.h"
@@ -184,7 +185,7 @@ static int read_source(struct verification *in, struct comparison *one, struct e
     }
     const char *digest = NULL;
     if (instance_reachable(in->instance, err) != STATUS_OK ||
-        replica_digest(in->instance->member, one->source, &digest, in->arena, err) != STATUS_OK) {
+        replica_digest(in->op, in->instance->member, one->source, &digest, err) != STATUS_OK) {
         return error_prefix(err, "its source cannot be read");
     }
     if (str_empty(digest)) {
@@ -222,8 +223,7 @@ static int read_copy(struct verification *in, struct comparison *one, struct err
     if (!member_online(the_daemon, one->replica->member)) {
         return error_set(err, STATUS_UNAVAILABLE, "the member is offline");
     }
-    return one->found != NULL ? STATUS_OK
-                              : replica_digest(one->replica->member, one->copy, &one->found, in->arena, err);
+    return one->found != NULL ? STATUS_OK : replica_digest(in->op, one->replica->member, one->copy, &one->found, err);
 }
 
 enum vote { SOURCE_STANDS, SOURCE_OUTVOTED, VOTE_INCOMPLETE };
@@ -297,7 +297,7 @@ static int compare_all(struct verification *in, bool snapshots, struct error *er
         if (one->is_snapshot == snapshots && one->reason == NULL && compare(in, one, &why) != STATUS_OK) {
             one->reason = arena_printf(in->arena, "it was not compared: %s", why.text);
         }
-        if (leads_still(err) != STATUS_OK) {
+        if (leads_still(err) != STATUS_OK || op_check_cancelled(in->op, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -334,8 +334,7 @@ static void report_silent_change(struct verification *in, struct comparison *one
     if (failure->code != STATUS_OK) {
         one->reason = arena_printf(in->arena, "it is kept, because the instance's own data on %s cannot be read: %s",
                                    member, failure->text);
-        one->is_held = failure->code != STATUS_UNAVAILABLE && failure->code != STATUS_DEADLINE_EXCEEDED &&
-                       failure->code != STATUS_CANCELLED;
+        one->is_held = failure->code != STATUS_UNAVAILABLE && failure->code != STATUS_DEADLINE_EXCEEDED;
         in->doubts_source = true;
         return;
     }
@@ -358,7 +357,9 @@ static bool compare_current(struct verification *in, const VolumeSpec *live)
     struct error failure = ERROR_INIT;
     const char *digest = "";
     bool is_intact = false;
-    replica_digest(in->instance->member, live, &digest, in->arena, &failure);
+    if (replica_digest(in->op, in->instance->member, live, &digest, &failure) == STATUS_CANCELLED) {
+        return false;
+    }
     for (struct comparison *one = in->items; one < in->items + in->count; one++) {
         if (!is_current_copy(in, one, live) ||
             (one->expected == NULL && read_source(in, one, ERROR_IGNORED) != STATUS_OK)) {
@@ -664,7 +665,8 @@ static int verify_run(struct op *op, struct error *err)
         return (int)err->code;
     }
     const bool compared = plan(&in, err) == STATUS_OK && compare_all_current(&in, err) == STATUS_OK &&
-                          compare_all(&in, false, err) == STATUS_OK && store_holds(&in, err) == STATUS_OK;
+                          store_holds(&in, err) == STATUS_OK && compare_all(&in, false, err) == STATUS_OK &&
+                          store_holds(&in, err) == STATUS_OK;
     name_unlock(REPLICAS_LOCK, uuid);
     if (!compared || compare_all(&in, true, err) != STATUS_OK || store_holds(&in, err) != STATUS_OK ||
         release_holds(&in, err) != STATUS_OK) {
@@ -679,6 +681,7 @@ static int verify_run(struct op *op, struct error *err)
 static const struct op_kind verify_kind = {.type = KIND_VERIFY_REPLICAS,
                                            .description = "Verifying replicas",
                                            .class = OP_TASK,
+                                           .may_cancel = true,
                                            .ends_at_stop = true,
                                            .run = verify_run};
 

@@ -6,6 +6,7 @@
 #include "server/services/transfer/copies.h"
 
 struct replica;
+struct op;
 struct sent_volumes;
 
 /* ---- verify.c ---- */
@@ -22,9 +23,10 @@ void replicas_probe_all(void);
 int replica_digest_find(struct sql *sql, const struct replica *replica, const Covey__Internal__V1__VolumeSpec *volume,
                         int64_t of, const char **digest, struct arena *arena, struct error *err);
 /* The rest blocks. */
-/* Has the member read the volume. *digest lives in `arena`, and is "" if the member has no such volume. */
-int replica_digest(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, const char **digest,
-                   struct arena *arena, struct error *err);
+/* Has the member read the volume, unless `op` is cancelled. *digest lives in the operation's arena, and is "" if the
+ * member has no such volume. */
+int replica_digest(struct op *op, uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, const char **digest,
+                   struct error *err);
 /* In an update: stores the digests of the hidden snapshots that will not be kept. `root` is the one of the root volume.
  * A failure is only logged, because a replica that cannot be verified is better than none. */
 void replica_digests_record(uint64_t member, const Covey__Internal__V1__VolumeSpec *root,
