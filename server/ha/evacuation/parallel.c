@@ -294,12 +294,10 @@ static int claim_instance(struct step_run *run, struct held *held, struct error 
     return error_prefix(err, "Instance \"%s\" in project \"%s\"", held->instance->name, held->instance->project);
 }
 
-/* A forced stop that has interrupted the step is no failure of the batch. The step follows the stop, and then finds the
- * instance stopped or deleted. */
-static bool yields_to_stop(struct step_run *run, struct held *held, const struct error *why)
+/* A forced stop or restart that has interrupted the step is no failure of the batch. The step is repeated after it. */
+static bool yields_to_emergency(struct step_run *run, const struct held *held, const struct error *why)
 {
-    if (why->code != STATUS_CANCELLED || !op_cancelled(held->op) || op_cancelled(run->batch->transfer->op) ||
-        held_load(held, ERROR_IGNORED) != STATUS_OK || !power_stopped_by_user(held->instance->power.state)) {
+    if (why->code != STATUS_CANCELLED || !op_cancelled(held->op) || op_cancelled(run->batch->transfer->op)) {
         return false;
     }
     run->transfer.outcomes.count = 0;
@@ -335,7 +333,7 @@ static void run_step(struct op *branch, void *ud)
     if (has_instance) {
         status = held_forgive_deletion(&held, batch->step(&run->transfer, &held, &err), &err);
     }
-    if (status != STATUS_OK && !(has_instance && yields_to_stop(run, &held, &err))) {
+    if (status != STATUS_OK && !(has_instance && yields_to_emergency(run, &held, &err))) {
         note_step_failure(run, &held, was_running, &err);
     }
     held_release(&held);

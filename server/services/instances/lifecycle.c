@@ -206,14 +206,17 @@ static enum job_kind job_kind_of(const struct change *change, const struct insta
     return str_eq(change->action, "freeze") ? JOB_FREEZE : JOB_UNFREEZE;
 }
 
-/* The deletion of an ephemeral instance must wait for the job that holds it, but its processes can be killed at once. */
+/* The deletion of an ephemeral instance must wait for the job that holds it, but its processes can be killed at once. So can
+ * those of an instance that a restart or restore is shutting down, ahead of a forced restart. */
 static void kill_ahead(const struct change *change, const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec, struct arena *arena)
 {
-    if (!change->accepted || instance->id != change->id || !power_stopped_by_user(instance->power.state) ||
-        job_kind_of(change, instance) != JOB_FORCE_STOP_EPHEMERAL || !feature_is_on_member(FEATURE_RELEASE_0_5, instance->member)) {
+    const enum job_kind kind = job_kind_of(change, instance);
+    if (!change->accepted || instance->id != change->id || (kind != JOB_FORCE_STOP_EPHEMERAL && kind != JOB_FORCE_RESTART) ||
+        !feature_is_on_member(FEATURE_RELEASE_0_5, instance->member) ||
+        !(kind == JOB_FORCE_RESTART ? due_start_is_recorded(instance->id) : power_stopped_by_user(instance->power.state))) {
         return;
     }
-    AUTO(job_end) struct job *whole = job_try(JOB_FORCE_STOP_EPHEMERAL, instance->id);
+    AUTO(job_end) struct job *whole = job_try(kind, instance->id);
     AUTO(job_end) struct job *kill = whole == NULL ? job_try(JOB_FORCE_STOP, instance->id) : NULL;
     Covey__Internal__V1__StopInstanceRequest request = COVEY__INTERNAL__V1__STOP_INSTANCE_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
@@ -319,12 +322,12 @@ static int refuse_phase(const struct instance *instance, struct error *err)
 }
 
 /* Evacuated since the request, perhaps: whatever runs there would stop the maintenance. An instance that
- * has not left yet can still be paused. */
+ * has not left yet can still be paused or restarted. */
 static int refuse_evacuated(const struct instance *instance, const char *action, struct error *err)
 {
-    const bool pauses = instance->member_state == MEMBER_EVACUATED && (str_eq(action, "freeze") || str_eq(action, "unfreeze")) &&
+    const bool remains = instance->member_state == MEMBER_EVACUATED && !str_eq(action, "start") &&
                         code_alive(instance_status(the_daemon, instance->member, instance->project, instance->name, NULL));
-    return instance->member_state != MEMBER_EVACUATED || strcmp(action, "stop") == 0 || pauses
+    return instance->member_state != MEMBER_EVACUATED || strcmp(action, "stop") == 0 || remains
                ? STATUS_OK
                : error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
 }

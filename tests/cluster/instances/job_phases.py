@@ -316,6 +316,23 @@ def instance_can_be_paused_while_an_evacuation_copies_it():
 
 
 @test(300, cost="long")
+def forced_restart_passes_a_hanging_restart_and_an_evacuation():
+    lab = Lab("dir")
+    lab.launch("c1")
+    restart = Hold("restart", "stop", "PUT", INSTANCES + "/{}/state", {"action": "restart", "timeout": 250}, GUEST)
+    for hold in restart, Hold("migrate", "copy", *EVACUATE):
+        lab.set_running("c1", True)
+        pid = lab.rest.get(f"{INSTANCES}/c1/state")["pid"]
+        with lab.holding(hold, "c1") as operation:
+            forced = lab.rest.put(f"{INSTANCES}/c1/state", {"action": "restart", "force": True}, wait=False)["id"]
+            assert (found := lab.outcome(forced, PROMPTLY))["status"] == "Success", found
+            assert lab.rest.get(f"{INSTANCES}/c1/state")["pid"] not in (0, pid)
+        found = lab.outcome(operation)
+    assert found["status"] == "Success", found
+    assert replicated.locations(lab.leader, "Running") == {"c1": "node3"}
+
+
+@test(300, cost="long")
 def ephemeral_instance_is_killed_during_a_restart_with_a_timeout():
     lab = Lab("dir")
     lab.launch("brief", ephemeral=True)
