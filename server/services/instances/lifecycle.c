@@ -53,7 +53,7 @@ struct change { /* one state change; stored as a StoredStateChange */
 
 /* ---- one change ---- */
 
-/* Without a time limit: until the instance is gone, somebody cancels, its member is offline, or another member leads and does this again. */
+/* Without a time limit: until the instance is gone, a user cancels, its member is offline, or another member leads and does this again. */
 static int wait_patiently(struct op *op, const struct instance *instance, int64_t first_pid,
                           Covey__Internal__V1__StopInstanceRequest again, struct error *err)
 {
