@@ -45,6 +45,7 @@
     KIND(KIND_HEAL, 52)                                                                                                \
     KIND(KIND_REBALANCE, 53)                                                                                           \
     KIND(KIND_LIVE_MOVE, 54)                                                                                           \
+    KIND(KIND_CLUSTER_REBOOT, 55)                                                                                      \
     KIND(KIND_STOP_PATIENT, 60)                                                                                        \
     KIND(KIND_RESTART_PATIENT, 61)                                                                                     \
     KIND(KIND_ALL_STOP_PATIENT, 62)                                                                                    \
