@@ -94,6 +94,7 @@ enum feature {
     FEATURE_CALLER_KEYS, /* a request ID counts only for its caller */
     FEATURE_CONTENT_CHANGES,
     FEATURE_PENDING_ITEMS,
+    FEATURE_COPIED_SOURCES,
     FEATURE_COUNT,
 };
 
