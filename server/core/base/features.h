@@ -91,6 +91,7 @@ enum feature {
     /* Version 0.5 */
     FEATURE_RELEASE_0_5,
     FEATURE_SERVER_KEYS_0_5,
+    FEATURE_SITE,
     FEATURE_CALLER_KEYS, /* a request ID counts only for its caller */
     FEATURE_CONTENT_CHANGES,
     FEATURE_PENDING_ITEMS,
