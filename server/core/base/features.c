@@ -97,7 +97,7 @@ static const struct feature_row features[FEATURE_COUNT] = {
     [FEATURE_CALLER_KEYS] = {.level = 9},
     [FEATURE_CONTENT_CHANGES] = {.step = 54},
     [FEATURE_PENDING_ITEMS] = {.step = 55},
-    [FEATURE_COPIED_SOURCES] = {.step = 56},
+    [FEATURE_COPIED_SOURCES] = {.step = 58},
 };
 
 static const struct feature_row *row_of(enum feature feature)
