@@ -4,6 +4,7 @@
 #include "backoff.h"
 #include "packed.h"
 #include "rpc_private.h"
+#include "targets.h"
 #include <errno.h>
 #include <grpc/support/alloc.h>
 #include <limits.h>
@@ -79,6 +80,24 @@ struct rpc_channel *rpc_channel_unix_within(const char *path, int connect_ms)
     return channel;
 }
 
+static rpc_target_source target_source;
+
+void rpc_set_target_source(rpc_target_source source)
+{
+    target_source = source;
+}
+
+static char *target_of(const char *address)
+{
+    char *target = target_source != NULL ? target_source(address) : NULL;
+    return target != NULL ? target : xasprintf("dns:///%s", address);
+}
+
+bool rpc_channel_is_connected(struct rpc_channel *channel)
+{
+    return grpc_channel_check_connectivity_state(channel->channel, 0) == GRPC_CHANNEL_READY;
+}
+
 struct rpc_channel *rpc_channel_tls(const char *address, const char *fingerprint, const char *alt_fingerprint, const struct identity *identity)
 {
     return rpc_channel_tls_within(address, fingerprint, alt_fingerprint, identity, CONNECT_MS);
@@ -87,7 +106,7 @@ struct rpc_channel *rpc_channel_tls(const char *address, const char *fingerprint
 struct rpc_channel *rpc_channel_tls_within(const char *address, const char *fingerprint, const char *alt_fingerprint,
                                            const struct identity *identity, int connect_ms)
 {
-    char *target = xasprintf("dns:///%s", address);
+    char *target = target_of(address);
     struct tls_pin *pin = tls_pin_create(fingerprint, alt_fingerprint);
     struct rpc_channel *channel = channel_new(target, tls_channel_credentials(pin, identity), pin, connect_ms);
     channel->peer = xstrdup(address);
@@ -98,7 +117,7 @@ struct rpc_channel *rpc_channel_tls_within(const char *address, const char *fing
 struct rpc_channel *rpc_channel_peer(const char *address, const char *name, bool (*accept)(void *ud, const char *fingerprint), void *ud,
                                      const struct identity *identity)
 {
-    char *target = xasprintf("dns:///%s", address);
+    char *target = target_of(address);
     struct tls_pin *pin = tls_pin_create_asking(accept, ud);
     struct rpc_channel *channel = channel_new(target, tls_channel_credentials(pin, identity), pin, CONNECT_MS);
     channel->peer = xasprintf("%s at %s", name, address);

@@ -12,6 +12,7 @@
 #include "server/core/audit/audit.h"
 #include "server/core/base/identity.h"
 #include "server/core/listener/listener.h"
+#include "server/cluster/host_names.h"
 #include "server/cluster/upgrade.h"
 #include "server/core/events/events.h"
 #include "server/services/bgp/speaker.h"
@@ -231,6 +232,7 @@ static int start(struct daemon *daemon, const struct options *options, struct er
                                .before_start = before_start, .addresses_changed = daemon_changed};
     struct rpc_policy policy = {.ud = daemon, .classify = view_classify, .route = route_call, .route_now = route_now, .here_now = here_now, .confirm = confirm_call, .admit = admit_call};
     attach_init(daemon); /* the host reports statuses from its start on */
+    host_names_start();
     status = host_start(&host, &daemon->host, err);
     status = status == STATUS_OK ? leave_finish(daemon, err) : status;
     if (status == STATUS_OK) {

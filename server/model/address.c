@@ -1,5 +1,6 @@
 /* Listen addresses (spec/cluster.md 1.5). Pure but for address_covered with host names, which resolves them. Thread: any. */
 #include "address.h"
+#include "known_hosts.h"
 
 #include "syntax.h"
 #include <arpa/inet.h>
@@ -98,7 +99,7 @@ bool address_covered(const char *a, const char *b)
     }
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *list_a = NULL, *list_b = NULL;
     bool covered = false;
-    if (getaddrinfo(host_a, NULL, &hints, &list_a) == 0 && getaddrinfo(host_b, NULL, &hints, &list_b) == 0) {
+    if (known_hosts_lookup(host_a, NULL, &hints, &list_a) == 0 && known_hosts_lookup(host_b, NULL, &hints, &list_b) == 0) {
         for (const struct addrinfo *x = list_a; x != NULL; x = x->ai_next) {
             for (const struct addrinfo *y = list_b; y != NULL; y = y->ai_next) {
                 covered = covered || same_ip(x, y);

@@ -1,6 +1,7 @@
 /* See address_lookup.h. */
 #include "address_lookup.h"
 
+#include "known_hosts.h"
 #include "proto/core/core.h"
 #include <stdlib.h>
 #include <string.h>
@@ -15,7 +16,7 @@ int address_lookup(const char *canonical, struct addrinfo **out)
         return EAI_NONAME;
     }
     char *host = xasprintf("%.*s", (int)(colon - canonical) - 2 * brackets, canonical + brackets);
-    const int code = getaddrinfo(host, colon + 1, &hints, out);
+    const int code = known_hosts_lookup(host, colon + 1, &hints, out);
     free(host);
     return code;
 }

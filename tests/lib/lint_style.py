@@ -23,11 +23,12 @@ OTHER_THREADS = {
     "task->name",  # the mechanism itself
     # They run as long as the daemon does, or as long as a feature is enabled.
     '"bgp"', '"devices"', '"dns listen"', '"health"', '"history"', '"lease"', '"listeners"', '"log events"',
-    '"oidc"', '"outage alerts"',
+    '"name rounds"', '"oidc"', '"outage alerts"',
     # They run once at startup.
     '"autostart"', '"own volumes"', '"scriptlet-check"',
     # Each thread serves one object or one call.
     '"copy"', '"maas sync"', '"placement"', '"replicas.lost"', '"replicas.send"', '"restart"', '"revoke"', '"takeover"',
+    "lookup_thread",
 }
 
 

@@ -1,6 +1,7 @@
 /* See config.h. */
 #include "config.h"
 
+#include "server/model/known_hosts.h"
 #include "server/model/network_rules.h"
 #include "state.h"
 #include <glob.h>
@@ -202,7 +203,7 @@ const char *ceph_resolve_member_address(const char *address, struct arena *arena
     struct addrinfo *found = NULL;
     const char *host = address + (*address == '[');
     host = arena_strndup(arena, host, strcspn(host, *address == '[' ? "]" : ":"));
-    if (getaddrinfo(host, NULL, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &found) != 0) {
+    if (known_hosts_lookup(host, NULL, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &found) != 0) {
         return NULL;
     }
     const char *text = numeric_host(found->ai_addr, arena);

@@ -3,6 +3,8 @@
 
 #include "keys.h"
 #include "proto/rpc/backoff.h"
+#include "proto/rpc/targets.h"
+#include "server/model/known_hosts.h"
 #include "state.h"
 #include "identity.h"
 #include <inttypes.h>
@@ -14,6 +16,7 @@
 struct cached {
     uint64_t id;
     char address[ADDRESS_MAX], name[128];
+    unsigned hosts_generation; /* of the IP addresses that the channel uses */
     struct rpc_channel *channel;
     struct rpc_channel *bulk; /* for volumes and images, behind which other calls would queue; NULL until it is needed */
     UT_hash_handle hh;
@@ -62,6 +65,12 @@ static struct rpc_channel *connect_to(struct daemon *daemon, const char *address
     return channel;
 }
 
+/* A working connection stays, whatever the resolver says meanwhile. */
+static bool may_have_moved(const struct cached *cached)
+{
+    return cached->hosts_generation != known_hosts_generation() && !rpc_channel_is_connected(cached->channel);
+}
+
 static struct rpc_channel *find_channel(struct daemon *daemon, uint64_t id, bool is_bulk, struct error *err)
 {
     if (id == daemon_id(daemon)) {
@@ -79,17 +88,22 @@ static struct rpc_channel *find_channel(struct daemon *daemon, uint64_t id, bool
         struct located *located = NULL;
         HASH_FIND(hh, channels.located, &id, sizeof id, located);
         const char *address = located != NULL ? located->address : member->address;
-        if (cached != NULL && (strcmp(cached->address, address) != 0 || strcmp(cached->name, member->name) != 0)) {
+        if (cached != NULL && (strcmp(cached->address, address) != 0 || strcmp(cached->name, member->name) != 0 || may_have_moved(cached))) {
             forget(cached);
             cached = NULL;
         }
         if (cached == NULL) {
             cached = xcalloc(1, sizeof *cached);
             cached->id = id;
+            cached->hosts_generation = known_hosts_generation();
             snprintf(cached->address, sizeof cached->address, "%s", address);
             snprintf(cached->name, sizeof cached->name, "%s", member->name);
             cached->channel = connect_to(daemon, address, member->name);
             HASH_ADD(hh, channels.by_id, id, sizeof cached->id, cached);
+        }
+        if (is_bulk && cached->bulk != NULL && cached->hosts_generation != known_hosts_generation() && !rpc_channel_is_connected(cached->bulk)) {
+            rpc_channel_unref(cached->bulk);
+            cached->bulk = NULL;
         }
         if (is_bulk && cached->bulk == NULL) {
             cached->bulk = connect_to(daemon, address, member->name);

@@ -44,7 +44,7 @@ static struct {
     const struct view *stored;          /* whose principals it holds, or NULL if that is unknown */
 } views = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-enum { HOOKS_MAX = 4 };
+enum { HOOKS_MAX = 8 };
 static void (*on_change[HOOKS_MAX])(void);
 static atomic_size_t on_change_count; /* rises after the hook is stored, because other threads may install views */
 

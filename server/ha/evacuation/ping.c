@@ -2,6 +2,7 @@
 #include "ping.h"
 
 #include "proto/core/core.h"
+#include "server/model/known_hosts.h"
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/icmp6.h>
@@ -80,7 +81,7 @@ int host_answers(const char *address, bool *answers, struct error *err)
     if (end != NULL) {
         *end = '\0';
     }
-    int failed = getaddrinfo(host, NULL, &hints, &found);
+    int failed = known_hosts_lookup(host, NULL, &hints, &found);
     if (failed != 0) {
         return error_set(err, STATUS_UNAVAILABLE, "Couldn't resolve \"%s\": %s", host, gai_strerror(failed));
     }
