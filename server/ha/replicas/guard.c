@@ -470,6 +470,16 @@ static bool await_renewal(int64_t gap_ms)
     return atomic_load(&stopping_them);
 }
 
+/* A watchdog that hears nothing exits some minutes after its kills. Only it knows which instances to start again.
+ * guard.lock held. */
+static void keep_watchdog_alive(void)
+{
+    static char answer[WATCHDOG_ANSWER_BYTES];
+    if (guard.count > 0 && !lease_is_valid()) {
+        watchdog_ask("look", answer, sizeof answer, ERROR_IGNORED);
+    }
+}
+
 static void *renew_main(void *ud)
 {
     /* A call before the daemon's socket exists would fail, and so would other calls until gRPC reconnects. */
@@ -484,6 +494,7 @@ static void *renew_main(void *ud)
             pthread_mutex_unlock(&guard.lock);
             return NULL;
         }
+        keep_watchdog_alive();
         gap_ms = next_gap(status);
         if (guard.count > 0 && failing != (status != STATUS_OK)) {
             failing = !failing;
