@@ -49,12 +49,22 @@ static bool taken_while(const struct method *method, enum rpc_phase now)
     return (method->taken_while >> now & 1) != 0;
 }
 
+#define STATUS_HINT "Run \"covey status\" to see which members answer, and what to do"
+
+/* Names no member, because unauthenticated clients get this error too. */
+static int refuse_while_starting(struct error *err)
+{
+    const bool lacks_leader = daemon_clustered(the_daemon) && daemon_leader_id(the_daemon) == 0 && attach_known_leader() == 0;
+    return error_set(err, STATUS_UNAVAILABLE, "LXD daemon setup in progress%s",
+                     lacks_leader ? ": this member is waiting for a leader, which needs a majority of the voters. " STATUS_HINT : "");
+}
+
 /* Why this phase of the daemon does not take the call; STATUS_OK if it does. */
 static int phase_check(const struct method *method, const ProtobufCMessage *request, struct error *err)
 {
     switch (daemon_phase()) {
     case DAEMON_STARTING:
-        return taken_while(method, RPC_PHASE_STARTING) || config_corrects_listeners(request) ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, "LXD daemon setup in progress");
+        return taken_while(method, RPC_PHASE_STARTING) || config_corrects_listeners(request) ? STATUS_OK : refuse_while_starting(err);
     case DAEMON_BLOCKED:
         return taken_while(method, RPC_PHASE_BLOCKED) || config_corrects_listeners(request) ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, DAEMON_BLOCKED_TEXT);
     case DAEMON_REMOVED:
@@ -127,12 +137,28 @@ static int wait_leader(struct daemon *daemon, struct rpc_call *call, const struc
         }
         seen = state_wait_change(seen, rest < 50 ? rest : 50);
     }
-    return error_because(err, CAUSE_NO_LEADER, STATUS_UNAVAILABLE, "no available leader: the database has no majority of its voters");
+    return error_because(err, CAUSE_NO_LEADER, STATUS_UNAVAILABLE, "no available leader: the database has no majority of its voters. " STATUS_HINT);
+}
+
+/* Clients' calls that a starting daemon takes share one wait, so that they do not report an ordinary start as an outage. */
+static int64_t start_wait_end(const struct rpc_call *call)
+{
+    static _Atomic int64_t shared_ms;
+    const struct method *method = rpc_call_method(call);
+    int64_t unset = 0, end = time_mono_ms() + START_PATIENCE_MS;
+    if (!taken_while(method, RPC_PHASE_STARTING)) {
+        return end;
+    }
+    if (!str_prefix(method->path, "/covey.v1.")) {
+        return 0;
+    }
+    atomic_compare_exchange_strong(&shared_ms, &unset, end);
+    return atomic_load(&shared_ms);
 }
 
 static void wait_started(struct rpc_call *call)
 {
-    int64_t left, end = time_mono_ms() + START_PATIENCE_MS;
+    int64_t left, end = start_wait_end(call);
     for (unsigned seen = 0; daemon_phase() == DAEMON_STARTING && !rpc_call_cancelled(call) && (left = end - time_mono_ms()) > 0;) {
         seen = state_wait_change(seen, left);
     }
@@ -166,7 +192,7 @@ int route_call(void *ud, struct rpc_call *call, const ProtobufCMessage *request,
     uint64_t member = 0;
     int status = STATUS_OK;
     *channel = NULL;
-    if (attempt == 0 && rpc_call_forwarded(call) == 0 && !taken_while(method, RPC_PHASE_STARTING)) {
+    if (attempt == 0 && rpc_call_forwarded(call) == 0 && daemon_phase() == DAEMON_STARTING) {
         wait_started(call);
     }
     if (attempt == 0 && (gate(call, request, err) != STATUS_OK || description_check(request, err) != STATUS_OK)) { /* before anybody is waited for */

@@ -9,9 +9,11 @@
 #include "covey/internal/v1/alerts.rpc.h"
 #include "plan.h"
 #include "proto/core/speedup.h"
+#include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
 #include "server/core/base/phase.h"
 #include "server/core/base/timestamp.h"
+#include "server/ha/health/outage_report.h"
 #include "server/ha/health/ready.h"
 
 #include <pthread.h>
@@ -69,7 +71,7 @@ static int get_outage_alert(struct rpc_call *call, const Covey__V1__Empty *reque
 
 struct peer_answer {
     const Covey__Internal__V1__ViewMember *member;
-    bool answers, pending, sent;
+    bool pending, sent;
 };
 
 static void ask_peer(void *ud, size_t index, struct arena *arena)
@@ -79,7 +81,6 @@ static void ask_peer(void *ud, size_t index, struct arena *arena)
     const struct rpc_options options = {.timeout_ms = PEER_MS};
     ProtobufCMessage *response = NULL;
     if (peer->member->id == daemon_id(the_daemon)) {
-        peer->answers = true;
         return;
     }
     struct rpc_channel *channel = member_channel(the_daemon, peer->member->id, ERROR_IGNORED);
@@ -89,30 +90,27 @@ static void ask_peer(void *ud, size_t index, struct arena *arena)
     if (rpc_unary(channel, SERVICE, "GetOutageAlert", &request.base, &response, arena, &options, ERROR_IGNORED) ==
         STATUS_OK) {
         const Covey__Internal__V1__OutageAlert *alert = (const Covey__Internal__V1__OutageAlert *)response;
-        *peer = (struct peer_answer){peer->member, true, alert->pending, alert->sent};
+        *peer = (struct peer_answer){peer->member, alert->pending, alert->sent};
     }
     rpc_channel_unref(channel);
 }
 
-/* Returns whether this member must send. *silent names the voters that do not answer, or is "". */
-static bool consult_peers(const char **silent, struct arena *arena)
+/* Returns whether this member must send. */
+static bool consult_peers(void)
 {
     const struct view *view = view_get();
     const size_t count = view->message->n_members;
-    struct peer_answer *peers = arena_alloc(arena, (count + 1) * sizeof *peers);
+    struct peer_answer *peers = xcalloc(count + 1, sizeof *peers);
     bool yields = false;
     for (size_t i = 0; i < count; i++) {
         peers[i].member = view->message->members[i];
     }
     members_each(count, ask_peer, peers);
-    *silent = "";
     for (size_t i = 0; i < count; i++) {
         outage.is_covered = outage.is_covered || (peers[i].sent && outage.told == NULL);
         yields = yields || (peers[i].pending && peers[i].member->id < daemon_id(the_daemon) && outage.told == NULL);
-        if (!peers[i].answers && peers[i].member->raft_role == ROLE_VOTER) {
-            *silent = arena_printf(arena, "%s%s%s", *silent, **silent != '\0' ? ", " : "", peers[i].member->name);
-        }
     }
+    free(peers);
     view_unref(view);
     if (outage.is_covered) {
         log_info("alerts.outage", "text=\"another member has reported the missing quorum\"");
@@ -135,7 +133,7 @@ static void describe_full_disk(Covey__V1__Alert *alert, bool lasts, struct arena
                        : "";
 }
 
-static Covey__V1__AlertMessage *describe(const char *state, const char *silent, struct arena *arena)
+static Covey__V1__AlertMessage *describe(const char *state, const struct outage_report *report, struct arena *arena)
 {
     Covey__V1__Alert *alert = arena_alloc(arena, sizeof *alert), **list = arena_memdup(arena, &alert, sizeof(void *));
     const bool lasts = str_eq(state, ALERT_BEGAN);
@@ -152,8 +150,10 @@ static Covey__V1__AlertMessage *describe(const char *state, const char *silent, 
     alert->description =
         lasts ? "It reaches no leader with a quorum, so it can neither change anything nor report other conditions."
               : "It reached no leader with a quorum, and now does again.";
-    if (*silent != '\0') {
-        alert->note = alert_line(arena_printf(arena, "These voters do not answer it: %s.", silent), arena);
+    if (report->members != NULL) {
+        alert->note = alert_line(report->members, arena);
+        alert->description = alert_line(
+            arena_printf(arena, "%s %s", alert->description, outage_report_join_effects(report, arena)), arena);
     }
     alert->fix =
         lasts ? "Run \"covey status\" there. Repair its network, or bring the voters back. " CONDITION_LAST_RESORT
@@ -221,14 +221,17 @@ static void send_news(const struct destination *destinations, size_t count, bool
 {
     struct errand *errands = arena_alloc(arena, (count + 1) * sizeof *errands);
     size_t untold = 0;
-    const char *silent = "";
+    struct outage_report report = {0};
     for (size_t i = 0; i < count; i++) {
         untold += destinations[i].receiver->type != RECEIVER_HEARTBEAT &&
                   !is_listed(outage.told, destinations[i].name, arena);
     }
-    if (lasts && (untold == 0 || !consult_peers(&silent, arena))) {
+    if (lasts && (untold == 0 || !consult_peers())) {
         replace_list(&outage.missed, &(struct buf){0});
         return;
+    }
+    if (lasts && !outage.lacks_space && daemon_phase() != DAEMON_BLOCKED) {
+        report = outage_report_take(NULL, NULL, 0, arena);
     }
     for (size_t i = 0; i < count; i++) {
         const bool is_told = is_listed(outage.told, destinations[i].name, arena);
@@ -237,7 +240,7 @@ static void send_news(const struct destination *destinations, size_t count, bool
             continue;
         }
         if (lasts ? !is_told : is_told || is_listed(outage.missed, destinations[i].name, arena)) {
-            errands[i].message = describe(lasts ? ALERT_BEGAN : is_told ? ALERT_ENDED : ALERT_PASSED, silent, arena);
+            errands[i].message = describe(lasts ? ALERT_BEGAN : is_told ? ALERT_ENDED : ALERT_PASSED, &report, arena);
         }
     }
     members_each(count, run_errand, errands);
@@ -326,6 +329,32 @@ static void run_locked(bool is_last)
     arena_clear(&arena);
 }
 
+/* Logs the report whenever it changes, also if no receiver is configured. */
+static void log_outage(void)
+{
+    static char *logged;
+    if (!daemon_clustered(the_daemon) || daemon_leads(the_daemon) || attach_known_leader() != 0) {
+        if (logged != NULL) {
+            log_info("quorum.found", "text=\"this member has a leader again\"");
+        }
+        free(logged);
+        logged = NULL;
+        return;
+    }
+    struct arena arena;
+    arena_init(&arena);
+    if (daemon_phase() != DAEMON_BLOCKED && !member_is_ready(&arena)) { /* which waits through an election */
+        const struct outage_report report = outage_report_take(NULL, NULL, 0, &arena);
+        const char *text = arena_printf(&arena, "%s %s", report.members, outage_report_join_effects(&report, &arena));
+        if (!str_eq(text, logged)) {
+            log_warn("quorum.missing", "text=\"This member has no leader; covey status says what to do. %s\"", text);
+            free(logged);
+            logged = xstrdup(text);
+        }
+    }
+    arena_clear(&arena);
+}
+
 static void *watch_leader(void *ud)
 {
     pthread_mutex_lock(&round_lock);
@@ -335,6 +364,7 @@ static void *watch_leader(void *ud)
     while (background_pause(speedup_shorten(ROUND_MS))) {
         if (daemon_phase() != DAEMON_STOPPING && daemon_phase() != DAEMON_REMOVED) {
             run_locked(false);
+            log_outage();
         }
     }
     return NULL;

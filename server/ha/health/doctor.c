@@ -5,6 +5,7 @@
 #include "covey/version.h"
 #include "server/cluster/members.h"
 #include "server/core/base/levels.h"
+#include "server/core/base/phase.h"
 #include "server/core/warnings/warnings.h"
 
 #include <inttypes.h>
@@ -37,7 +38,8 @@ int examine_member(struct rpc_call *call, const Covey__V1__DiagnosisRequest *req
     covey__v1__member_examination__init(answer);
     answer->version = (char *)COVEY_VERSION;
     answer->clock_ns = time_unix_ns();
-    answer->leader = daemon_leads(the_daemon);
+    answer->starting = daemon_phase() == DAEMON_STARTING;
+    answer->leader = daemon_leads(the_daemon) && !answer->starting;
     run_checks(&problems, answer->leader);
     if (problems_collect(&problems, answer->leader, err) != STATUS_OK) {
         return (int)err->code;
@@ -191,6 +193,11 @@ static void compare_members(struct problems *problems, const struct visit *visit
         answering += visits[i].member->raft_role == ROLE_VOTER && answered;
         has_leader = has_leader || (answered && (visits[i].answer == NULL || visits[i].answer->leader));
     }
+    for (size_t i = 0; i < count && has_leader; i++) { /* without a leader, no member can finish its start */
+        if (visits[i].answer != NULL && visits[i].answer->starting) {
+            doctor_add_silence(problems, visits[i].member->name, "requests", "its daemon is still starting.");
+        }
+    }
     if (count > 1 || !has_leader) { /* a cluster of one promises no reserve */
         doctor_add_quorum(problems, voters, answering, has_leader);
     }
@@ -218,8 +225,22 @@ static void examine_cluster(struct problems *problems, const struct view *view,
     free(visits);
 }
 
+int doctor_check_start(struct error *err)
+{
+    const struct view *view = view_get();
+    const bool has_cluster = daemon_clustered(the_daemon) && view_member_by_id(view, daemon_id(the_daemon)) != NULL;
+    view_unref(view);
+    if (daemon_phase() == DAEMON_STARTING && !has_cluster) {
+        return error_set(err, STATUS_UNAVAILABLE, "LXD daemon setup in progress");
+    }
+    return STATUS_OK;
+}
+
 int doctor_examine(struct problems *problems, struct error *err)
 {
+    if (doctor_check_start(err) != STATUS_OK) {
+        return (int)err->code;
+    }
     int status = STATUS_OK;
     const struct view *view = view_get();
     const Covey__Internal__V1__ViewMember *self = view_member_by_id(view, daemon_id(the_daemon));

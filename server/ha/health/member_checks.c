@@ -179,7 +179,8 @@ bool check_quorum(size_t voters, size_t answering, struct condition *out, struct
     if (2 * answering <= voters) {
         out->cause = arena_printf(arena, "There is no quorum: %zu of %zu voters answer.", answering, voters);
         out->fix =
-            "Bring the other voters back: check their power, their network and their daemons. " CONDITION_LAST_RESORT
+            "Bring the other voters back: check their power and their network, and run \"systemctl status covey\" "
+            "there. " CONDITION_LAST_RESORT
             "If they are lost for good, run \"covey admin cluster rescue\". That gives up the changes which only they "
             "have.";
     } else if (voters == 1) {

@@ -20,6 +20,8 @@ Covey__V1__Problem *problems_add(struct problems *problems, const struct conditi
 int problems_collect(struct problems *problems, bool leads, struct error *err);
 
 /* ---- doctor.c ---- */
+/* Fails with UNAVAILABLE while a server starts that has no cluster to report on. */
+int doctor_check_start(struct error *err);
 /* Has all members run their checks, and appends what they find. Blocks for 20 seconds if a member hangs. */
 int doctor_examine(struct problems *problems, struct error *err);
 /* Appends that a member does not answer the member `asker`, unless the list says more about that already. */

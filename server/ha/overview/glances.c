@@ -2,6 +2,7 @@
 #include "overview.h"
 
 #include "server/agent/registry/statuses.h"
+#include "server/agent/system/newer_kernel.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/state.h"
 #include "server/ha/health/problems.h"
@@ -38,6 +39,7 @@ static Covey__V1__MemberOverview *measure_host(struct arena *arena)
     struct buf memory = {0};
     size_t count = 0;
     covey__v1__member_overview__init(host);
+    host->newer_kernel = newer_kernel_find(arena);
     host->cpus = sysconf(_SC_NPROCESSORS_ONLN);
     (void)getloadavg(&host->load, 1);
     if (file_read("/proc/meminfo", MEMINFO_BYTES_MAX, &memory, ERROR_IGNORED) == STATUS_OK) {
@@ -218,13 +220,15 @@ static struct glance *find_named_leader(const struct glances *glances)
     return known != NULL && glances->hurries && has_voter_answered && !known->answers ? NULL : known;
 }
 
-/* One late answer is no evidence of a lost quorum, because a busy host can cause it. */
+/* One late answer is no evidence of a lost quorum, because a busy host can cause it. Nor is the view, which
+ * no leader updates when a member returns. */
 static void ask_voters_again(struct glances *glances, int64_t elapsed_ms)
 {
     const int64_t left_ms = QUORUM_MS - elapsed_ms;
     for (size_t i = 0; i < glances->count; i++) {
         struct glance *member = &glances->list[i];
-        member->failure = member->voter && member->asked ? NULL : member->failure;
+        member->failure = member->voter || !member->asked ? NULL : member->failure;
+        member->asked = true;
     }
     ask_members(glances, left_ms > SECOND_GLANCE_MS_MIN ? left_ms : SECOND_GLANCE_MS_MIN);
 }

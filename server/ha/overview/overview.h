@@ -45,6 +45,12 @@ int glances__call_leader(struct glances *glances, const struct leader_question *
 void glances__count_voters(const struct glances *glances, size_t *voters, size_t *answering);
 Internal_OverviewParts_GlanceAtMember glances__answer;
 
+/* ---- links.c ---- */
+Api_Overview_GetStatusLink links__create;
+/* Fills `creator` with a caller that sees what the link's creator saw. */
+int links__verify(const char *secret, struct caller *creator, struct arena *arena, struct error *err);
+int links__refuse(struct error *err);
+
 /* ---- leader.c ---- */
 Internal_OverviewParts_SurveyCluster leader__survey;
 Internal_OverviewParts_ExplainProblems leader__explain;

@@ -6,6 +6,8 @@
 #include "server/cluster/noun.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/keys.h"
+#include "server/core/base/phase.h"
+#include "server/ha/health/outage_report.h"
 #include "server/ha/health/problems.h"
 #include "server/ha/incidents/scene.h"
 #include "server/services/config/receivers.h"
@@ -36,6 +38,45 @@ static Covey__V1__IncidentReport *explain_here(const struct problems *problems)
     return incidents_make(&scene);
 }
 
+/* ---- the effects of an outage ---- */
+
+static struct outage_report report_outage(const struct glances *glances, const struct caller *caller)
+{
+    uint64_t *silent = arena_alloc(glances->arena, (glances->count + 1) * sizeof *silent);
+    size_t count = 0;
+    for (size_t i = 0; i < glances->count; i++) {
+        if (glances->list[i].asked && !glances->list[i].answers) {
+            silent[count++] = glances->list[i].id;
+        }
+    }
+    return outage_report_take(caller, silent, count, glances->arena);
+}
+
+/* Puts the report before the other effects of the incident about the quorum. */
+static void explain_outage(Covey__V1__Incident *const *incidents, size_t count, const struct outage_report *report,
+                           struct arena *arena)
+{
+    const size_t added = report->effect_count + 1;
+    for (size_t i = 0; i < count; i++) {
+        Covey__V1__Incident *incident = incidents[i];
+        if (!str_eq(incident->check, condition_kind(WARNING_QUORUM)->check)) {
+            continue;
+        }
+        Covey__V1__IncidentFact **effects = arena_alloc(arena, (added + incident->n_effects) * sizeof(void *));
+        for (size_t j = 0; j < added; j++) {
+            effects[j] = arena_alloc(arena, sizeof *effects[j]);
+            covey__v1__incident_fact__init(effects[j]);
+            effects[j]->check = incident->check;
+            effects[j]->text = j < report->effect_count ? report->effects[j]->text : (char *)report->members;
+        }
+        for (size_t j = 0; j < incident->n_effects; j++) {
+            effects[added + j] = incident->effects[j];
+        }
+        incident->effects = effects;
+        incident->n_effects += added;
+    }
+}
+
 /* ---- the doctor ---- */
 
 static int get_incident_report(struct rpc_call *call, const Covey__V1__GetIncidentReportRequest *request,
@@ -44,6 +85,7 @@ static int get_incident_report(struct rpc_call *call, const Covey__V1__GetIncide
     struct problems problems = {.arena = rpc_arena(call)};
     Covey__V1__ListProblemsResponse found = COVEY__V1__LIST_PROBLEMS_RESPONSE__INIT;
     ProtobufCMessage *report = NULL;
+    struct outage_report outage = {0};
     if (doctor_examine(&problems, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -56,8 +98,14 @@ static int get_incident_report(struct rpc_call *call, const Covey__V1__GetIncide
             *response = (Covey__V1__IncidentReport *)report;
             return STATUS_OK;
         }
+        if (glances.leader == NULL) {
+            outage = report_outage(&glances, NULL);
+        }
     }
     *response = explain_here(&problems);
+    if (outage.members != NULL) {
+        explain_outage((*response)->incidents, (*response)->n_incidents, &outage, problems.arena);
+    }
     return STATUS_OK;
 }
 
@@ -86,7 +134,7 @@ static int survey_here(const struct glances *glances, bool restricted, Covey__V1
 {
     struct problems problems = {.arena = glances->arena};
     if (glances->leader == NULL) {
-        status->incomplete = "No leader with a quorum answers, so the instances, pools and addresses are unknown.";
+        status->incomplete = "No leader with a quorum answers, so this is only what the answering hosts know.";
         collect_glimpsed(glances, &problems);
     } else {
         status->incomplete = "The leader runs an earlier version, so the instances, pools and addresses are not shown.";
@@ -128,6 +176,7 @@ static void complete_members(Covey__V1__ClusterStatus *status, const struct glan
         }
         one->name = status->clustered ? (char *)member->name : status->answered_by;
         one->address = (char *)(status->clustered ? member->address : "");
+        one->newer_kernel = status->restricted ? "" : one->newer_kernel;
         one->voter = member->voter;
         one->state = (char *)state_of(member, status);
         one->running_instances = has_survey || status->restricted ? 0 : one->running_instances;
@@ -166,6 +215,27 @@ static void count_instances(Covey__V1__ClusterStatus *status, const ClusterSurve
         }
         if (one->unprotected) {
             all->unprotected[all->n_unprotected++] = one->name;
+        }
+    }
+}
+
+static void complete_outage(Covey__V1__ClusterStatus *status, const struct glances *glances,
+                            const struct caller *caller)
+{
+    const struct outage_report report = report_outage(glances, caller);
+    explain_outage(status->incidents, status->n_incidents, &report, glances->arena);
+    status->outage = report.effects;
+    status->n_outage = report.effect_count;
+    for (size_t i = 0; i < report.effect_count && status->restricted;
+         i++) { /* the members' own counts have all projects */
+        const Covey__V1__OutageEffect *effect = report.effects[i];
+        const bool runs = str_eq(effect->kind, "running") || str_eq(effect->kind, "fence-due");
+        for (size_t j = 0; j < effect->n_instances && runs; j++) {
+            Covey__V1__MemberOverview **member = bsearch(effect->instances[j]->location, status->members,
+                                                         status->n_members, sizeof(void *), compare_member);
+            if (member != NULL) {
+                (*member)->running_instances++;
+            }
         }
     }
 }
@@ -285,6 +355,9 @@ static void update_survey_request(ProtobufCMessage *message, const struct glance
 static const char *describe_gaps(const Covey__V1__ClusterStatus *status, const struct glances *glances)
 {
     const struct name_list late = list_late(glances);
+    if (daemon_phase() == DAEMON_STARTING) {
+        return arena_printf(glances->arena, "%s is still starting, and refuses other requests.", status->answered_by);
+    }
     if (late.count > 0) {
         return arena_printf(glances->arena, "No answer has come from %s, so the numbers may be incomplete.",
                             name_list_join(&late, glances->arena));
@@ -292,11 +365,15 @@ static const char *describe_gaps(const Covey__V1__ClusterStatus *status, const s
     return status->n_unchecked_pools > 0 ? "Not all storage pools could be checked." : "";
 }
 
-static int get_cluster_status(struct rpc_call *call, const Covey__V1__GetClusterStatusRequest *request,
-                              Covey__V1__ClusterStatus **response, struct error *err, void *ud)
+/* `link_creator` is NULL, unless the caller has only a status link. */
+static int take_status(struct rpc_call *call, const struct caller *link_creator, Covey__V1__ClusterStatus **response,
+                       struct error *err)
 {
+    if (doctor_check_start(err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct arena *arena = rpc_arena(call);
-    const struct caller *caller = rpc_caller(call);
+    const struct caller *caller = link_creator != NULL ? link_creator : rpc_caller(call);
     const bool restricted = !rpc_views_server(caller);
     struct glances glances = glances__take(true, arena);
     Covey__Internal__V1__SurveyClusterRequest wanted = COVEY__INTERNAL__V1__SURVEY_CLUSTER_REQUEST__INIT;
@@ -306,6 +383,9 @@ static int get_cluster_status(struct rpc_call *call, const Covey__V1__GetCluster
     const int asked = glances__call_leader(&glances, &question, &answer, &why);
     const ClusterSurvey *survey = asked == STATUS_OK ? (const ClusterSurvey *)answer : NULL;
     Covey__V1__ClusterStatus *status = survey != NULL ? survey->status : arena_alloc(arena, sizeof *status);
+    if (link_creator != NULL && glances.leader != NULL) {
+        return links__refuse(err);
+    }
     if (asked == STATUS_INTERNAL) {
         *err = why;
         return asked;
@@ -333,6 +413,9 @@ static int get_cluster_status(struct rpc_call *call, const Covey__V1__GetCluster
         count_instances(status, survey, caller, arena);
         status->incomplete = (char *)describe_gaps(status, &glances);
     }
+    if (glances.leader == NULL) {
+        complete_outage(status, &glances, caller);
+    }
     if (restricted) {
         restrict_status(status, caller);
     } else {
@@ -344,14 +427,33 @@ static int get_cluster_status(struct rpc_call *call, const Covey__V1__GetCluster
     return STATUS_OK;
 }
 
+static int get_cluster_status(struct rpc_call *call, const Covey__V1__GetClusterStatusRequest *request,
+                              Covey__V1__ClusterStatus **response, struct error *err, void *ud)
+{
+    return take_status(call, NULL, response, err);
+}
+
+static int get_linked_status(struct rpc_call *call, const Covey__V1__GetLinkedStatusRequest *request,
+                             Covey__V1__ClusterStatus **response, struct error *err, void *ud)
+{
+    struct caller creator = {0};
+    if (links__verify(request->secret, &creator, rpc_arena(call), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return take_status(call, &creator, response, err);
+}
+
 static void bind_methods(struct daemon *daemon)
 {
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Api_Overview, GetClusterStatus, get_cluster_status),
         RPC_METHOD(Api_Overview, GetIncidentReport, get_incident_report),
+        RPC_METHOD(Api_Overview, GetStatusLink, links__create),
+        RPC_METHOD(Api_Overview, GetLinkedStatus, get_linked_status),
     };
     static const struct rpc_binding parts[] = {
         RPC_METHOD(Internal_OverviewParts, GlanceAtMember, glances__answer),
+        RPC_METHOD(Internal_OverviewParts, ListHostInstances, outage_list_host_instances),
         RPC_METHOD(Internal_OverviewParts, SurveyCluster, leader__survey),
         RPC_METHOD(Internal_OverviewParts, ExplainProblems, leader__explain),
     };

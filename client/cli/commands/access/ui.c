@@ -10,6 +10,34 @@
 
 enum { FINGERPRINT_SHOWN = 12 };
 
+/* A login needs a leader. Returns false if that is not what is missing, or the server has no status links. */
+static bool print_status_link(struct cli *cli, struct covey_client *client)
+{
+    const char *remote = cli_remote_name(cli, cli->argc > 0 ? cli->argv[0] : "");
+    json_t *status = NULL, *link = NULL;
+    char *address = NULL;
+    struct buf certificate = {0};
+    const bool has_link =
+        cli_call(cli, client, "Overview/GetClusterStatus", NULL, &status, ERROR_IGNORED) == STATUS_OK &&
+        str_eq(json_text(status, "health"), "no-leader") &&
+        cli_call(cli, client, "Overview/GetStatusLink", NULL, &link, ERROR_IGNORED) == STATUS_OK &&
+        remote_address(cli, remote, &address, &certificate, ERROR_IGNORED) == STATUS_OK &&
+        (address != NULL || *json_text(link, "address") != '\0');
+    if (has_link) {
+        char expiry[CLI_SHORT_TIME_SIZE];
+        cli_short_time(json_text(link, "expires_at"), expiry);
+        cli_say(cli, "Nobody can log in while the cluster has no leader. This link shows its status, until %s:\n",
+                expiry);
+        printf("https://%s/ui/#status=%s\n", address != NULL ? address : json_text(link, "address"),
+               json_text(link, "secret"));
+    }
+    buf_free(&certificate);
+    free(address);
+    json_decref(link);
+    json_decref(status);
+    return has_link;
+}
+
 int run_ui(struct cli *cli, struct error *err)
 {
     struct covey_client *client;
@@ -37,6 +65,9 @@ int run_ui(struct cli *cli, struct error *err)
         cli_short_time(json_text(login, "expires_at"), expiry);
         cli_say(cli, "Open this link in a browser. It works once, until %s:\n", expiry);
         printf("%s/ui/#login=%s\n", url, json_text(login, "secret"));
+    } else if ((status == STATUS_UNAVAILABLE || status == STATUS_UNKNOWN) && print_status_link(cli, client)) {
+        *err = (struct error)ERROR_INIT;
+        status = STATUS_OK;
     }
     json_decref(login);
     free(url);

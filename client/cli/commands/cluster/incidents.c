@@ -48,6 +48,17 @@ static void print_facts(const json_t *incident, const char *key, const char *lab
     }
 }
 
+void incident_print_steps(const json_t *incident)
+{
+    const json_t *one = NULL;
+    size_t index = 0;
+    json_array_foreach(json_object_get(incident, "steps"), index, one)
+    {
+        line_printf("  %s: %s\n", json_is_true(json_object_get(one, "destructive")) ? "Last resort" : "Fix",
+                    json_text(one, "text"));
+    }
+}
+
 /* The line of a fault begins with its check in brackets, which scripts search for. */
 static void print_incident(const json_t *incident, bool planned)
 {
@@ -68,11 +79,7 @@ static void print_incident(const json_t *incident, bool planned)
     {
         line_printf("  Next: %s\n", json_string_value(one));
     }
-    json_array_foreach(json_object_get(incident, "steps"), index, one)
-    {
-        line_printf("  %s: %s\n", json_is_true(json_object_get(one, "destructive")) ? "Last resort" : "Fix",
-                    json_text(one, "text"));
-    }
+    incident_print_steps(incident);
 }
 
 /* A server before 0.4 lists its problems without grouping them. */

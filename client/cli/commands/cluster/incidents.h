@@ -10,6 +10,8 @@ int report_check_format(const struct cli *cli, bool *is_data, struct error *err)
 int report_connect(struct cli *cli, struct covey_client **client, struct error *err);
 /* One line with the severity, the title, the time, and whether a person must act. */
 void incident_print_heading(const json_t *incident, bool planned);
+/* One line for each thing that a person should do. */
+void incident_print_steps(const json_t *incident);
 /* Runs the doctor on a server, prints its report, and sets the exit status. */
 int doctor_report(struct cli *cli, struct covey_client *client, struct error *err);
 

@@ -76,12 +76,27 @@ static void print_incidents(const json_t *status)
             line_printf("  Lost: %s%s\n", json_text(json_array_get(lost, 0), "text"),
                         json_array_size(lost) > 1 ? " (and more)" : "");
         }
+        if (str_eq(json_text(status, "health"), "no-leader") && str_eq(json_text(incident, "check"), "quorum")) {
+            incident_print_steps(incident);
+        }
     }
     if (count > LINES_SHOWN) {
         printf("%zu more are not shown.\n", count - LINES_SHOWN);
     }
     if (serious > 0) {
         printf("Run \"covey doctor\" for the effects and the fixes.\n");
+    }
+}
+
+static void print_outage(const json_t *status)
+{
+    const json_t *effects = json_object_get(status, "outage");
+    for (size_t i = 0; i < json_array_size(effects); i++) {
+        fputs(i == 0 ? "\n" : "", stdout);
+        line_printf("%s\n", json_text(json_array_get(effects, i), "text"));
+    }
+    if (json_array_size(effects) > 0 && is_set(status, "restricted")) {
+        printf("An administrator must restore the quorum.\n");
     }
 }
 
@@ -129,7 +144,8 @@ static void print_members(const json_t *status)
         }
     }
     if (omitted > 0) {
-        printf("%zu members are online; \"covey cluster list\" shows them.\n", omitted);
+        printf("%zu members are online; \"%s\" shows them.\n", omitted,
+               *json_text(status, "leader") != '\0' ? "covey cluster list" : "covey status --format yaml");
     }
     printf("\n");
     print_label("Capacity:");
@@ -272,11 +288,31 @@ static void print_alerts(const json_t *status)
     printf("\n");
 }
 
+static void print_kernels(const json_t *status)
+{
+    const json_t *members = json_object_get(status, "members");
+    size_t count = 0;
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        const json_t *member = json_array_get(members, i);
+        if (*json_text(member, "newer_kernel") != '\0' && count++ < NAMES_SHOWN) {
+            line_printf("%s%s (%s)", count == 1 ? "A newer kernel waits for a reboot on " : ", ",
+                        json_text(member, "name"), json_text(member, "newer_kernel"));
+        }
+    }
+    if (count > NAMES_SHOWN) {
+        printf(" and %zu more", count - NAMES_SHOWN);
+    }
+    if (count > 0) {
+        printf("%s.\n", is_set(status, "clustered") ? "; see \"covey cluster reboot\"" : "");
+    }
+}
+
 static void print_status(const json_t *status)
 {
     const json_t *instances = json_object_get(status, "instances");
     print_verdict(status);
     print_incidents(status);
+    print_outage(status);
     print_members(status);
     print_pools(json_object_get(status, "pools"));
     print_unchecked_pools(status);
@@ -288,6 +324,7 @@ static void print_status(const json_t *status)
         printf("\nThis shows only your projects. Incidents and alerts need the role viewer on the server.\n");
     } else {
         print_alerts(status);
+        print_kernels(status);
     }
 }
 

@@ -1,0 +1,67 @@
+/* What a member can tell about its instances without the database: their processes, and the watchdog's list. */
+#include "outage_report.h"
+
+#include "server/agent/registry/statuses.h"
+#include "server/ha/replicas/watchdog.h"
+#include "server/services/instances/instance.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#define LEASE_PREFIX "until "
+
+/* Returns NULL for an instance that is stopped for a reason of its own. `flag` is the watchdog's, or 0. */
+static const char *state_of(const Covey__Internal__V1__InstanceStatus *instance, char flag)
+{
+    if (instance->status_code == CODE_ERROR) {
+        return "unknown";
+    }
+    if (instance->status_code != CODE_STOPPED) {
+        return flag != 0 ? "fence-due" : "running";
+    }
+    if (flag == 'k') {
+        return "fenced";
+    }
+    return instance->final_stop || instance->halted ? NULL : "stopped";
+}
+
+static int64_t lease_left_s(const char *watched)
+{
+    struct timespec now;
+    if (!str_prefix(watched, LEASE_PREFIX) || clock_gettime(CLOCK_BOOTTIME, &now) != 0) {
+        return 0;
+    }
+    const int64_t left_s = strtoll(watched + strlen(LEASE_PREFIX), NULL, 10) / 1000 - now.tv_sec;
+    return left_s > 0 ? left_s : 0;
+}
+
+int outage_list_host_instances(struct rpc_call *call, const Covey__V1__Empty *request,
+                               Covey__Internal__V1__HostInstances **response, struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    Covey__Internal__V1__HostInstances *out = *response = arena_alloc(arena, sizeof *out);
+    Covey__Internal__V1__InstanceStatus **all = NULL;
+    size_t count = 0;
+    char *watched = arena_alloc(arena, WATCHDOG_ANSWER_BYTES);
+    covey__internal__v1__host_instances__init(out);
+    host_instances_for_leader(the_daemon->host, arena, &all, &count);
+    /* Without a watchdog, nothing is fenced. If it hangs, the caller's time limit passes first. */
+    watchdog_ask("look", watched, WATCHDOG_ANSWER_BYTES, ERROR_IGNORED);
+    out->lease_left_s = lease_left_s(watched);
+    out->instances = arena_alloc(arena, (count + 1) * sizeof(void *));
+    for (size_t i = 0; i < count; i++) {
+        char *container = host_container_name(all[i]->project, all[i]->name);
+        const char *state = state_of(all[i], watchdog_flag(watched, container));
+        free(container);
+        if (state != NULL) {
+            Covey__Internal__V1__HostInstance *one = arena_alloc(arena, sizeof *one);
+            covey__internal__v1__host_instance__init(one);
+            one->project = all[i]->project;
+            one->name = all[i]->name;
+            one->state = (char *)state;
+            out->instances[out->n_instances++] = one;
+        }
+    }
+    return STATUS_OK;
+}
