@@ -22,12 +22,14 @@ import {
   loginError,
   selectedProject,
   server,
+  startDelay,
   startSession,
+  statusLink,
   useProject,
   watchCluster,
   watchPermissions,
 } from "./data/session";
-import { StatusProvider } from "./data/status";
+import { StatusProvider, useOutage } from "./data/status";
 import { useStore } from "./data/store";
 import type { Identity, Project } from "./data/types";
 import { forgetEdits } from "./data/unsaved";
@@ -43,6 +45,7 @@ import { InstanceScreen } from "./screens/instance/instance";
 import { InstancesScreen } from "./screens/instances";
 import { LaunchScreen } from "./screens/launch/launch";
 import { NetworksScreen } from "./screens/network/networks";
+import { OutageScreen } from "./screens/overview/outage";
 import { OverviewScreen } from "./screens/overview/overview";
 import { ProfilesScreen } from "./screens/profiles";
 import { ProjectsScreen } from "./screens/projects";
@@ -183,6 +186,7 @@ function Frame({ user }: { user: Identity }): JSX.Element {
   const project = useProject();
   const sections = SECTIONS.filter((section) => section.allowed?.() ?? true);
   const current = first ? sections.find(({ title }) => title.toLowerCase() === first) : sections[0];
+  const isOutdated = useOutage() !== "" && current?.title !== "Overview";
   const serverName = server.value?.environment?.server_name;
   return (
     <div class="frame">
@@ -222,9 +226,9 @@ function Frame({ user }: { user: Identity }): JSX.Element {
           {user.login && <Action run={logOut}>Log out</Action>}
         </div>
       </aside>
-      <main tabIndex={0}>
+      <main tabIndex={0} class={isOutdated ? "outdated" : undefined}>
         <Guard what="The state of the cluster">
-          <Banner withIncidents={!["Overview", "Warnings"].includes(current?.title ?? "")} />
+          <Banner screen={current?.title ?? ""} />
         </Guard>
         {current ? (
           <Guard what="This screen">
@@ -307,6 +311,11 @@ function Session({ user }: { user: Identity }): JSX.Element {
 function App(): JSX.Element | null {
   const user = useStore(identity);
   const delay = useStore(loginDelay);
+  const starting = useStore(startDelay);
+  const secret = useStore(statusLink);
+  if (user ? !user.trusted && secret : starting) {
+    return <OutageScreen secret={secret} />;
+  }
   if (!user) {
     return delay ? (
       <main class="login card">

@@ -17,7 +17,7 @@ export const interruptedLink = new Store("");
 
 addEventListener("hashchange", ({ oldURL }) => {
   const wanted = location.hash;
-  if (wanted.startsWith("#login=")) {
+  if (/^#(login|status)=/.test(wanted)) {
     location.reload();
   } else if (hasUnsavedEdits()) {
     history.replaceState(null, "", oldURL);

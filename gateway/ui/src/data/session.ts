@@ -18,6 +18,7 @@ const HANDOVER_RENEWAL_MS = 10 * 60_000;
 const LOGIN_PATIENCE_MS = 3 * 60_000;
 const LOGIN_RETRY_MS = 2000;
 const NO_RESPONSE = "does not respond. Reconnecting…";
+export const NO_LEADER = "The cluster has no leader. Nothing can be changed until a majority of the voters is online.";
 
 export const identity = new Store<Identity | undefined>(undefined);
 export const server = new Store<ServerInfo | undefined>(undefined);
@@ -29,6 +30,10 @@ export const otherMembers = new Store<[name: string, origin: string][]>([]);
 export const loginError = new Store("");
 /** Why a login link is not accepted yet. */
 export const loginDelay = new Store("");
+/** Why the session cannot begin, although the user is trusted: the member is still starting. */
+export const startDelay = new Store("");
+/** The secret of the status link with which the page was opened. */
+export const statusLink = new Store("");
 /** The secret that moves the login to another member, should this one fail. */
 let handover = "";
 /** Empty means all projects. */
@@ -107,6 +112,22 @@ async function redeem(secret: string): Promise<void> {
   }
 }
 
+/** A member that has booted without a quorum serves only its status until it has a leader. */
+async function awaitIdentity(): Promise<void> {
+  for (;;) {
+    try {
+      return await loadIdentity();
+    } catch (error) {
+      if (!(error instanceof ApiError && [0, 503].includes(error.status))) {
+        loginError.set(messageOf(error));
+        return identity.set(NOBODY);
+      }
+      startDelay.set(messageOf(error));
+      await new Promise((resolve) => setTimeout(resolve, LOGIN_RETRY_MS));
+    }
+  }
+}
+
 /** Redeems the secret of a login link, if there is one, and finds out who the user is. */
 export async function startSession(): Promise<void> {
   const [, secret, screen = ""] = /^#login=([^#]*)(#.*)?$/.exec(location.hash) ?? [];
@@ -114,10 +135,19 @@ export async function startSession(): Promise<void> {
     replaceRoute(screen);
     await redeem(decodeName(secret));
   }
-  await loadIdentity().catch((error: unknown) => {
-    loginError.set(messageOf(error));
-    identity.set(NOBODY);
-  });
+  const linkSecret = /^#status=(.+)$/.exec(location.hash)?.[1];
+  if (linkSecret) {
+    replaceRoute("");
+    sessionStorage.setItem("status-link", decodeName(linkSecret)); // for a reload
+  }
+  statusLink.set(sessionStorage.getItem("status-link") ?? "");
+  await awaitIdentity();
+}
+
+export function endStatusLink(reason: string): void {
+  sessionStorage.removeItem("status-link");
+  loginError.set(reason);
+  statusLink.set("");
 }
 
 export async function logOut(): Promise<void> {
@@ -132,9 +162,8 @@ async function explainOutage(): Promise<string> {
     ({ status }) => status < 500,
     () => false,
   );
-  return responds
-    ? "The cluster has no leader. Instances keep running, but nothing can be read or changed until a majority of " +
-        "the voters is online."
+  return responds && isClustered()
+    ? NO_LEADER
     : `${server.value?.environment?.server_name ?? location.host}, which serves this page, ${NO_RESPONSE}`;
 }
 

@@ -2,16 +2,29 @@
 import type { JSX } from "preact";
 
 import { Notice } from "../components/basics";
+import { viewsServer } from "../data/roles";
 import { link } from "../data/route";
-import { continuationLink, isDown, isOwnMemberDown, members, otherMembers, outage } from "../data/session";
-import { useStatus } from "../data/status";
+import { continuationLink, isDown, isOwnMemberDown, members, otherMembers } from "../data/session";
+import { useOutage, useStatus } from "../data/status";
 import { useStore } from "../data/store";
 import { isAboutMember } from "./overview/incidents";
 
-function Outage({ reason }: { reason: string }): JSX.Element {
+function Outage({ reason, withDetails }: { reason: string; withDetails: boolean }): JSX.Element {
+  const status = useStatus();
+  const silent = status?.members.filter(({ state }) => state === "silent").map(({ name }) => name) ?? [];
+  const details = [
+    silent.length > 0 && `No answer from: ${silent.join(", ")}.`,
+    ...(status?.outage ?? []).map(({ text }) => text),
+    "The values below are the last known ones, and may be wrong by now.",
+  ];
   return (
     <Notice>
-      <span>{reason}</span>
+      <span>{[reason, ...(withDetails ? details : [])].filter(Boolean).join("\n")}</span>
+      {withDetails && status && viewsServer() && (
+        <a class="nowrap" href={link("overview")}>
+          Show what to do
+        </a>
+      )}
       {isOwnMemberDown(reason) && (
         <span class="actions">
           {otherMembers.value.map(([name, origin]) => (
@@ -25,14 +38,15 @@ function Outage({ reason }: { reason: string }): JSX.Element {
   );
 }
 
-export function Banner({ withIncidents }: { withIncidents: boolean }): JSX.Element | null {
-  const reason = useStore(outage);
+export function Banner({ screen }: { screen: string }): JSX.Element | null {
+  const withIncidents = !["Overview", "Warnings"].includes(screen);
+  const reason = useOutage();
   const status = useStatus();
   const offline = useStore(members)
     .filter(isDown)
     .map((member) => member.server_name);
   if (reason) {
-    return <Outage reason={reason} />;
+    return <Outage reason={reason} withDetails={screen !== "Overview"} />;
   }
   const urgent = (status?.incidents ?? []).filter(
     ({ acknowledged, severity }) => withIncidents && !acknowledged && severity !== "low",

@@ -82,7 +82,7 @@ function verdictOf({ needs_action: needsAction, acknowledged, severity }: Incide
   return needsAction ? ["Action needed", severity === "high" ? "bad" : "warn"] : ["No action needed", "warn"];
 }
 
-function Story({ incident, planned }: { incident: Incident; planned?: boolean }): JSX.Element {
+export function Story({ incident, planned }: { incident: Incident; planned?: boolean }): JSX.Element {
   const { title, severity, began_at: began, steps, warnings } = incident;
   const [verdict, tone] = planned ? ["Planned", ""] : verdictOf(incident);
   const details = [began && `Since ${formatTime(began)}`, !planned && `${severity} severity`].filter(Boolean);

@@ -11,11 +11,13 @@ import { instances, isActive } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { link } from "../../data/route";
 import { isClustered, isDown, isOffline, members } from "../../data/session";
+import { useOutage, useStatus } from "../../data/status";
 import { useStore } from "../../data/store";
 import type { StoragePool } from "../../data/types";
 import { isSharedDriver } from "../../data/volumes";
 import { Health } from "./incidents";
 import { MemberLosses } from "./losses";
+import { OutageReport } from "./outage";
 import { Protection } from "./protection";
 
 function Figure(props: { title: string; href: string; value: string; children?: JSX.Element | string }): JSX.Element {
@@ -86,7 +88,7 @@ function ClusterFigures({ measured }: { measured: Capacity[] }): JSX.Element {
   );
 }
 
-export function OverviewScreen(): JSX.Element {
+function CurrentOverview(): JSX.Element {
   const names = useStore(members).map((member) => member.server_name);
   const capacities = useCapacities(names);
   return (
@@ -103,5 +105,16 @@ export function OverviewScreen(): JSX.Element {
       )}
       <Protection />
     </Page>
+  );
+}
+
+export function OverviewScreen(): JSX.Element {
+  const status = useStatus();
+  return useOutage() ? (
+    <Page title="Overview">
+      <OutageReport status={status} />
+    </Page>
+  ) : (
+    <CurrentOverview />
   );
 }
