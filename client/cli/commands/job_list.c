@@ -70,7 +70,9 @@ int job_list_append(struct cli *cli, struct covey_client *client, struct error *
         return STATUS_OK;
     }
     int status = cli_call(cli, client, "Jobs/ListJobs", NULL, &reply, &why);
-    if (status != STATUS_OK && status != STATUS_UNIMPLEMENTED && status != STATUS_NOT_FOUND) {
+    /* The list of operations is empty in a project that the client cannot see, and that is no error. */
+    if (status != STATUS_OK && status != STATUS_UNIMPLEMENTED && status != STATUS_NOT_FOUND &&
+        status != STATUS_PERMISSION_DENIED) {
         *err = why;
         return status;
     }

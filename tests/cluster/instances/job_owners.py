@@ -56,5 +56,9 @@ def job_names_its_owner():
         member.covey("operation", "delete", operation)
         assert await_end(member, operation)["status"] == "Cancelled"
 
+    token = member.covey("config", "trust", "add", "--name", "cli", "--restricted", "--projects", "shop", "-q").stdout
+    member.covey("remote", "add", "work", member.core_address, "--token", token.split()[-1])
+    assert restart not in member.covey("operation", "list", "work:", "--project", "default").stdout
+
 
 main()
