@@ -219,11 +219,18 @@ static int admit_devices(struct host *host, const InstanceSpec *spec, struct err
                : STATUS_OK;
 }
 
+static enum host_job_kind job_kind_of(const ApplyChangeRequest *request)
+{
+    const bool keeps_disks =
+        request->requested != NULL ? request->requested->keeps_disks != 0 : request->parts == CHANGE_LIMITS;
+    return keeps_disks ? HOST_JOB_ADJUST : HOST_JOB_APPLY;
+}
+
 static int apply_change(struct rpc_call *call, const ApplyChangeRequest *request, ApplyChangeResponse **response,
                         struct error *err, void *ud)
 {
     AUTO(host_job_end) struct host_job *job = NULL;
-    const struct host_job_request wanted = {.kind = HOST_JOB_APPLY,
+    const struct host_job_request wanted = {.kind = job_kind_of(request),
                                             .spec = request->spec,
                                             .call = call,
                                             .until_ms = time_mono_ms() + request->busy_wait_ms};

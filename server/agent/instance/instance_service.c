@@ -6,6 +6,7 @@
 #include "logs.h"
 #include "saved_state.h"
 #include "server/agent/application/application.h"
+#include "server/agent/storage/quiesce.h"
 #include "status_streams.h"
 #include "templates.h"
 #include "usage.h"
@@ -67,17 +68,20 @@ static int freeze_instance(struct rpc_call *call, const Covey__Internal__V1__Fre
                            Covey__V1__Empty **response, struct error *err, void *ud)
 {
     AUTO(host_job_end) struct host_job *job = NULL;
-    if (host_job_begin(ud, (struct host_job_request){.spec = request->spec, .call = call}, &job, err) != STATUS_OK) {
+    const struct host_job_request wanted = {.kind = HOST_JOB_CONTROL, .spec = request->spec, .call = call};
+    if (host_job_begin(ud, wanted, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return instances__freeze(job, request->unfreeze, err);
+    return job->has_joined ? quiesce__set_user_pause(job, !request->unfreeze, err)
+                           : instances__freeze(job, request->unfreeze, err);
 }
 
 static int follow_guest_socket(struct rpc_call *call, const InstanceSpec *request, Covey__V1__Empty **response,
                                struct error *err, void *ud)
 {
     AUTO(host_job_end) struct host_job *job = NULL;
-    if (host_job_begin_if_known(ud, (struct host_job_request){.spec = request, .call = call}, &job, err) != STATUS_OK) {
+    const struct host_job_request wanted = {.kind = HOST_JOB_CONTROL, .spec = request, .call = call};
+    if (host_job_begin_if_known(ud, wanted, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
     return job != NULL ? guest__follow(job, request, err) : STATUS_OK;

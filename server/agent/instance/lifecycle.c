@@ -20,6 +20,7 @@
 #include "server/agent/system/helper.h"
 #include "server/agent/system/step.h"
 #include "server/agent/application/application.h"
+#include "server/agent/system/helper_cancel.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -53,7 +54,7 @@ int instances__make(struct host *host, const InstanceSpec *spec, const struct vo
     char *id = instances__id(spec), *run = runtime_directory(host, one->key), *logs = place(host, "logs", id);
     if (instances__alive(instances__look(host, one, NULL)))
         rc = error_set(err, STATUS_ALREADY_EXISTS, "Instance \"%s\" already exists on this member and is running", spec->name);
-    else
+    else if (!(rc = helpers_check_call(err))) /* the cleanup after a cancellation may have come first */
         rc = volumes__root_make(host, spec, content, err);
     /* The volume may have existed before, so after a failure only the leader can know whether to delete it. */
     if (!rc && !(rc = dir_make(run, 0711, err)))

@@ -11,9 +11,12 @@ static const struct kind {
     bool takes_name;    /* even if the entry is that of another instance, or of another copy */
     bool needs_stopped; /* checked once the job has the mark */
     bool stops;         /* goes first, and takes an offered mark */
+    bool joins_copy;    /* if that is shared; passes the jobs that wait for the copy */
 } kinds[HOST_JOB_KINDS] = {
     [HOST_JOB_CHANGE] = {0},
     [HOST_JOB_APPLY] = {.adds = true, .takes_name = true},
+    [HOST_JOB_ADJUST] = {.adds = true, .takes_name = true, .joins_copy = true},
+    [HOST_JOB_CONTROL] = {.joins_copy = true},
     [HOST_JOB_CREATE] = {.adds = true, .takes_name = true},
     [HOST_JOB_START] = {.adds = true, .keeps_added = true, .takes_name = true},
     [HOST_JOB_STOP] = {.stops = true},
@@ -26,12 +29,18 @@ static const struct kind {
 
 /* ---- with the registry lock held ---- */
 
+static bool joins_copy(const struct host_job *job, const struct host_job *holder)
+{
+    return kinds[job->kind].joins_copy && holder != NULL && holder->kind == HOST_JOB_COPY && holder->is_shared &&
+           !holder->was_interrupted;
+}
+
 static bool coexists(const struct host_job *job, const struct host_job *holder)
 {
     if (job->kind == HOST_JOB_VISIT) {
         return holder->kind == HOST_JOB_VISIT && holder->is_shared;
     }
-    return job->kind == HOST_JOB_FORCE_STOP && holder->kind == HOST_JOB_COPY;
+    return joins_copy(job, holder) || (job->kind == HOST_JOB_FORCE_STOP && holder->kind == HOST_JOB_COPY);
 }
 
 static bool is_first_in_line(const struct host_job *job)
@@ -90,7 +99,8 @@ static int await_turn(const struct host_job *job, const struct host_job_request 
         if (has_waited && request->call != NULL && rpc_call_cancelled(request->call)) {
             return error_set(err, STATUS_CANCELLED, "The call was cancelled while the instance was busy");
         }
-        if (is_first_in_line(job) && (one == NULL || may_pass_holders(job, one, request->spec))) {
+        const bool is_next = is_first_in_line(job) || (one != NULL && joins_copy(job, one->jobs));
+        if (is_next && (one == NULL || may_pass_holders(job, one, request->spec))) {
             return STATUS_OK;
         }
         const int64_t left_ms = request->until_ms - time_mono_ms();
@@ -234,10 +244,19 @@ void host_job_end(struct host_job **job)
 
 void host_job_share(struct host_job *job)
 {
-    covey_assert(job->kind == HOST_JOB_VISIT);
     registry__lock(job->host);
     job->is_shared = true;
     registry__notify(job->host);
+    registry__unlock(job->host);
+}
+
+void host_job_unshare(struct host_job *job)
+{
+    registry__lock(job->host);
+    job->is_shared = false;
+    while (job->instance->jobs->kind == HOST_JOB_CONTROL) {
+        registry__wait(job->host, HOST_WAIT_SLICE_MS);
+    }
     registry__unlock(job->host);
 }
 
@@ -304,7 +323,8 @@ bool host_jobs_may_use_volumes(struct host *host)
 {
     registry__lock(host);
     const struct instance *one = instances__first(host);
-    while (one != NULL && !one->unsettled && (one->jobs == NULL || one->jobs->is_shared)) {
+    while (one != NULL && !one->unsettled &&
+           (one->jobs == NULL || (one->jobs->kind == HOST_JOB_VISIT && one->jobs->is_shared))) {
         one = one->hh.next;
     }
     registry__unlock(host);

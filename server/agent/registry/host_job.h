@@ -19,6 +19,8 @@ struct rpc_call;
 enum host_job_kind {
     HOST_JOB_CHANGE,     /* any other work on an instance that the registry knows */
     HOST_JOB_APPLY,      /* applies the configuration; the entry may be that of another instance or copy */
+    HOST_JOB_ADJUST,     /* the same if no disk changes; runs beside a shared HOST_JOB_COPY */
+    HOST_JOB_CONTROL,    /* a user's pause or resume, or a change of the guest's socket; the same */
     HOST_JOB_CREATE,     /* gives the name to a root volume, or settles a live move */
     HOST_JOB_START,      /* includes the change of file owners before it */
     HOST_JOB_STOP,       /* also the first half of a restart, even by force */
@@ -68,8 +70,11 @@ int host_job_begin_if_known(struct host *host, struct host_job_request request, 
 /* Ends the job unless it is NULL, and sets it to NULL. */
 void host_job_end(struct host_job **job);
 
-/* Lets other visits run beside this one from now on. */
+/* From now on, a visit admits other visits, and a copy admits HOST_JOB_ADJUST and HOST_JOB_CONTROL. Other kinds admit
+ * nothing. */
 void host_job_share(struct host_job *job);
+/* Ends that, and waits for a HOST_JOB_CONTROL that has joined, which is brief. */
+void host_job_unshare(struct host_job *job);
 /* Whether the job should end soon: the daemon is stopping, or a forced stop is waiting. A visit ends for any other
  * kind. */
 bool host_job_is_wanted(const struct host_job *job);

@@ -4,11 +4,14 @@
 #include "image_volumes.h"
 
 #include "server/agent/storage/drivers/raw_images.h"
+#include "server/agent/system/helper_cancel.h"
 #include "server/agent/system/host_context.h"
 #include "volumes.h"
 #include <dirent.h>
 #include <stdlib.h>
 #include <unistd.h>
+
+enum { CANCEL_POLL_S = 1 };
 
 static int volume_exists(const struct pool *pool, const char *path, bool *there, struct error *err)
 {
@@ -23,6 +26,19 @@ static char *volume_path(const char *pool, const char *fingerprint)
     return xasprintf("%s/%s/%s", pool, volumes__folder(VOLUME_FOLDERS - 1), fingerprint);
 }
 
+static int lock_unless_cancelled(pthread_mutex_t *lock, struct error *err)
+{
+    struct timespec deadline;
+    do {
+        if (helpers_check_call(err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        clock_gettime(CLOCK_REALTIME, &deadline);
+        deadline.tv_sec += CANCEL_POLL_S;
+    } while (pthread_mutex_timedlock(lock, &deadline) != 0);
+    return STATUS_OK;
+}
+
 static int get_volume(struct volume_plan plan, const char *fingerprint, char **path, struct error *err)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* concurrent instances of a new image unpack it once */
@@ -31,7 +47,9 @@ static int get_volume(struct volume_plan plan, const char *fingerprint, char **p
     *path = volume_path(pool->folder, fingerprint);
     int status = volume_exists(pool, *path, &there, err);
     if (!status && !there) {
-        pthread_mutex_lock(&lock);
+        status = lock_unless_cancelled(&lock, err);
+    }
+    if (!status && !there) {
         status = volume_exists(pool, *path, &there, err);
         if (!status && !there) {
             plan.path = *path;

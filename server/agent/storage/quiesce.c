@@ -235,8 +235,43 @@ int quiesce__pause(struct quiesce *quiesce, struct error *err)
     if (instances__alive(now) && now != INSTANCE_FROZEN && pause_instance(quiesce, init_pid, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (quiesce->has_processes) {
+        host_job_share(quiesce->job);
+    }
     crash_point("quiesce:paused");
     return quiesce->copies ? quiesce->capture->finish_copies(quiesce->host, quiesce->one->key, err) : STATUS_OK;
+}
+
+int quiesce__set_user_pause(const struct host_job *job, bool is_paused, struct error *err)
+{
+    struct instance *one = job->instance;
+    AUTO(free_memory) char *mark = mark_path(job->host, one->key);
+    if (!instances__alive(instances__look(job->host, one, NULL))) {
+        return error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "The container isn't running");
+    }
+    if (is_paused && unlink(mark) < 0 && errno != ENOENT) {
+        return error_errno(err, errno, "Failed to remove %s", mark);
+    }
+    if (!is_paused && file_write_passing(mark, "", 0, 0600, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    registry__lock(job->host);
+    if (instances__alive(one->status)) {
+        instances__set_status(job->host, one, is_paused ? INSTANCE_FROZEN : INSTANCE_RUNNING, one->pid);
+    }
+    registry__unlock(job->host);
+    return STATUS_OK;
+}
+
+/* A user may have paused or resumed the container meanwhile. */
+static void reread_mark(struct quiesce *quiesce)
+{
+    host_job_unshare(quiesce->job);
+    forget_mark(quiesce);
+    quiesce->mark = mark_path(quiesce->host, quiesce->one->key);
+    if (access(quiesce->mark, F_OK) < 0 && errno == ENOENT) {
+        forget_mark(quiesce);
+    }
 }
 
 /* A kill thaws the processes, and some may write before they die. */
@@ -257,6 +292,9 @@ void quiesce__resume(struct quiesce *quiesce)
     const bool was_killed = quiesce->job != NULL && host_job_was_interrupted(quiesce->job);
     if (quiesce__check_pause(quiesce, ERROR_IGNORED) != STATUS_OK) {
         quiesce->consistency = CONSISTENCY_NONE;
+    }
+    if (quiesce->job != NULL && quiesce->has_processes) {
+        reread_mark(quiesce);
     }
     quiesce->has_processes = false;
     if (quiesce->mark != NULL && was_killed) {

@@ -38,6 +38,9 @@ void quiesce__freeze_guest(struct quiesce *quiesce);
 void quiesce__flush_guest(struct quiesce *quiesce);
 /* Stops the instance's processes or CPUs. The copies of its disks are complete then. */
 int quiesce__pause(struct quiesce *quiesce, struct error *err);
+/* A user's pause or resume, in a HOST_JOB_CONTROL that has joined a copy. The container stays frozen; this only decides
+ * whether quiesce__resume() thaws it. */
+int quiesce__set_user_pause(const struct host_job *job, bool is_paused, struct error *err);
 /* Undoes the steps above. The copies are closed, and show the instant of the pause. Can be repeated. The
  * consistency becomes CONSISTENCY_NONE if a forced stop has ended the pause of a container. */
 void quiesce__resume(struct quiesce *quiesce);

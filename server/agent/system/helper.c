@@ -116,9 +116,15 @@ static bool is_call_open(int64_t started_ms)
     return followed_call == NULL || !rpc_call_cancelled(followed_call);
 }
 
+int helpers_check_call(struct error *err)
+{
+    return is_call_open(0) ? STATUS_OK : error_set(err, STATUS_CANCELLED, "The call was cancelled");
+}
+
 static bool handles_whole_volume(const char *command)
 {
-    static const char *const names[] = {"pack", "restore", "send-changes", "apply-changes", "record-changes", "digest"};
+    static const char *const names[] = {"pack",           "restore", "send-changes", "apply-changes",
+                                        "record-changes", "digest",  "unpack",       "disk-convert"};
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         if (str_eq(command, names[i])) {
             return true;

@@ -9,6 +9,7 @@
 
 #include "proto/core/cleanup.h"
 
+struct error;
 struct rpc_call;
 
 /* Borrows the call, which may be NULL, and returns it. */
@@ -16,5 +17,7 @@ struct rpc_call *helpers_follow(struct rpc_call *call);
 void helpers_unfollow(struct rpc_call **followed);
 /* NULL if the thread follows no call. */
 struct rpc_call *helpers_followed_call(void);
+/* Fails with CANCELLED if that call has ended. */
+int helpers_check_call(struct error *err);
 
 #endif

@@ -1,6 +1,7 @@
 /* See own_change.h. */
 #include "own_change.h"
 
+#include "change_job.h"
 #include "disk_size.h"
 #include "host_spec.h"
 #include "pass.h"
@@ -220,12 +221,14 @@ int own_change_apply(struct rpc_call *call, struct own_change *change, struct er
         return STATUS_OK;
     }
     const unsigned parts = change->parts & CHANGE_ALL;
-    struct apply_pass pass = {
-        .instance = change->before->id,
-        .parts = parts,
-        .may_be_withdrawn = true,
-        .chooses_id_map = true,
-        .requested = change_items_message(&change->before->expanded, &change->after->expanded, rpc_arena(call))};
+    const struct spec *before = &change->before->expanded, *after = &change->after->expanded;
+    Covey__Internal__V1__ChangedItems *requested = change_items_message(before, after, rpc_arena(call));
+    requested->keeps_disks = change_job_kind(before, after) == JOB_ADJUST;
+    struct apply_pass pass = {.instance = change->before->id,
+                              .parts = parts,
+                              .may_be_withdrawn = true,
+                              .chooses_id_map = true,
+                              .requested = requested};
     struct error why = ERROR_INIT;
     crash_point("change:stored");
     /* If only the record of the pass has failed, the reconciler repeats the pass. */
