@@ -8,8 +8,16 @@
 struct op;
 
 /* job_begin() for another emergency. It waits behind no waiting job, and behind a running one as long as automatic work
- * does. `cause`, such as "a failover", has static storage. */
+ * does. `cause`, such as "a failover", has static storage. A deletion does that only behind a move, and
+ * otherwise waits as usual. */
 int job_begin_interrupting(struct job_request *request, const char *cause, struct job **out, struct error *err);
+
+/* Work that must run alone but can begin again, such as a live move, *yields* to the requests that JOB_PHASE_COPY
+ * admits: it fails, enters that phase for a moment, and is repeated. This switches that on or off, and returns whether
+ * job_check_yield() has failed since the last call. */
+bool job_set_yielding(struct job *job, bool yields);
+/* Fails with CAUSE_BUSY once such a request has waited briefly for a yielding job of this operation or branch. */
+int job_check_yield(const struct op *op, struct error *err);
 
 /* ---- for this directory ---- */
 

@@ -146,9 +146,10 @@ enum job_phase job_kind_first_phase(enum job_kind kind)
                                                                                                   : JOB_PHASE_ALONE;
 }
 
-/* A stop must not cost the user an instance that is being created or recovered. */
+/* A stop must not cost the user an instance that is being created or recovered.
+ * A deletion makes only a move pointless. */
 bool job_kind_interrupts(enum job_kind emergency, enum job_kind held)
 {
     static const struct rule spared = {FORCED_STOPS | KIND(FORCE_RESTART), KIND(CREATE) | KIND(RECOVER)};
-    return !matches(&spared, emergency, held);
+    return emergency == JOB_DELETE ? held == JOB_MIGRATE : !matches(&spared, emergency, held);
 }

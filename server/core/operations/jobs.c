@@ -15,6 +15,9 @@
 /* Automatic work that a job has turned away counts as waiting for so long, because it tries again by then. */
 enum { DELAY_FRESH_MS = 45 * 1000 };
 
+/* Work that ends within this time need not yield. */
+enum { YIELD_AFTER_MS = 2000 };
+
 /* Waiting jobs are served by rank, and within a rank by arrival. */
 enum rank { RANK_URGENT, RANK_NESTED, RANK_ORDINARY };
 
@@ -46,7 +49,9 @@ struct job {
     uint64_t awaited_member; /* see job_note_awaited_member() */
     bool is_cleanup;         /* its wait outlasts the cancellation of its operation */
     bool is_wait_cancelled;
-    const char *interrupts; /* the cause that it gives the jobs in its way, or NULL */
+    const char *interrupts;   /* the cause that it gives the jobs in its way, or NULL */
+    bool is_emergency;        /* it interrupts, and is not a deletion */
+    bool yields, is_yielding; /* see job_set_yielding() */
     struct {
         struct job_claim claim;
         int64_t first_ms, last_ms;
@@ -204,12 +209,19 @@ static int64_t earlier_of(int64_t first_ms, int64_t second_ms)
     return first_ms < second_ms ? first_ms : second_ms;
 }
 
-/* A user cannot foresee automatic work, so the user's time begins only when that has ended. An emergency must
- * not be lost, and waits for every running job in this way. */
-static void extend_wait(struct job *job, const struct job *blocker, int64_t now_ms)
+static bool makes_way(const struct entry *held, const struct job *job)
+{
+    return held->job->is_yielding ||
+           (job->interrupts != NULL && job_kind_interrupts(job->entries->claim.kind, held->claim.kind));
+}
+
+/* A user cannot foresee automatic work, so the user's time begins only when that has ended. The same holds for a job
+ * that is making way. An emergency must not be lost, and waits for every running job in this way. */
+static void extend_wait(struct job *job, const struct entry *blocker, int64_t now_ms)
 {
     const bool has_awaited = job->awaits_automatic;
-    job->awaits_automatic = delays_automatically(blocker) || (job->interrupts != NULL && blocker->is_granted);
+    job->awaits_automatic = delays_automatically(blocker->job) ||
+                            (blocker->job->is_granted && (job->is_emergency || makes_way(blocker, job)));
     if (has_awaited || job->awaits_automatic) {
         job->until_ms = earlier_of(now_ms + JOB_WAIT_USER_MS, job->began_ms + JOB_WAIT_AUTOMATIC_MS);
     }
@@ -317,7 +329,7 @@ static bool try_until(struct job *job, struct job_request *request, int64_t chec
             note_delay(blocker->job, request->claims[request->refused], now_ms);
         }
         if (request->wait == JOB_WAIT_USER) {
-            extend_wait(job, blocker->job, now_ms);
+            extend_wait(job, blocker, now_ms);
         }
         const int64_t left_ms = earlier_of(check_ms, job->until_ms) - now_ms;
         if (left_ms <= 0 || blocker->job == job) {
@@ -424,7 +436,8 @@ static int begin(struct job_request *request, const char *interrupts, struct job
 {
     covey_assert(*out == NULL);
     struct job *job = xcalloc(1, sizeof *job + request->count * sizeof *job->entries);
-    job->rank = interrupts != NULL ? RANK_URGENT : rank_of(request);
+    job->is_emergency = interrupts != NULL && request->claims->kind != JOB_DELETE;
+    job->rank = job->is_emergency ? RANK_URGENT : rank_of(request);
     job->interrupts = interrupts;
     job->is_cleanup = request->is_nested || request->within != NULL;
     job->thread = pthread_self();
@@ -535,6 +548,43 @@ void job_on_begin(void (*fn)(enum job_kind kind, int64_t instance))
 }
 
 /* ---- interruptions ---- */
+
+bool job_set_yielding(struct job *job, bool yields)
+{
+    covey_assert(job->count == 1);
+    pthread_mutex_lock(&table.lock);
+    const bool has_yielded = job->is_yielding;
+    job->yields = yields;
+    job->is_yielding = false;
+    pthread_mutex_unlock(&table.lock);
+    return has_yielded;
+}
+
+static bool delays_change(const struct entry *held, int64_t now_ms)
+{
+    for (const struct entry *other = held->object->entries; other != NULL; other = other->next) {
+        if (!other->job->is_granted && now_ms - other->job->began_ms >= YIELD_AFTER_MS &&
+            job_kind_relation(other->claim.kind, held->claim.kind) == JOB_COEXISTS_IN_COPY) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int job_check_yield(const struct op *op, struct error *err)
+{
+    bool must_yield = false;
+    pthread_mutex_lock(&table.lock);
+    for (struct job *job = table.jobs; job != NULL; job = job->next) {
+        if (job->yields && job->owner.op == op) {
+            job->is_yielding |= delays_change(job->entries, time_mono_ms());
+            must_yield |= job->is_yielding;
+        }
+    }
+    pthread_mutex_unlock(&table.lock);
+    return must_yield ? error_because(err, CAUSE_BUSY, STATUS_ABORTED, "Interrupted by a change of the instance")
+                      : STATUS_OK;
+}
 
 void job__disown(const struct op *op)
 {

@@ -7,6 +7,7 @@
 #include "server/cluster/members.h"
 #include "server/cluster/offline.h"
 #include "server/core/operations/interrupt.h"
+#include "server/core/operations/job_interrupts.h"
 
 enum { PROGRESS_MS_MAX = 2000 }; /* for a member's response */
 
@@ -19,7 +20,7 @@ static int check_wanted(const struct agent_route *route, struct error *err)
     if (!daemon_leads(the_daemon)) {
         return error_not_leader(err, daemon_leader_id(the_daemon));
     }
-    if (op_check_cancelled(source->op, err) != STATUS_OK) {
+    if (op_check_cancelled(source->op, err) != STATUS_OK || job_check_yield(source->op, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (source->member != 0 && !member_online(the_daemon, source->member)) {

@@ -6,13 +6,18 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/operations/interrupt.h"
+#include "server/core/operations/job_interrupts.h"
 #include "server/services/instances/run/automatic_start.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/pools/rules.h"
 #include "stop_order.h"
 
-enum { DETACH_MS = 200 }; /* the leader notices a member's death a moment after a call to it has failed */
+enum {
+    DETACH_MS = 200, /* the leader notices a member's death a moment after a call to it has failed */
+    YIELD_MS = 3000, /* between two attempts of a live move; an operator often sends several changes */
+    YIELDS_MAX = 5,  /* so that a stream of changes cannot prevent an evacuation */
+};
 
 struct relocation_work {
     struct relocation *relocation;
@@ -136,6 +141,38 @@ static int choose_target(struct relocation_work *work, struct error *err)
     return work->relocation->choose != NULL ? work->relocation->choose(work->relocation, err) : STATUS_OK;
 }
 
+static int admit_changes(struct held *held, struct error *err)
+{
+    log_info("instance.relocation", "instance=%s project=%s text=\"the live move begins again after a change\"",
+             held->instance->name, held->instance->project);
+    if (job_enter_phase(held->job, JOB_PHASE_COPY, held->id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    background_pause(YIELD_MS);
+    if (job_enter_phase(held->job, JOB_PHASE_ALONE, held->id, err) != STATUS_OK ||
+        op_check_cancelled(held->op, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return held_load(held, err);
+}
+
+/* The target's QEMU starts with the machine's limits and devices, so a change needs a new attempt. */
+static int move_live_yielding(struct held *held, const struct destination *to, struct error *err)
+{
+    for (int yields = 0;; yields++) {
+        job_set_yielding(held->job, yields < YIELDS_MAX);
+        const int status = move_live(held->op, held->instance, to, err);
+        const bool has_yielded = job_set_yielding(held->job, false);
+        if (!has_yielded || status != STATUS_ABORTED || err->cause != CAUSE_BUSY) {
+            return status;
+        }
+        *err = (struct error)ERROR_INIT;
+        if (admit_changes(held, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+}
+
 static int move_running(struct relocation_work *work, struct error *err)
 {
     struct held *held = work->held;
@@ -147,7 +184,7 @@ static int move_running(struct relocation_work *work, struct error *err)
                              held->instance->name);
     }
     to.live = true;
-    if (held_mark_home(held, err) != STATUS_OK || move_live(held->op, held->instance, &to, err) != STATUS_OK) {
+    if (held_mark_home(held, err) != STATUS_OK || move_live_yielding(held, &to, err) != STATUS_OK) {
         /* Another target can then take the machine live. */
         work->state->no_target = work->state->method == METHOD_LIVE_OR_COLD && relocation_target_is_lost(to.member);
         return (int)err->code;
