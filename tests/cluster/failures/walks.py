@@ -13,7 +13,7 @@ CANCELLATIONS = "cancel_move force_stop_in_move cancel_copy cancel_refresh cance
 def walk(seed, *then, steps=STEPS):
     sys.path.insert(0, os.path.join(ROOT, "tests", "soak"))
     from data_walk import driver
-    weights = dict.fromkeys([*FAULTS, *CHANGES, *CANCELLATIONS, "cancel_volume_refresh"], 0)
+    weights = dict.fromkeys([*FAULTS, *CHANGES, *CANCELLATIONS, "cancel_volume_refresh", "pending_device"], 0)
     taken = driver.run(seed, steps, weights=weights, then=then)
     assert set(then) <= set(taken), taken
 
@@ -36,6 +36,11 @@ def data_walk_with_changes():
 @test(900, cost="slow")
 def data_walk_with_cancellations():
     walk(4, "snapshot", *CANCELLATIONS * 4, steps=0)
+
+
+@test(900, cost="slow")
+def data_walk_with_pending_devices():
+    walk(5, "attach_volume", *("cancel_volume_refresh", "pending_device") * 3, steps=0)
 
 
 main()

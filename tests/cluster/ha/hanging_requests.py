@@ -94,6 +94,21 @@ def evacuation_and_restore_pass_a_busy_instance():
     assert locations(leader, "Running") == {"busy": host.name, "idle": host.name}
 
 
+@test(300, cost="long")
+def rebalance_passes_a_busy_instance():
+    leader, host = create_cluster(2, {"cluster.evacuation_parallelism": "1"})
+    for number in range(4):
+        launch(host, f"c{number}")
+    busy, idle = (move["instance"] for move in leader.rest.get("/1.0/cluster/rebalance")["moves"])
+    restart = hang_in(leader, busy, "restart")
+    rebalance = leader.rest.post("/1.0/cluster/rebalance", {}, wait=False)["id"]
+    await_running(leader, idle, leader)
+    assert status_of(leader, restart) == "Running" and locations(leader)[busy] == host.name
+    leader.covey("operation", "delete", restart)
+    assert await_end(leader, rebalance)["status"] == "Success"
+    assert sorted(locations(leader, "Running").values()) == [leader.name] * 2 + [host.name] * 2
+
+
 @test(300, cost="costly")
 def cancelled_evacuation_returns_its_member_to_service():
     leader, host = create_cluster(2)

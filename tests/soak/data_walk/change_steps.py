@@ -1,6 +1,7 @@
 """Steps that send requests at the same time, or requests that are refused. They leave the configuration as it was."""
 import concurrent.futures
 
+from applied import pending_items
 from harness import RestError
 from random_session import COMMAND_SECONDS
 
@@ -54,6 +55,32 @@ def refused_change(walk, instance):
         raise AssertionError("the change was accepted")
     assert settings(walk, instance) == before, (settings(walk, instance), before)
     actions.run_script(walk, instance, f"if {IS_MOUNTED}; then exit 1; fi; {IS_UNLIMITED}")
+
+
+@step(1, ceph=False)
+def pending_device(walk, instance):
+    """A profile gets a device that cannot start. It stays pending, and holds up no other request."""
+    require(instance.kind != guests.MACHINE)
+    actions.start(walk, instance)
+    before, profile = settings(walk, instance), walk.new_name("p")
+    walk.request("POST", "/1.0/profiles", {"name": profile})
+    walk.covey(f"profile add {instance} {profile}")
+    result = walk.attempt(f"profile device add {profile} taken proxy connect=tcp:127.0.0.1:80"
+                          f" listen=tcp:{walk.hosts.named(instance.member).address}")
+    assert "still saved" in result.stderr, result
+    lines = [f"restart --force {instance}", f"config set {instance} limits.processes=500",
+             f"config device add {instance} scratch disk source=tmpfs: path=/scratch"]
+    for line in walk.dice.sample(lines, len(lines)):
+        walk.covey(line)
+        checks.eventually(walk, f"the pending items of {instance.name}",
+                          lambda: set(pending_items(walk.rest.get(instance.url()))) ^ {"taken"})
+        actions.write(walk, instance)
+    actions.run_script(walk, instance, IS_MOUNTED)
+    for line in (f"config device remove {instance} scratch", f"config unset {instance} limits.processes",
+                 f"profile remove {instance} {profile}", f"profile delete {profile}"):
+        walk.covey(line)
+    wait_until_applied(walk, instance)
+    assert settings(walk, instance) == before, (settings(walk, instance), before)
 
 
 def send_together(walk, requests):
