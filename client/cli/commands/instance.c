@@ -242,6 +242,9 @@ int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct err
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The instance is protected by security.protection.delete");
     if (!status && running)
         status = cli_change_and_wait(cli, client, name, "stop", -1, true, err);
+    /* A move may have stopped it, and would start it again. The deletion reports whatever is still in its way. */
+    if (force && code == 102 && !is_protected(instance) && str_eq(json_text(json_object_get(instance, "config"), "volatile.last_state.power"), "RUNNING"))
+        running = cli_change_and_wait(cli, client, name, "stop", -1, true, ERROR_IGNORED) == STATUS_OK;
     if (!status && running && ephemeral) {
         json_decref(instance); /* gone by being stopped */
         free(name);

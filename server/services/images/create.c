@@ -275,7 +275,7 @@ static int prepare_creation(struct sql *sql, void *ud, const char *uuid, struct 
     const struct image_admission admission = image_admission_of(in->request);
     int status = image_admit(sql, &admission, err);
     if (status == STATUS_OK && !is_remote(in->request->source)) {
-        status = the_publisher->check(sql, in->request, &in->op->member, err);
+        status = the_publisher->check(sql, in->request, uuid, &in->op->member, err);
     }
     if (status != STATUS_OK) {
         return status;

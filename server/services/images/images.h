@@ -66,7 +66,7 @@ int image_ask(struct op *op, uint64_t member, const char *method, const Protobuf
 /* What instances, which stand above images, do for those that are made of them. */
 struct image_publisher {
     /* Inside the transaction that makes the operation: judges the source. *member: that has it. */
-    int (*check)(struct sql *sql, const Covey__V1__CreateImageRequest *request, uint64_t *member, struct error *err);
+    int (*check)(struct sql *sql, const Covey__V1__CreateImageRequest *request, const char *operation, uint64_t *member, struct error *err);
     int (*publish)(struct op *op, const Covey__V1__CreateImageRequest *request, uint64_t *member, const Covey__Internal__V1__ImageFacts **facts, struct error *err);
 };
 void image_publisher_register(const struct image_publisher *publisher); /* at start; static storage */

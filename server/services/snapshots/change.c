@@ -4,6 +4,7 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/services/transfer/copied_sources.h"
 #include "server/services/transfer/copies.h"
 #include "server/services/transfer/failure.h"
 
@@ -136,10 +137,23 @@ int snapshot_update(const struct snapshot_owner *owner, struct rpc_call *call, c
 
 /* ---- deleting ---- */
 
+static struct copied_source as_source(const struct snapshot_change *change)
+{
+    return (struct copied_source){job_kind_object(change->owner->job_kind), change->target.object.id,
+                                  change->target.row.id};
+}
+
+static int read_deleted(struct sql *sql, void *ud, struct error *err)
+{
+    struct snapshot_change *change = ud;
+    return snapshot__find(change->owner, sql, change->request, &change->target, err);
+}
+
 static int write_deleting(struct sql *sql, struct snapshot_change *change, const char *operation, struct error *err)
 {
     const struct snapshot_owner *owner = change->owner;
     if (snapshot__find(owner, sql, change->request, &change->target, err) != STATUS_OK ||
+        copied_source_check_unread(sql, as_source(change), change->requestor, err) != STATUS_OK ||
         (owner->check_delete != NULL && owner->check_delete(&change->target.object, err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -151,6 +165,12 @@ int snapshot_delete(const struct snapshot_owner *owner, struct rpc_call *call, c
                     Covey__V1__Operation **out, struct error *err)
 {
     struct snapshot_change change = {.owner = owner, .request = request, .write = write_deleting};
+    struct snapshot_change found = {.owner = owner, .request = request, .target.arena = rpc_arena(call)};
+    /* A missing snapshot is left to the write, which knows whether this request has been accepted before. */
+    if (daemon_read(the_daemon, DB_LOCAL, read_deleted, &found, NULL, ERROR_IGNORED) == STATUS_OK &&
+        copied_source_await_unread(as_source(&found), rpc_caller(call), err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return snapshot__submit(call, &change, owner->delete_kind, out, err);
 }
 

@@ -5,6 +5,7 @@
 #include "references.h"
 #include "server/core/base/features.h"
 #include "server/core/scheduler/scheduler.h"
+#include "server/services/transfer/copied_sources.h"
 
 enum {
     SWEEP_INTERVAL_MS = 5000,
@@ -91,7 +92,9 @@ static int write_expired(struct sql *sql, void *ud, struct buf *result, struct e
     if (target.row.expires_ns <= 0 || target.row.expires_ns > sweep->now_ns) {
         return snapshot_not_found(target.row.name, err);
     }
-    if (owner->load(sql, target.row.object, &target, err) != STATUS_OK ||
+    const struct copied_source source = {job_kind_object(owner->job_kind), target.row.object, target.row.id};
+    if (copied_source_check_unread(sql, source, NULL, err) != STATUS_OK ||
+        owner->load(sql, target.row.object, &target, err) != STATUS_OK ||
         snapshot_rows_drop(sql, owner->table, selection, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -109,6 +112,9 @@ static bool delete_expired(struct sweep *sweep, const struct sweep_row *row)
     }
     sweep->current = row;
     const int status = daemon_write(the_daemon, NULL, write_expired, sweep, NULL, NULL, NULL, &err);
+    if (err.cause == CAUSE_BUSY) {
+        return false;
+    }
     if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
         log_warn("snapshots.sweep", "%s=%lld snapshot=%lld error=\"%s\"", sweep->owner->noun, (long long)row->object,
                  (long long)row->id, err.text);

@@ -2,11 +2,12 @@
  * the operation has ended. */
 #include "source_claim.h"
 
+#include "copied_sources.h"
+#include "server/core/base/features.h"
 #include "server/model/backups/consistency.h"
 #include "source.h"
 
-#define RECORD_NAME "source"      /* the operation may own other volumes too */
-#define TAKEN_NAME "source-taken" /* once the snapshot is complete */
+#define RECORD_NAME "source" /* the operation may own other volumes too */
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
@@ -19,7 +20,7 @@ static int write_given_up(struct sql *sql, void *ud, struct buf *result, struct 
 {
     const struct hidden_snapshot *in = ud;
     return sql_exec(sql, err, "UPDATE volume_copies SET operation = '' WHERE uuid = ?1 AND name IN (?2, ?3)", "sss",
-                    op_uuid(in->claim->transfer->op), RECORD_NAME, TAKEN_NAME);
+                    op_uuid(in->claim->transfer->op), RECORD_NAME, SOURCE_SNAPSHOT_NAME);
 }
 
 /* An earlier run may have left its own. */
@@ -37,7 +38,8 @@ static int write_record(struct sql *sql, void *ud, struct buf *result, struct er
 static int write_taken(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct hidden_snapshot *in = ud;
-    return sql_exec(sql, err, "UPDATE volume_copies SET name = ?2 WHERE volume = ?1", "ss", in->id, TAKEN_NAME);
+    return sql_exec(sql, err, "UPDATE volume_copies SET name = ?2 WHERE volume = ?1", "ss", in->id,
+                    SOURCE_SNAPSHOT_NAME);
 }
 
 /* Leaves the ID NULL if no earlier run has completed a snapshot. */
@@ -49,7 +51,7 @@ static int read_taken(struct sql *sql, void *ud, struct error *err)
         sql_query(sql,
                   "SELECT volume, node_id = ?3 AND storage_pool_id = ?4 FROM volume_copies"
                   " WHERE uuid = ?1 AND operation = ?1 AND name = ?2",
-                  "ssii", op_uuid(transfer->op), TAKEN_NAME, (int64_t)transfer->from, in->claim->pool);
+                  "ssii", op_uuid(transfer->op), SOURCE_SNAPSHOT_NAME, (int64_t)transfer->from, in->claim->pool);
     const bool exists = sql_next(row), has_moved = exists && sql_int(row, 1) == 0;
     in->id = exists ? arena_strdup(op_arena(transfer->op), sql_text(row, 0)) : NULL;
     if (sql_done(row, err) != STATUS_OK) {
@@ -149,6 +151,37 @@ static struct copies_pin *pin_snapshots(const struct transfer *transfer)
     return copies_pin(ids, transfer->snapshot_count + 1);
 }
 
+static int read_is_kept(struct sql *sql, void *ud, struct error *err)
+{
+    struct source_claim *claim = ud;
+    int64_t id = 0;
+    const int status = copied_source_find(sql, op_uuid(claim->transfer->op), &id, err);
+    claim->is_kept = id == claim->id;
+    return status;
+}
+
+/* A copy that began during an upgrade has no record, so only its claim keeps the source from being deleted. */
+static int release_source(struct source_claim *claim, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LOCAL, read_is_kept, claim, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!claim->is_kept) {
+        return job_enter_phase(claim->job, JOB_PHASE_COPY, claim->id, err);
+    }
+    claim->pin = pin_snapshots(claim->transfer);
+    job_release(claim->job, claim->kind);
+    crash_point("copy:released");
+    return STATUS_OK;
+}
+
+bool source_claim_admits_changes(const struct source_claim *claim)
+{
+    const VolumeSpec *source = claim->transfer->volume.source;
+    return source->kind == VOLUME_ROOT && !source->machine &&
+           feature_is_on_member(FEATURE_RELEASE_0_5, claim->transfer->from);
+}
+
 int source_claim_shorten(struct source_claim *claim, struct error *err)
 {
     struct transfer *transfer = claim->transfer;
@@ -157,15 +190,16 @@ int source_claim_shorten(struct source_claim *claim, struct error *err)
     if (find_earlier_snapshot(claim, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (source_claim_admits_changes(claim) &&
+        job_enter_phase(claim->job, JOB_PHASE_COPY, claim->id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const bool tries = transfer->volume.source->kind != VOLUME_SNAPSHOT && gains_from_snapshot(transfer);
     if (tries && take_snapshot(claim, &is_in_use, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (transfer->volume.source->kind == VOLUME_SNAPSHOT) {
-        claim->pin = pin_snapshots(transfer);
-        job_release(claim->job, claim->kind);
-        crash_point("copy:released");
-        return STATUS_OK;
+        return release_source(claim, err);
     }
     transfer->freezes_source = tries || is_directory_pool(transfer->volume.source);
     if (is_in_use || job_kind_object(claim->kind) != JOB_ON_INSTANCE) {

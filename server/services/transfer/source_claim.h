@@ -1,11 +1,14 @@
 /* Ends the claim of a copy, refresh or publication on its source as early as possible. The source's member takes a
  * hidden snapshot, which the transfer reads instead of the volume. That snapshot and the others that the transfer reads
- * stay on the member until the end, even if their object is deleted or moved. Thread: the operation's; blocks. */
+ * stay on the member until the end, even if their object is moved, or is ephemeral and stops.
+ * Thread: the operation's; blocks. */
 #ifndef COVEY_SERVER_SERVICES_TRANSFER_SOURCE_CLAIM_H
 #define COVEY_SERVER_SERVICES_TRANSFER_SOURCE_CLAIM_H
 
 #include "server/core/operations/jobs.h"
 #include "transfer.h"
+
+#define SOURCE_SNAPSHOT_NAME "source-taken" /* in volume_copies, once the hidden snapshot is complete */
 
 struct source_claim {
     /* The caller sets these, and zeroes the rest. */
@@ -16,14 +19,17 @@ struct source_claim {
     int64_t pool;       /* that has the source */
 
     bool is_recorded; /* the hidden snapshot */
+    bool is_kept;     /* the source, by copied_sources.h */
     struct copies_pin *pin;
     const struct error *outcome;
 };
 
 /* The claim stays if a snapshot would cost as much as the copy, or if a pool that cannot clone has no space for one or
- * no writer. It then admits limits and pauses, unless the instance is paused for the copy. A resumed operation reads
+ * no writer. It then admits limits and pauses, except on a running machine. A resumed operation reads
  * the snapshot of its earlier run. `err` must also get the transfer's failure, and last until source_claim_end(). */
 int source_claim_shorten(struct source_claim *claim, struct error *err);
+/* Whether the source is a container whose member accepts limits and pauses while it is frozen for the copy. */
+bool source_claim_admits_changes(const struct source_claim *claim);
 /* Lets the snapshots be removed. Call it after a failure too. Accepts a zeroed struct. */
 void source_claim_end(struct source_claim *claim);
 

@@ -5,6 +5,8 @@
 #include "server/agent/registry/registry.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
+#include "source_claim.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -145,9 +147,10 @@ int transfer_record(struct sql *sql, const struct transfer *transfer, struct err
 
 int transfer_give_up(struct sql *sql, const struct transfer *transfer, struct error *err)
 {
-    /* An uploaded backup has a record too. It stays, because every attempt reads it. */
+    /* An uploaded backup and the source's hidden snapshot have records too. They stay: every attempt reads them. */
     return sql_exec(sql, err,
-                    "UPDATE volume_copies SET operation = '' WHERE uuid = ?1 AND volume <> ?2 AND operation = ?3",
+                    "UPDATE volume_copies SET operation = '' WHERE uuid = ?1 AND volume <> ?2 AND operation = ?3"
+                    " AND NOT (uuid = ?3 AND name = '" SOURCE_SNAPSHOT_NAME "')",
                     "sss", transfer->owner.uuid != NULL ? transfer->owner.uuid : "",
                     transfer->upload != NULL ? transfer->upload : "", op_uuid(transfer->op));
 }
@@ -281,16 +284,25 @@ bool transfer_will_resume(const struct error *err)
 
 /* ---- an image as the source ---- */
 
-/* This call is not cancelled, because the member would complete it after the cleanup. A deposed leader must not
- * continue or undo a hand-over. */
+/* A deposed leader must not continue or undo a hand-over. A member before version 0.5 would go on unpacking after a
+ * cancellation, and might finish after the cleanup. */
+static struct agent_route route_for_image(const struct transfer *transfer)
+{
+    struct arena *arena = op_arena(transfer->op);
+    if (transfer->moved != NULL) {
+        return to_agent_as_leader(transfer->member, arena, TRANSFER_MS);
+    }
+    if (str_empty(transfer->image) || !feature_is_on_member(FEATURE_RELEASE_0_5, transfer->member)) {
+        return to_agent(transfer->member, arena, UNPACK_IMAGE_MS);
+    }
+    return to_agent_until_cancelled(transfer->op, transfer->member, UNPACK_IMAGE_MS);
+}
+
 static int unpack_image(struct transfer *transfer, struct error *err)
 {
     Covey__Internal__V1__CreateInstanceRequest request = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
-    struct arena *arena = op_arena(transfer->op);
-    const struct agent_route route = transfer->moved != NULL ? to_agent_as_leader(transfer->member, arena, TRANSFER_MS)
-                                                             : to_agent(transfer->member, arena, UNPACK_IMAGE_MS);
     request.image = (char *)transfer->image;
-    return transfer__create_root(transfer, route, &request, err);
+    return transfer__create_root(transfer, route_for_image(transfer), &request, err);
 }
 
 void transfer_from_image(struct transfer *transfer, const char *fingerprint)

@@ -8,6 +8,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/services/pools/pools.h"
+#include "server/services/transfer/copied_sources.h"
 #include "server/services/transfer/migration.h"
 #include <string.h>
 
@@ -158,6 +159,10 @@ static int prepare_copy(struct sql *sql, void *ud, const char *uuid, struct erro
     struct copying *in = ud;
     if (find_place(sql, in, err) != STATUS_OK || /* another request may have taken the name since */
         (in->offered && volume_offer_take(sql, in->request->source, in->offer, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    const struct copied_source source = {JOB_ON_VOLUME, in->task.source, in->task.snapshot};
+    if (copied_source_add(sql, uuid, JOB_VOLUME_COPY, source, !in->task.volume_only, err) != STATUS_OK) {
         return (int)err->code;
     }
     return volume_task_mark(sql, uuid, &in->task, err);

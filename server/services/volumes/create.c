@@ -18,6 +18,7 @@
 #include "server/model/keys/spelling.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/pools.h"
+#include "server/services/transfer/copied_sources.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -407,6 +408,10 @@ static int write_removed(struct sql *sql, void *ud, struct buf *result, struct e
         error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "The storage volume is still in use");
         return hint_users(in, users, count, err);
     }
+    const struct copied_source source = {.type = JOB_ON_VOLUME, .id = in->volume->id};
+    if (copied_source_check_unread(sql, source, in->requestor, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     int status = drop_volume(sql, in->volume, err);
     if (status == STATUS_OK) {
         volume_lifecycle(in->requestor, "storage-volume-deleted", in->volume, NULL, NULL);
@@ -434,7 +439,9 @@ static int delete_locked(struct rpc_call *call, struct removal *in, struct error
     }
     in->volume = NULL;
     AUTO(job_end) struct job *job = NULL;
-    if (there && job_begin_one(JOB_VOLUME_DELETE, id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
+    const struct copied_source source = {.type = JOB_ON_VOLUME, .id = id};
+    if (there && (copied_source_await_unread(source, in->requestor, err) != STATUS_OK ||
+                  job_begin_one(JOB_VOLUME_DELETE, id, JOB_WAIT_USER, &job, err) != STATUS_OK)) {
         return (int)err->code;
     }
     return daemon_write_call(call, "delete", write_removed, in, NULL, NULL, err);

@@ -29,7 +29,7 @@ def transfer_has_begun(member):
 
 @test(120, cost="slow")
 def deleted_while_it_moves():
-    """A move renames the instance and finishes first. The deletion still succeeds, and the leader survives."""
+    """The deletion cancels the move, or finds the instance under its new name. The leader survives."""
     needs_covey("it refuses the deletion")
     cluster = cluster_in_memory(3)
     cluster.import_image()
@@ -43,8 +43,8 @@ def deleted_while_it_moves():
     wait_until(lambda: transfer_has_begun(leader), 30, "a transfer under way")
     gone = source.rest.delete("/1.0/instances/c1", wait=False)
     target.resume()
-    for one in (move, gone):
-        source.rest.wait(f"/1.0/operations/{one['id']}")
+    assert source.rest.get(f"/1.0/operations/{move['id']}/wait")["status"] in ("Cancelled", "Success")
+    source.rest.wait(f"/1.0/operations/{gone['id']}")
     assert source.rest.get("/1.0/instances") == []
     wait_until(lambda: not any(places(cluster).values()), 20, "the end of all volumes")
 
@@ -61,7 +61,7 @@ def snapshots_deleted_while_volumes_move():
     for name in names:
         rest.post(custom + there, {"name": name})
         rest.post(f"{custom}/{name}/snapshots", {"name": "s"})
-    copy = {"type": "copy", "location": member.name}
+    copy = {"type": "copy", "location": member.name, "volume_only": True}
     requests = [("POST", custom + there, {"name": f"{name}-copy", "source": copy | {"name": name}}) for name in names]
     requests += [("DELETE", f"{custom}/{name}/snapshots/s") for name in names]
     requests += [("POST", f"{custom}/{name}", {"name": name, "pool": "second"}) for name in names]

@@ -237,6 +237,60 @@ def limits_and_pauses_work_during_a_move_and_reach_its_target():
     check_restraints(lab, "c1")
 
 
+@test(300, cost="long")
+def limits_and_pauses_work_while_a_container_is_frozen_for_its_copy():
+    lab = Lab("dir")
+    lab.launch("c1")
+    lab.leader.covey("config", "device", "add", "c1", "eth0", "nic", "nictype=p2p", "name=eth0")
+    lab.shell("c1", "ip link set eth0 up")
+    data = lab.digest("c1")
+    with lab.holding(OTHERS[0], "c1") as operation:
+        for line in ("config device set c1 eth0 connected=false", "config set c1 limits.processes=77",
+                     "config device add c1 web proxy listen=tcp:127.0.0.1:18475 connect=tcp:127.0.0.1:80",
+                     "config device remove c1 web", "pause c1"):
+            assert not lab.leader.covey(*line.split()).stderr
+        check_restraints(lab, "c1")
+        assert "Instance is busy" not in lab.leader.log_tail(200)
+    assert (found := lab.outcome(operation))["status"] == "Success", found
+    lab.source.restart()  # it takes the state from the kernel
+    wait_until(lambda: lab.record("c1")["status"] == "Frozen", SECONDS, "the report of the pause")
+    check_restraints(lab, "c1")
+    lab.leader.covey("delete", "copy-of-c1")
+    lab.power("c1", "unfreeze")
+    with lab.holding(OTHERS[0], "c1") as operation:
+        lab.power("c1", "freeze")
+        lab.power("c1", "unfreeze")
+    assert (found := lab.outcome(operation))["status"] == "Success", found
+    lab.set_running("copy-of-c1", True)
+    assert lab.digest("c1") == lab.digest("copy-of-c1") == data
+
+
+@test(600, cost="long")
+def forced_deletion_works_in_every_phase_of_a_move():
+    lab = Lab("dir")
+    before = lab.stored()
+
+    def deletion_waits():
+        return any(job["claims"][0]["kind"] == "delete" for job in lab.rest.get("/1.0/jobs"))
+    for hold in *MOVES, Hold("migrate", "copy", *EVACUATE):
+        lab.launch("c1")
+        lab.set_running("c1", hold.running)
+        with lab.holding(hold, "c1") as operation:
+            if hold is MOVES[3]:  # the instance is stopped only for the move
+                replicated.fails(lab.leader, 'busy running a "migrate"', "delete", "c1")
+            client = subprocess.Popen([program("covey"), "delete", "--force", "c1"], env=lab.leader.environment())
+            if ends_while_held(hold):
+                client.wait(2 * PROMPTLY)
+            else:
+                wait_until(deletion_waits, SECONDS, "the deletion")
+        assert client.wait(SECONDS) == 0
+        found = lab.outcome(operation)
+        if hold.cancels and hold.where != GUEST:  # otherwise the move may have ended first
+            assert found["status"] == ("Cancelled" if hold in MOVES else "Success"), found
+        assert not replicated.locations(lab.leader)
+        wait_until_nothing_is_left(lab, before)
+
+
 def check_source_is_free(driver):
     lab = prepare(driver)
     lab.write("c1")
@@ -244,13 +298,14 @@ def check_source_is_free(driver):
     with lab.holding(OTHERS[1], "c1") as operation:
         lab.write("c1")
         for line in ("config set c1 limits.processes=77", "pause c1", "stop --force c1", "start c1",
-                     "snapshot c1 second", "delete c1/first", "delete --force c1"):
+                     "snapshot c1 second", "delete c1/second"):
             lab.leader.covey(*line.split())
         assert lab.rest.get(f"/1.0/operations/{operation}")["status"] == "Running"
     assert (found := lab.outcome(operation))["status"] == "Success", found
     lab.set_running("copy-of-c1", True)
     assert lab.digest("copy-of-c1") == data
     assert lab.rest.get(f"{INSTANCES}/copy-of-c1/snapshots") == [f"{INSTANCES}/copy-of-c1/snapshots/first"]
+    lab.leader.covey("delete", "--force", "c1")
     wait_until(lambda: all(".covey-" in one for one in lab.stored()["node2"]), SECONDS, "the removal of the snapshots")
 
 
@@ -423,6 +478,30 @@ def forced_stop_cancels_a_live_move():
     assert replicated.locations(lab.leader, "Stopped") == {"v1": "node2"}
     lab.power("v1", "start")
     machines.wait_for_agent(lab.leader, "v1")
+
+
+@test(900, cost="long", needs="live-move")
+def live_move_yields_to_limits_and_pauses():
+    lab = Lab("dir")
+    machines.prepare(lab.cluster)
+    machines.init(lab.leader, "v1", "--target", "node2")
+    lab.leader.covey("config", "device", "add", "v1", "eth0", "nic", "nictype=p2p")
+    lab.power("v1", "start")
+    machines.wait_for_agent(lab.leader, "v1")
+    boot = lab.shell("v1", "ip link set eth0 up; cat /proc/sys/kernel/random/boot_id")
+    with lab.holding(Hold("migrate", "live", *MOVE[:2], {"migration": True}), "v1") as operation:
+        for line in "config device set v1 eth0 connected=false", "config device set v1 eth0 limits.max=10Mbit":
+            assert not lab.leader.covey(*line.split()).stderr
+        wait_until(lambda: "MiB left" in str(lab.rest.get(f"/1.0/operations/{operation}")["metadata"]), SECONDS,
+                   "the next attempt")
+        lab.leader.covey("pause", "v1")
+        assert replicated.locations(lab.leader, "Frozen") == {"v1": "node2"}
+    assert (found := lab.outcome(operation, 3 * SECONDS))["status"] == "Success", found
+    assert replicated.locations(lab.leader, "Frozen") == {"v1": "node3"} and "pending_changes" not in lab.record("v1")
+    lab.power("v1", "unfreeze")
+    machines.wait_for_agent(lab.leader, "v1")
+    assert lab.shell("v1", "cat /proc/sys/kernel/random/boot_id") == boot
+    assert int(lab.shell("v1", "cat /sys/class/net/eth0/carrier")) == 0
 
 
 @test(600, cost="long")

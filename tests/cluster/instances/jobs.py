@@ -177,6 +177,8 @@ def check_instances(member, pool):
     def is_possible(held, kind):
         if kind == "rebuild" or (held, kind) == ("rebuild", "restore"):  # a rebuild refuses snapshots at once
             return False
+        if (held, kind) == ("migrate", "delete"):  # it cancels the move; see job_phases.py
+            return False
         return ON_INSTANCES[kind].needs != "stopped" or ON_INSTANCES[held].needs != "running"
 
     with paused(member, pool, "instance", ON_INSTANCES):

@@ -95,9 +95,8 @@ def one_after_another():
     # Snapshots are requested, and the instance is deleted while they wait.
     for number in range(ROUNDS):
         name = f"gone{number}"
-        create(one, name)
-        copy = {"name": f"copy{number}", "source": {"type": "copy", "source": name}}
-        with gate.holding(one, "/1.0/instances?target=node2", copy) as copying:
+        one.lxc("init", "busybox", name, "--target", "node2")
+        with gate.holding(one, "/1.0/instances", refresh | {"name": name}) as copying:
             snapshots = [begin("POST", f"/1.0/instances/{name}/snapshots", {"name": each}) for each in ("a", "b")]
             deleting = begin("DELETE", f"/1.0/instances/{name}")
             assert_waiting(one, deleting)

@@ -1,4 +1,5 @@
 /* The two sides of copying an instance or a snapshot to another server. */
+#include "client/cli/commands/commands.h"
 #include "client/cli/commands/copies/snapshot.h"
 #include "client/cli/commands/instances/transfer.h"
 #include "client/cli/commands/noun.h"
@@ -34,11 +35,12 @@ static int start_sending(struct cli *cli, const struct transfer_side *side, json
                                      "old_name", slash + 1, "project", project, "migration", 1, "push", peer),
                            operation, err);
     }
-    return client_call(side->client, "Instances/RenameInstance",
-                       json_pack("{s:s, s:s, s:s, s:b, s:b, s:b, s:b, s:o*}", "old_name", name, "name", name, "project",
-                                 project, "migration", 1, "live", 0, "instance_only", cli_switch(cli, "instance-only"),
-                                 "allow_inconsistent", cli_switch(cli, "allow-inconsistent"), "push", peer),
-                       operation, err);
+    return client_call(
+        side->client, "Instances/RenameInstance",
+        json_pack("{s:s, s:s, s:s, s:b, s:b, s:b, s:b, s:b, s:o*}", "old_name", name, "name", name, "project", project,
+                  "migration", 1, "live", 0, "instance_only", cli_switch(cli, "instance-only"), "allow_inconsistent",
+                  cli_switch(cli, "allow-inconsistent"), "keeps_source", cli->command->run == run_copy, "push", peer),
+        operation, err);
 }
 
 static int start_receiving(struct cli *cli, const struct transfer_side *side, json_t *peer, json_t **operation,

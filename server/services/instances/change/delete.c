@@ -11,7 +11,9 @@
 #include "server/services/instances/run/lifecycle.h"
 
 #include "server/cluster/members.h"
+#include "server/core/operations/job_interrupts.h"
 #include "server/core/warnings/warnings.h"
+#include "server/services/transfer/copied_sources.h"
 #include "server/services/volumes/backup_rows.h"
 #include "server/services/volumes/replica_rows.h"
 #include "server/services/volumes/volumes.h"
@@ -211,7 +213,13 @@ int instance_hint_leftover(struct sql *sql, int64_t id, struct error *err)
 struct deletion {
     int64_t id;
     const char *uuid;
+    const struct caller *caller;
 };
+
+static struct copied_source as_source(int64_t instance)
+{
+    return (struct copied_source){.type = JOB_ON_INSTANCE, .id = instance};
+}
 
 static int delete_prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
@@ -228,6 +236,9 @@ static int delete_prepare(struct sql *sql, void *ud, const char *uuid, struct er
     }
     if (status != STATUS_OK) {
         return status;
+    }
+    if (copied_source_check_unread(sql, as_source(in->id), in->caller, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return sql_exec(sql, err, "UPDATE instances SET phase = " SQL_PHASE_DELETING ", operation = ?2 WHERE id = ?1", "is",
                     in->id, uuid);
@@ -263,6 +274,15 @@ static int read_marked(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
+/* A deletion cancels a move, unless the instance is stopped only for that move. */
+static int claim_deleted(const struct instance *instance, struct job **job, struct error *err)
+{
+    struct job_claim claim = {.kind = JOB_DELETE, .id = instance->id};
+    struct job_request request = {.claims = &claim, .count = 1, .wait = JOB_WAIT_USER};
+    return power_should_run(instance->power.state) ? job_begin(&request, job, err)
+                                                   : job_begin_interrupting(&request, "a deletion", job, err);
+}
+
 static int delete_run(struct op *op, struct error *err)
 {
     struct marked in = {.op = op};
@@ -272,7 +292,7 @@ static int delete_run(struct op *op, struct error *err)
     }
     int64_t id = in.instance->id;
     AUTO(job_end) struct job *job = NULL;
-    status = job_begin_one(JOB_DELETE, id, JOB_WAIT_USER, &job, err);
+    status = claim_deleted(in.instance, &job, err);
     if (status == STATUS_OK) {
         status =
             daemon_read(the_daemon, DB_LINEARIZABLE, read_marked, &in, NULL, err); /* it may have moved meanwhile */
@@ -305,7 +325,7 @@ int delete_instance(struct rpc_call *call, const Covey__V1__DeleteInstanceReques
     struct arena *arena = rpc_arena(call);
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    struct deletion in = {0};
+    struct deletion in = {.caller = rpc_caller(call)};
     const char *project = project_or_default(request->project);
     int checks = instance_find(project, request->name, arena, &instance, &spec, err);
     if (checks == STATUS_OK) {
@@ -316,6 +336,9 @@ int delete_instance(struct rpc_call *call, const Covey__V1__DeleteInstanceReques
     }
     if (checks == STATUS_OK && config_flag(&instance->expanded.config, "security.protection.delete", false)) {
         checks = error_because(err, CAUSE_PROTECTED, STATUS_FAILED_PRECONDITION, "Container is protected");
+    }
+    if (checks == STATUS_OK) {
+        checks = copied_source_await_unread(as_source(instance->id), in.caller, err);
     }
     in.id = instance != NULL ? instance->id : 0;
     struct op_spec op = {.kind = &delete_kind,

@@ -10,6 +10,7 @@
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/snapshots/references.h"
+#include "server/services/transfer/copied_sources.h"
 #include "server/services/transfer/source_claim.h"
 #include <string.h>
 
@@ -38,6 +39,47 @@ int copy_source_load(struct sql *sql, const char *project, const Covey__V1__Inst
     }
     const struct snapshot_filter filter = {.instance = out->instance->id, .operation = ""};
     return snapshots_load(sql, &filter, arena, &out->others, &out->other_count, err);
+}
+
+int copy_source_keep(struct sql *sql, const char *operation, enum job_kind kind, const struct copy_source *from,
+                     struct error *err)
+{
+    const struct copied_source source = {JOB_ON_INSTANCE, from->instance->id,
+                                         from->snapshot != NULL ? from->snapshot->id : 0};
+    return copied_source_add(sql, operation, kind, source, from->other_count > 0, err);
+}
+
+struct renamed_source {
+    struct op *op;
+    Covey__V1__InstanceSource *source;
+};
+
+static int read_present_name(struct sql *sql, void *ud, struct error *err)
+{
+    const struct renamed_source *in = ud;
+    struct arena *arena = op_arena(in->op);
+    struct instance *instance = NULL;
+    int64_t id = 0;
+    const int status = copied_source_find(sql, op_uuid(in->op), &id, err);
+    if (status != STATUS_OK || id == 0) {
+        return status;
+    }
+    if (instance_load_id(sql, id, arena, &instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->source->project = (char *)instance->project;
+    in->source->source = arena_printf(arena, "%s%s", instance->name, strchrnul(in->source->source, '/'));
+    return STATUS_OK;
+}
+
+int copy_source_follow(struct op *op, const Covey__V1__InstanceSource **source, struct error *err)
+{
+    if (!op_taken_up(op)) {
+        return STATUS_OK;
+    }
+    struct renamed_source in = {op, arena_memdup(op_arena(op), *source, sizeof **source)};
+    *source = in.source;
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_present_name, &in, NULL, err);
 }
 
 struct source_lookup {
@@ -169,7 +211,8 @@ static int insert_snapshots(struct sql *sql, struct creation *creation, int64_t 
                             struct error *err)
 {
     const struct copy_source *from = &creation->original;
-    if (feature_require(sql, FEATURE_SNAPSHOTS, err) != STATUS_OK) {
+    if (feature_require(sql, FEATURE_SNAPSHOTS, err) != STATUS_OK ||
+        copy_source_keep(sql, operation, JOB_COPY, from, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < from->other_count; i++) {
@@ -228,7 +271,8 @@ static int copy_volumes(struct transfer *transfer, const struct instance *instan
     /* Only now, because the creation may first have waited for MAAS. */
     struct job_request request = {.wait = JOB_WAIT_USER, .is_nested = true};
     AUTO(job_end) struct job *job = NULL;
-    if (copy_source_add_claim(&request, JOB_COPY, instance->project, source, op_arena(transfer->op), err) !=
+    if (copy_source_follow(transfer->op, &source, err) != STATUS_OK ||
+        copy_source_add_claim(&request, JOB_COPY, instance->project, source, op_arena(transfer->op), err) !=
             STATUS_OK ||
         job_begin(&request, &job, err) != STATUS_OK ||
         copy_source_open(transfer, instance->project, source, job, &from, err) != STATUS_OK) {

@@ -17,6 +17,11 @@ struct copy_source {
 /* Inside a transaction. `project` is used if the source names none. */
 int copy_source_load(struct sql *sql, const char *project, const Covey__V1__InstanceSource *source, struct arena *arena,
                      struct copy_source *out, struct error *err);
+/* Inside a write: keeps the source from being deleted while the operation runs. `kind` is that of its claim. */
+int copy_source_keep(struct sql *sql, const char *operation, enum job_kind kind, const struct copy_source *from,
+                     struct error *err);
+/* For a resumed operation: replaces *source with one that has the instance's present project and name. Blocks. */
+int copy_source_follow(struct op *op, const Covey__V1__InstanceSource **source, struct error *err);
 /* Adds a claim on the source's instance, so that it is neither moved nor restored. Leaves a source that cannot be
  * copied to copy_source_open(), whose callers clean up after a failure. Blocks. */
 int copy_source_add_claim(struct job_request *request, enum job_kind kind, const char *project,

@@ -29,6 +29,7 @@ struct refresh {
     struct transfer transfer;
     struct arena *arena;
     const Covey__V1__CreateInstanceRequest *request;
+    const Covey__V1__InstanceSource *source; /* the request's, under its present name */
     struct instance *now;
     InstanceSpec *spec;
     struct snapshot *present;
@@ -160,7 +161,7 @@ static int refresh_from_server(struct refresh *in, struct error *err)
 
 static int refresh_from_cluster(struct refresh *in, struct job *job, struct error *err)
 {
-    if (copy_source_open(&in->transfer, in->request->project, in->request->source, job, &in->from, err) != STATUS_OK) {
+    if (copy_source_open(&in->transfer, in->request->project, in->source, job, &in->from, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < in->from.other_count; i++) {
@@ -227,9 +228,10 @@ static int refresh_run(struct op *op, struct error *err)
     struct job_request claims = {.wait = JOB_WAIT_USER};
     AUTO(job_end) struct job *job = NULL;
     job_request_add(&claims, (struct job_claim){.kind = JOB_REFRESH, .id = id}, in.arena);
-    if ((!source_is_migration(in.request->source) &&
-         copy_source_add_claim(&claims, JOB_COPY, in.request->project, in.request->source, in.arena, err) !=
-             STATUS_OK) ||
+    in.source = in.request->source;
+    if (copy_source_follow(op, &in.source, err) != STATUS_OK ||
+        (!source_is_migration(in.source) &&
+         copy_source_add_claim(&claims, JOB_COPY, in.request->project, in.source, in.arena, err) != STATUS_OK) ||
         job_begin(&claims, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -298,6 +300,19 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
     return source_check_type("source", from.instance->type, in->target->type, err);
 }
 
+static int keep_source(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    const struct refresh_request *in = ud;
+    struct copy_source from;
+    if (source_is_migration(in->request->source)) {
+        return STATUS_OK;
+    }
+    if (copy_source_load(sql, in->project, in->request->source, in->arena, &from, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return copy_source_keep(sql, uuid, JOB_COPY, &from, err);
+}
+
 int instance_refresh(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request, bool *done,
                      Covey__V1__Operation **out, struct error *err)
 {
@@ -318,7 +333,9 @@ int instance_refresh(struct rpc_call *call, const Covey__V1__CreateInstanceReque
                          .project = in.project,
                          .member = in.target != NULL ? in.target->member : 0,
                          .resources_json = instance_resources(in.arena, in.project, request->name),
-                         .request = &stored.base};
+                         .request = &stored.base,
+                         .prepare = keep_source,
+                         .ud = &in};
     stored.name = request->name;
     stored.project = (char *)in.project;
     stored.profiles = snapshot_profiles(request);

@@ -12,6 +12,7 @@
 struct sending {
     struct transfer transfer;
     struct copy_source from;
+    bool keeps_source;
 };
 
 static int read_volume_settings(struct sql *sql, void *ud, struct error *err)
@@ -30,15 +31,25 @@ static int read_volume_settings(struct sql *sql, void *ud, struct error *err)
                                 &transfer->volume.config, &transfer->volume.description, err);
 }
 
-/* The client may delete the instance afterwards, so a running container stays frozen instead of being read from a
+static int write_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct sending *in = ud;
+    return copy_source_keep(sql, op_uuid(in->transfer.op), JOB_SEND, &in->from, err);
+}
+
+/* If the client may delete the instance afterwards, a running container stays frozen instead of being read from a
  * hidden snapshot: its writes would be lost. */
 static int shorten_claim(struct sending *in, struct source_claim *claim, struct error *err)
 {
-    if (in->from.snapshot != NULL) {
+    if (in->from.snapshot != NULL || (in->keeps_source && in->from.instance->type != INSTANCE_TYPE_MACHINE)) {
+        if (op_write(in->transfer.op, "keep", write_kept, in, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
         return source_claim_shorten(claim, err);
     }
     in->transfer.freezes_source = true;
-    if (code_alive(instance_live_status(in->from.instance, in->from.spec, op_arena(in->transfer.op)))) {
+    if (!source_claim_admits_changes(claim) &&
+        code_alive(instance_live_status(in->from.instance, in->from.spec, op_arena(in->transfer.op)))) {
         return STATUS_OK;
     }
     return job_enter_phase(claim->job, JOB_PHASE_COPY, claim->id, err);
@@ -48,6 +59,7 @@ static int claim_and_send(struct sending *in, const Covey__V1__RenameInstanceReq
 {
     struct arena *arena = op_arena(in->transfer.op);
     Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
+    in->keeps_source = request->keeps_source;
     source.source = request->old_name;
     source.instance_only = request->instance_only || request->container_only;
     struct job_request claims = {.wait = JOB_WAIT_USER};
@@ -141,6 +153,7 @@ int instance_send(struct rpc_call *call, const Covey__V1__RenameInstanceRequest 
     stored.project = (char *)project;
     stored.instance_only = request->instance_only;
     stored.container_only = request->container_only;
+    stored.keeps_source = request->keeps_source;
     stored.push = migration_target(request->push, &op.metadata_json, arena, err);
     if (stored.push == NULL) {
         return (int)err->code;

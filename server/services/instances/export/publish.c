@@ -15,46 +15,46 @@
 struct publishing {
     struct arena *arena;
     const Covey__V1__CreateImageRequest *request;
+    const Covey__V1__InstanceSource *source;
     struct copy_source from;
     struct transfer transfer; /* has only a source */
     Covey__Internal__V1__InstanceSpec *spec;
 };
 
-static int find_source(struct sql *sql, const Covey__V1__CreateImageRequest *request, struct arena *arena,
-                       struct copy_source *out, struct error *err)
+static Covey__V1__InstanceSource source_of(const Covey__V1__CreateImageRequest *request)
 {
-    const char *name = request->source->name;
-    const bool snapshot = strchr(name, '/') != NULL, wanted = strcmp(request->source->type, "snapshot") == 0;
     Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
-    if (str_empty(name)) {
+    source.source = request->source->name;
+    source.instance_only = true;
+    return source;
+}
+
+static int check_source(struct sql *sql, const Covey__V1__CreateImageRequest *request, const char *operation,
+                        uint64_t *member, struct error *err)
+{
+    const Covey__V1__InstanceSource source = source_of(request);
+    const bool snapshot = strchr(source.source, '/') != NULL, wanted = str_eq(request->source->type, "snapshot");
+    if (str_empty(source.source)) {
         return error_invalid(err, "source", "No source provided");
     }
     if (snapshot != wanted) {
         return error_invalid(err, "source", wanted ? "Not a snapshot" : "This is a snapshot");
     }
-    source.source = (char *)(uintptr_t)name;
-    return copy_source_load(sql, request->project, &source, arena, out, err);
-}
-
-static int check_source(struct sql *sql, const Covey__V1__CreateImageRequest *request, uint64_t *member,
-                        struct error *err)
-{
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     struct copy_source from = {0};
     arena_init(&arena);
-    int status = find_source(sql, request, &arena, &from, err);
-    if (status == STATUS_OK && from.instance != NULL) {
-        *member = from.instance->member;
+    if (copy_source_load(sql, request->project, &source, &arena, &from, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    arena_clear(&arena);
-    return status;
+    *member = from.instance->member;
+    return copy_source_keep(sql, operation, JOB_PUBLISH, &from, err);
 }
 
 static int read_source(struct sql *sql, void *ud, struct error *err)
 {
     struct publishing *in = ud;
     in->from = (struct copy_source){0};
-    if (find_source(sql, in->request, in->arena, &in->from, err) != STATUS_OK) {
+    if (copy_source_load(sql, in->request->project, in->source, in->arena, &in->from, err) != STATUS_OK) {
         return (int)err->code;
     }
     return root_transfer_from(sql, &in->transfer, in->from.instance, in->from.snapshot, &in->spec, err);
@@ -137,10 +137,12 @@ static int pack_on_member(struct op *op, struct publishing *in, struct job *job,
 static int publish(struct op *op, const Covey__V1__CreateImageRequest *request, uint64_t *member,
                    const Covey__Internal__V1__ImageFacts **facts, struct error *err)
 {
-    struct publishing in = {.arena = op_arena(op), .request = request};
+    const Covey__V1__InstanceSource source = source_of(request);
+    struct publishing in = {.arena = op_arena(op), .request = request, .source = &source};
     AUTO(job_end) struct job *job = NULL;
     transfer_init(&in.transfer, op);
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err) != STATUS_OK ||
+    if (copy_source_follow(op, &in.source, err) != STATUS_OK ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err) != STATUS_OK ||
         job_begin_one(JOB_PUBLISH, in.from.instance->id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
