@@ -45,6 +45,7 @@ const struct flag flag_table[] = {
     {"yes", "yes", 0, NULL, "Do not ask for confirmation"},
     {"force-matching", "force", 0, NULL, "Remove all entries that match"},
     {"host-is-off", "host-is-off", 0, NULL, "Confirm that the offline member's host is powered off"},
+    {"as-is", "as-is", 0, NULL, "Accept a replica that lacks volumes, is damaged, or is in a former pool"},
     {"force-yes", "force", 0, NULL, "Do not ask for confirmation"},
     {"evacuate-action", "action", 0, "mode",
      "Override cluster.evacuate of all instances: migrate, live-migrate, stop, force-stop or stateful-stop"},

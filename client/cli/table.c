@@ -4,6 +4,7 @@
 #include "client/cli/admin/migrate/migrate.h"
 #include "client/cli/commands/access/auth.h"
 #include "client/cli/commands/cluster/alert.h"
+#include "client/cli/commands/cluster/lost_member.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/copies/protect.h"
 #include "client/cli/commands/networks/expose.h"

@@ -254,7 +254,7 @@ int leave_stand_down(struct daemon *daemon, uint64_t epoch, struct error *err)
     int status = local_state_set(daemon->local, "removed", text, err);
     if (status == STATUS_OK) {
         log_error("member.removed",
-            "dir=%s text=\"this server was removed from the cluster while it was offline and will not become ready. To reuse it, stop it with "
+            "dir=%s text=\"this server was removed from the cluster while it was offline and will not become ready. Its storage pools keep their data, so first copy what you need. To reuse it, stop it with "
             "`covey admin shutdown`, which also stops its containers, delete "
             "the contents of this directory (the cluster loses the instances, images and pools in it), start it and join again\"",
             daemon->dir);

@@ -260,49 +260,6 @@ int run_cluster_enable(struct cli *cli, struct error *err)
     return STATUS_OK;
 }
 
-int run_cluster_remove(struct cli *cli, struct error *err)
-{
-    struct covey_client *client;
-    char *name;
-    int status = cli_resolve(cli, cli->argv[0], &client, &name, err);
-    bool force = cli_switch(cli, "force"), sure = true;
-    json_t *held = !status && force ? member_instances(client, name) : NULL;
-    if (!status && force && !cli_switch(cli, "yes")) {
-        warn_of_names("These instances will be deleted, unless they have a replica or are on shared storage",
-                      held, NULL);
-        char *question = xasprintf("Use forced removal only for a member that is permanently lost. The cluster deletes its records of %s and its instances,\n"
-                                   "volumes and any images that no other member has. The member's state must be wiped before it is used again.\n\n"
-                                   "Remove %s by force? (yes/no): ", name, name);
-        char *answer;
-        status = cli_ask(cli, question, "no", &answer, err);
-        free(question);
-        if (status) {
-            printf("\n");
-            status = error_hint(err, "the question was not answered, and nothing was changed; see --yes");
-        }
-        sure = !status && strcasecmp(answer, "yes") == 0;
-        if (!status)
-            free(answer);
-        if (!status && !sure)
-            status = error_set(err, STATUS_CANCELLED, "User aborted delete operation");
-    }
-    json_t *volumes = !status && force ? volumes_count_by_name(client) : NULL;
-    if (!status)
-        status = cli_call(cli, client, "Cluster/RemoveMember", json_pack("{s:s,s:b}", "name", name, "force", force), NULL, err);
-    if (!status)
-        cli_say(cli, "Member %s removed\n", name);
-    json_t *left = !status && json_object_size(held) > 0 ? member_instances(client, NULL) : NULL;
-    if (left)
-        warn_of_names("These instances were deleted with the member", held, left);
-    if (!status)
-        warn_of_deleted_volumes(client, volumes);
-    json_decref(volumes);
-    json_decref(left);
-    json_decref(held);
-    free(name);
-    return status;
-}
-
 int run_cluster_rename(struct cli *cli, struct error *err)
 {
     struct covey_client *client;

@@ -88,13 +88,15 @@
  .examples = "covey backup import offsite KEY web2"},
 {"backup restore", "", "[<remote>:]<backup-target> <name> [<new-name>]", 1, 3,
  "recover-in-place,recover-keep-volumes,recover-disk,recover-start,backup-before,backup-cluster,target,target-project,"
- "storage,instance-only,dry-run,yes,backup-member",
+ "storage,instance-only,dry-run,yes,backup-member,host-is-off",
  "Restore an instance with its volumes, or a volume", run_backup_restore,
  .description = "The name is an instance or POOL/VOLUME, whose newest backup is restored, or the ID or key of a backup. "
                 "With a new name, the result is a copy, which gets volumes of its own.\n"
                 "--in-place replaces the instance and its volumes, so a terminal is asked first. The instance keeps "
                 "running until all data has arrived, and keeps its snapshots. The exit status is 1 if the result lacks "
                 "a volume or a device. A warning names another target that has a newer backup.\n"
+                "If the instance's member is offline, --in-place restores it on another member, and the old data stays "
+                "as NAME-lost. Switch the old host off first, and add --host-is-off.\n"
                 "If the volumes of a deleted instance still exist, choose --keep-volumes or --in-place.\n"
                 "Without a name, the command is an older spelling of \"covey backup restore-cluster\", and does not ask.",
  .examples = "covey backup restore offsite web web-copy\n"
@@ -102,7 +104,7 @@
              "covey backup restore offsite vm1 old-disk --disk"},
 {"backup recover", "", "[<remote>:]<backup-target> <name> [<new-name>]", 2, 3,
  "recover-in-place,recover-keep-volumes,recover-disk,recover-start,backup-before,backup-cluster,target,target-project,"
- "storage,instance-only,dry-run",
+ "storage,instance-only,dry-run,host-is-off",
  "The same as \"backup restore\", but never asks", run_backup_recover},
 {"backup delete", "rm", "[<remote>:]<backup-target> <backup>", 2, 2, "",
  "Delete a backup from a target", run_backup_delete,

@@ -95,12 +95,23 @@
  "Turn a standalone server into a cluster with one member", run_cluster_enable,
  .description = "The server must listen on the network (core.https_address).",
  .examples = "covey cluster enable node1"},
-{"cluster remove", "rm", "[<remote>:]<member>", 1, 1, "force,yes",
+{"cluster remove", "rm", "[<remote>:]<member>", 1, 1, "force,yes,dry-run,host-is-off",
  "Remove a member from the cluster", run_cluster_remove,
  .description = "The member must be online and have no instances. Use --force for a member that is permanently lost: "
-                "the records of its instances are deleted too.",
+                "its replicated instances fail over, and the records of its other instances and volumes are deleted. "
+                "The command first shows each of them, with the replica or backup that would bring it back. Keep the "
+                "host off; --force confirms that, even without --host-is-off.",
  .examples = "covey cluster remove node3\n"
+             "covey cluster remove node3 --force --dry-run\n"
              "covey cluster remove node3 --force --yes"},
+{"cluster give-up", "", "[<remote>:]<member> <name>", 2, 2, "host-is-off,dry-run,yes",
+ "Give up an instance or a volume of an offline member", run_cluster_give_up,
+ .description = "The name is an instance or POOL/VOLUME. It becomes free, and the replicas are deleted. An instance "
+                "takes along the volumes that only it attaches. If the member returns, it has the data as NAME-lost.\n"
+                "Shows the consequences, and asks. Unless a lease has stopped the instance, switch the host off, and "
+                "add --host-is-off.",
+ .examples = "covey cluster give-up node3 web --host-is-off\n"
+             "covey cluster give-up node3 local/data --host-is-off"},
 {"cluster rebalance", "", "[<remote>:]", 0, 1, "format,dry-run",
  "Move instances to balance the load of the members", run_cluster_rebalance,
  .examples = "covey cluster rebalance --dry-run"},

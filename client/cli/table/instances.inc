@@ -239,10 +239,10 @@
  .description = "Reads every replica with its volumes and snapshots, and compares it with the data that it was made "
                 "from. It fails unless all are equal. Copies that differ are sent again.",
  .examples = "covey replica verify web"},
-{"replica promote", "", "[<remote>:]<instance>", 1, 1, "target,dry-run,force-yes,host-is-off",
+{"replica promote", "", "[<remote>:]<instance>", 1, 1, "target,dry-run,force-yes,host-is-off,as-is",
  "Bring an instance back from a replica, when its member is offline", run_replica_promote,
  .description = "Shows what would be lost, and asks for confirmation. Uses the newest usable replica, or the one on "
-                "--target.\n"
+                "--target. The instance takes along each attached volume that the replica has, even a shared one.\n"
                 "With automatic failover off, the old copy may still be running. Switch its host off, and then add "
                 "--host-is-off. After a clean shutdown, you need neither step.",
  .examples = "covey replica promote web --dry-run\n"

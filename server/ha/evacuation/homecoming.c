@@ -6,6 +6,7 @@
 #include "server/cluster/members.h"
 #include "server/services/instances/relocation/stop_order.h"
 #include "server/services/instances/run/due_start.h"
+#include "server/services/volumes/devices.h"
 #include "sharing.h"
 
 /* ---- the member ---- */
@@ -116,6 +117,21 @@ static enum busy_action wait_if_stopped(const struct transfer *transfer, const s
     return is_left_stopped(transfer, instance) ? BUSY_WAIT : BUSY_SKIP;
 }
 
+/* A promotion may have taken a shared volume away. It comes back with the promoted instance. */
+static int restart_if_complete(struct transfer *transfer, struct held *held, struct error *err)
+{
+    const struct device_set *devices = &held->instance->expanded.devices;
+    size_t attached = 0;
+    for (size_t i = 0; i < devices->count; i++) {
+        attached += volume_of_device(&devices->items[i], &held->arena) != NULL;
+    }
+    if (attached > held->spec->n_volumes) {
+        transfer->postponed = true;
+        return STATUS_OK;
+    }
+    return restart_one(transfer, held, err);
+}
+
 int homecoming_restart(struct transfer *transfer, struct error *err)
 {
     int64_t *list = NULL;
@@ -124,8 +140,9 @@ int homecoming_restart(struct transfer *transfer, struct error *err)
         return (int)err->code;
     }
     /* In a restore's first call, a busy instance must not hold up those that return. */
-    transfer->if_busy = transfer->postponed || transfer->undoes ? wait_if_stopped : postpone_if_stopped;
-    const int status = transfer_each(transfer, list, count, restart_one, err);
+    const bool is_last = transfer->postponed || transfer->undoes;
+    transfer->if_busy = is_last ? wait_if_stopped : postpone_if_stopped;
+    const int status = transfer_each(transfer, list, count, is_last ? restart_one : restart_if_complete, err);
     transfer->if_busy = NULL;
     return status;
 }

@@ -19,7 +19,8 @@ int check_lost_copies(struct sql *sql, struct findings *findings, struct error *
         "si", QUOTA_LEFT, (int64_t)MEMBER_CREATED);
     while (sql_next(row)) {
         const char *volumes = sql_text(row, 3);
-        const char *cause = "A failover has left this old copy of an instance behind, and it takes disk space";
+        const char *cause =
+            "The failure of its member has left this old copy of an instance behind, and it takes disk space";
         findings_add(findings,
                      (struct condition){.kind = WARNING_LOST_COPY,
                                         .object = CONDITION_INSTANCE,

@@ -4,7 +4,6 @@
 
 #include "proto/core/url.h"
 #include "server/core/base/timestamp.h"
-#include "server/model/keys/project_name.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -71,17 +70,22 @@ static bool has_movable_instances(const struct scene_member *member)
     return member->replicated.count > 0 || member->shared.count > 0;
 }
 
+static bool is_failover_ahead(const struct scene *scene, const struct scene_member *member)
+{
+    const int64_t due_ns = member->seen_ns + (scene->healing_threshold_s + FAILOVER_BEGINS_S) * NS_PER_S;
+    return scene->healing_threshold_s > 0 && !member->failed_over && scene->now_ns < due_ns;
+}
+
 static void tell_failover(struct story *story)
 {
     const struct scene *scene = story->scene;
     const struct scene_member *member = story->member;
     const struct part *stranded = find_part(story, WARNING_INSTANCE_STRANDED);
-    const int64_t due_ns = member->seen_ns + (scene->healing_threshold_s + FAILOVER_BEGINS_S) * NS_PER_S;
     if (member->failing_over) {
         story__add_next(story, "covey is starting the instances with replicas or shared storage on other members.");
     } else if (member->online || stranded == NULL || !has_movable_instances(member)) {
         return;
-    } else if (scene->healing_threshold_s > 0 && !member->failed_over && scene->now_ns < due_ns) {
+    } else if (is_failover_ahead(scene, member)) {
         story__add_next(story, arena_printf(story->arena,
                                             "When %s has been silent for %s, covey starts the instances that have "
                                             "usable replicas or shared storage on other members.",
@@ -200,7 +204,7 @@ static const char *describe_cost(const struct scene_member *member, struct arena
     const char *replicas =
         member->replicated.count == 0
             ? ""
-            : arena_printf(arena, " These instances go back to their replicas, and lose all later changes: %s.",
+            : arena_printf(arena, " These instances go back to their replicas, and lose any later changes: %s.",
                            name_list_join(&member->replicated, arena));
     if (member->local.count == 0 && member->local_volumes.count == 0) {
         return arena_printf(arena, "The host can then join again only as a new, empty member.%s", replicas);
@@ -211,24 +215,45 @@ static const char *describe_cost(const struct scene_member *member, struct arena
                         member->local_volumes.count > 0 ? volumes : "", replicas);
 }
 
-/* The command is that for the first instance. */
-static const char *advise_promotion(const struct name_list *instances, struct arena *arena)
+/* The fix of a suspended failover has the same command, but knows neither the replica nor the lease. */
+static void drop_general_advice(Covey__V1__Incident *incident, const char *url)
 {
-    const char *first = instances->items[0], *slash = strrchr(first, '/');
-    const char *project = slash != NULL ? arena_strndup(arena, first, (size_t)(slash - first)) : "";
-    return arena_printf(arena,
-                        CONDITION_LAST_RESORT
-                        "If %s cannot wait, switch the host off, and run \"covey replica promote "
-                        "%s%s --host-is-off\"%s. That gives up the changes since the last replica.",
-                        name_list_join(instances, arena), slash != NULL ? slash + 1 : first,
-                        project_option(project, arena), instances->count > 1 ? ", and likewise for the others" : "");
+    const char *check = condition_kind(WARNING_FAILOVER_SUSPENDED)->check;
+    size_t kept = 0;
+    for (size_t i = 0; i < incident->n_steps; i++) {
+        Covey__V1__IncidentStep *step = incident->steps[i];
+        if (!step->destructive || !str_eq(step->check, check) || !str_eq(step->entity_url, url)) {
+            incident->steps[kept++] = step;
+        }
+    }
+    incident->n_steps = kept;
+}
+
+static void advise_ways_back(struct story *story)
+{
+    const struct scene_member *member = story->member;
+    const bool heals = member->failing_over || is_failover_ahead(story->scene, member);
+    for (size_t i = 0; i < member->way_count; i++) {
+        const struct way_back *way = &member->ways[i];
+        if (!way->is_automatic || !heals) {
+            drop_general_advice(story->incident, way->url);
+            story__add_step(story, story->parts[0],
+                            arena_printf(story->arena, CONDITION_LAST_RESORT "%s", way->advice));
+        }
+    }
+    if (member->has_more_ways) {
+        story__add_step(story, story->parts[0],
+                        arena_printf(story->arena,
+                                     "To see the replicas and backups of everything on %s, run \"covey cluster remove "
+                                     "--force --dry-run %s\".",
+                                     member->name, member->name));
+    }
 }
 
 void absence__conclude(struct story *story)
 {
     struct arena *arena = story->arena;
     const struct scene_member *member = story->member;
-    const struct part *stranded = find_part(story, WARNING_INSTANCE_STRANDED);
     if (!member->online && member->seen_ns != 0 && story->parts[0]->condition->kind == WARNING_OFFLINE_MEMBER) {
         /* The warning has the duration of the moment at which it was raised. */
         story->incident->failed[0]->text =
@@ -240,10 +265,7 @@ void absence__conclude(struct story *story)
     if (story->planned_until_ns != 0 || member->online || is_only_about_failovers(story)) {
         return;
     }
-    if (story->scene->healing_threshold_s == 0 && stranded != NULL && member->replicated.count > 0 &&
-        find_part(story, WARNING_FAILOVER_SUSPENDED) == NULL) {
-        story__add_step(story, stranded, advise_promotion(&member->replicated, arena));
-    }
+    advise_ways_back(story);
     story__add_step(
         story, story->parts[0],
         arena_printf(arena, CONDITION_LAST_RESORT "If %s is lost for good, run \"covey cluster remove --force %s\". %s",

@@ -13,6 +13,12 @@ struct name_list {
 /* "a, b and c", or the first names and the number of the others. */
 const char *name_list_join(const struct name_list *names, struct arena *arena);
 
+struct way_back {    /* of an instance or a volume on an offline member */
+    const char *url; /* of an instance, or "" */
+    const char *advice;
+    bool is_automatic; /* healing takes it, if that is on */
+};
+
 /* Times are Unix nanoseconds, and 0 if unknown. */
 struct scene_member {
     const char *name;
@@ -27,6 +33,9 @@ struct scene_member {
     struct name_list shared;        /* that are on shared storage, */
     struct name_list local;         /* and the others */
     struct name_list local_volumes; /* its custom volumes that do not fail over with an instance */
+    struct way_back *ways;          /* only while it is offline */
+    size_t way_count;
+    bool has_more_ways;
 };
 
 struct scene_condition {

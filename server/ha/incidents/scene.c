@@ -8,13 +8,16 @@
 #include "server/core/base/quota.h"
 #include "server/core/operations/operations.h"
 #include "server/ha/evacuation/rules.h"
-#include "server/ha/replicas/followers.h"
+#include "server/ha/replicas/holdings.h"
 #include "server/ha/replicas/replicas.h"
+#include "server/ha/replicas/salvage.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
 
 #include <stdlib.h>
 #include <string.h>
+
+enum { WAYS_SHOWN = 10 }; /* for one member; the plan of its removal has all */
 
 struct scene scene_begin(struct arena *arena)
 {
@@ -49,7 +52,7 @@ static void add_instance(struct name_list *names, struct sql_stmt *row, struct a
         str_eq(project, "default") ? arena_strdup(arena, name) : arena_printf(arena, "%s/%s", project, name);
 }
 
-/* A copy stays until the next update, even if its volume no longer follows the instance. */
+/* A copy stays until the next update, even if its volume has been detached. */
 static int volume_follows(struct sql *sql, int64_t volume, int64_t instance_id, bool *follows, struct error *err)
 {
     struct arena scratch;
@@ -58,7 +61,7 @@ static int volume_follows(struct sql *sql, int64_t volume, int64_t instance_id, 
     arena_init(&scratch);
     int status = instance_load_id(sql, instance_id, &scratch, &instance, err);
     if (status == STATUS_OK) {
-        status = followers_load(sql, instance, &scratch, &followers, err);
+        status = salvage_list_volumes(sql, instance, &scratch, &followers, err);
     }
     *follows = false;
     for (size_t i = 0; status == STATUS_OK && i < followers.count; i++) {
@@ -109,10 +112,29 @@ static int read_local_volumes(struct sql *sql, uint64_t member, struct name_list
     " WHERE i.node_id = ?1 OR i.id IN (SELECT instance_id FROM instances_config"                                       \
     " WHERE key = '" EVACUATION_ORIGIN "' AND value = ?2) ORDER BY p.name, i.name"
 
+static int read_ways(struct sql *sql, uint64_t id, struct scene_member *member, struct arena *arena, struct error *err)
+{
+    struct holdings holdings = {.arena = arena, .member = id, .advice_max = WAYS_SHOWN};
+    if (holdings_read(sql, &holdings, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    member->ways = arena_alloc(arena, WAYS_SHOWN * sizeof *member->ways);
+    member->has_more_ways = holdings.is_cut;
+    for (size_t i = 0; i < holdings.count; i++) {
+        const struct holding *one = &holdings.items[i];
+        if (one->advice != NULL) {
+            const char *url = one->pool == NULL ? instance_url(arena, "instances", one->project, one->name) : "";
+            member->ways[member->way_count++] = (struct way_back){url, one->advice, one->is_automatic};
+        }
+    }
+    return STATUS_OK;
+}
+
 static int read_holdings(struct sql *sql, uint64_t id, struct scene_member *member, struct arena *arena,
                          struct error *err)
 {
-    if (read_local_volumes(sql, id, &member->local_volumes, arena, err) != STATUS_OK) {
+    if (read_local_volumes(sql, id, &member->local_volumes, arena, err) != STATUS_OK ||
+        (!member->online && read_ways(sql, id, member, arena, err) != STATUS_OK)) {
         return (int)err->code;
     }
     struct sql_stmt *row = sql_query(sql, SELECT_INSTANCES, "is", (int64_t)id, member->name);

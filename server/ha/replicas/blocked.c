@@ -75,10 +75,13 @@ int failover_while_blocked(const Covey__Internal__V1__TakeOverRequest *request, 
         daemon_read(the_daemon, DB_LINEARIZABLE, failover_read_due, &due, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
+    int status = STATUS_OK;
     for (size_t i = 0; i < due.count; i++) {
-        if (switch_instance(&due, i, err) != STATUS_OK) {
-            return (int)err->code;
+        struct error why = ERROR_INIT;
+        if (switch_instance(&due, i, &why) != STATUS_OK && status == STATUS_OK) {
+            *err = why;
+            status = (int)why.code;
         }
     }
-    return STATUS_OK;
+    return status;
 }

@@ -64,6 +64,35 @@ static struct settings without_schedules(const struct settings *config, struct a
     return kept;
 }
 
+/* The lost copies of instances that shared the volume keep using the data on their member. */
+static int redirect_lost_users(struct sql *sql, struct volume was, struct volume *left, struct arena *arena,
+                               struct error *err)
+{
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    if (volume_users(sql, &was, arena, &users, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct changed_volumes changed = {{&was, 1}, left, users[i].instance};
+        struct instance *user = NULL;
+        struct spec own = {0};
+        if (users[i].instance != 0 && instance_load_id(sql, users[i].instance, arena, &user, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (user == NULL || settings_get(&user->own.config, QUOTA_LEFT) == NULL) {
+            continue;
+        }
+        spec_overlay(&own, &user->own, arena);
+        change_volumes_attach_left(&changed, user, &own, arena);
+        if (spec_replace(sql, "instance", user->id, &user->own, &own, err) != STATUS_OK ||
+            change_volumes_attach_in_snapshots(sql, &changed, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int keep_lost_copy(struct sql *sql, const struct volume *volume, int64_t instance, struct arena *arena,
                           struct volume *left, struct error *err)
 {
@@ -76,7 +105,8 @@ static int keep_lost_copy(struct sql *sql, const struct volume *volume, int64_t 
         arena_printf(arena, "Data that failed member %s held for volume %s", volume->member_name, volume->name);
     left->config = without_schedules(&volume->config, arena);
     settings_set(&left->config, QUOTA_LEFT, arena_printf(arena, "%lld", (long long)instance), arena);
-    if (choose_left_name(sql, left, arena, err) != STATUS_OK || volume_insert(sql, left, 0, err) != STATUS_OK) {
+    if (choose_left_name(sql, left, arena, err) != STATUS_OK || volume_insert(sql, left, 0, err) != STATUS_OK ||
+        redirect_lost_users(sql, *volume, left, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = STATUS_OK;
@@ -125,6 +155,24 @@ int change_volumes(struct sql *sql, const struct instance *instance, uint64_t me
             keep_lost_copy(sql, volume, left, arena, &out->left[i], err) != STATUS_OK ||
             take_snapshots(sql, &parts, copy, err) != STATUS_OK || replica_part_claim(sql, copy, err) != STATUS_OK ||
             change_release_base(sql, instance, member, copy->pool_id, copy->volume, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        volume_note_change();
+    }
+    return STATUS_OK;
+}
+
+int change_volumes_give_up(struct sql *sql, struct changed_volumes *changed, struct arena *arena, struct error *err)
+{
+    changed->left = arena_alloc(arena, (changed->followers.count + 1) * sizeof *changed->left);
+    for (size_t i = 0; i < changed->followers.count; i++) {
+        const struct volume *volume = &changed->followers.volumes[i];
+        /* The copy takes over the ID on disk, which only one row may have. */
+        if (sql_exec(sql, err, "UPDATE storage_volumes SET volume = 'given-up' WHERE id = ?1", "i", volume->id) !=
+                STATUS_OK ||
+            keep_lost_copy(sql, volume, changed->left_instance, arena, &changed->left[i], err) != STATUS_OK ||
+            sql_exec(sql, err, "DELETE FROM storage_volumes WHERE id = ?1", "i", volume->id) != STATUS_OK ||
+            replica_parts_drop_of(sql, volume->id, err) != STATUS_OK) {
             return (int)err->code;
         }
         volume_note_change();

@@ -14,6 +14,8 @@ struct changed_volumes {
 /* Inside the write, while the replica's row exists. `left` is the instance that keeps the lost member's root. */
 int change_volumes(struct sql *sql, const struct instance *instance, uint64_t member, int64_t left, struct arena *arena,
                    struct changed_volumes *out, struct error *err);
+/* Instead of that, for volumes that are given up: only their lost copies remain. `left_instance` may be 0. */
+int change_volumes_give_up(struct sql *sql, struct changed_volumes *changed, struct arena *arena, struct error *err);
 /* Makes the devices of the instance's lost copy attach the lost member's volumes. */
 void change_volumes_attach_left(const struct changed_volumes *changed, const struct instance *instance,
                                 struct spec *own, struct arena *arena);

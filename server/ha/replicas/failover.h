@@ -4,6 +4,7 @@
 
 #include "change_volumes.h"
 #include "replicas.h"
+#include "salvage.h"
 #include "server/ha/evacuation/steps.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/move/move.h"
@@ -12,6 +13,8 @@
 Internal_Replicas_TakeOver take_over;
 /* The `secure` hook: before a dead member is removed, its instances fail over to their replicas. */
 int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct error *err);
+/* Asks the member, because its Attach stream still looks alive for a moment after its death. Blocks. */
+bool failover_member_answers(uint64_t member, struct arena *arena);
 void failover_register(void);
 struct failover_due { /* a member's instances that are to fail over */
     struct arena *arena;
@@ -63,12 +66,14 @@ struct failover_switch {
     uint64_t from;                /* the lost member */
     bool gone;                    /* it is removed for good */
     uint64_t target;              /* the member whose replica an administrator promotes, or 0 */
+    bool as_is;                   /* see SALVAGE_AS_IS */
     const char *operation;        /* the failover that will start the instance; NULL if none runs */
     struct online_members online; /* the candidates */
 
     struct instance *was;    /* The write sets the rest: the instance before the switch, */
     uint64_t member;         /* its new member, */
     const char *left_behind; /* see struct replica_assessment, */
+    struct sentences flaws;  /* see struct replica_choice, */
     const char *report;      /* the text of the warning, */
     const char *left;        /* and the name of the instance that keeps the lost member's copy. */
     struct changed_volumes volumes;

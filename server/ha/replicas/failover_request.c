@@ -2,6 +2,7 @@
  * instances once the last lease has ended. */
 #include "failover.h"
 
+#include "holdings.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/features.h"
@@ -195,12 +196,44 @@ static int count_left(struct sql *sql, void *ud, struct error *err)
                  : STATUS_OK;
 }
 
-/* For a moment after a member's death, its Attach stream still looks alive. */
-static bool member_answers(uint64_t member, struct arena *arena)
+bool failover_member_answers(uint64_t member, struct arena *arena)
 {
     Covey__Internal__V1__ListInstancesRequest request = COVEY__INTERNAL__V1__LIST_INSTANCES_REQUEST__INIT;
     return attach_member_ready(member) &&
            agent_list_instances(to_agent(member, arena, ANSWER_MS), &request, NULL, ERROR_IGNORED) == STATUS_OK;
+}
+
+static int read_holdings(struct sql *sql, void *ud, struct error *err)
+{
+    return holdings_read(sql, ud, err);
+}
+
+/* After the failover of a removal, which has failed with `why`. An instance is deleted with the member only if it wants
+ * no replicas and has no complete one. */
+static int check_replicas_unneeded(uint64_t member, const struct error *why, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    struct holdings holdings = {.arena = &arena, .member = member};
+    const struct holding *first = NULL;
+    size_t count = 0;
+    arena_init(&arena);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_holdings, &holdings, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = holdings.count; i-- > 0;) {
+        if (holdings.items[i].pool == NULL && holdings.items[i].fate != HOLDING_DELETED) {
+            first = &holdings.items[i];
+            count++;
+        }
+    }
+    if (first == NULL) {
+        return STATUS_OK;
+    }
+    const bool is_explained = first->fate == HOLDING_BLOCKS || why->code == STATUS_OK;
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "%zu instances of the member have replicas elsewhere that cannot start yet%s%s. %s", count,
+                     is_explained ? "" : ": ", is_explained ? "" : why->text,
+                     first->advice != NULL ? first->advice : "");
 }
 
 int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct error *err)
@@ -219,7 +252,7 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
         return STATUS_OK;
     }
     arena_init(&arena);
-    if (member_answers(member, &arena)) { /* a live member is removed together with its instances */
+    if (failover_member_answers(member, &arena)) { /* a live member is removed together with its instances */
         arena_clear(&arena);
         if (left.shared > 0 && (remote_volumes_hand_on(member, err) != STATUS_OK ||
                                 daemon_read(daemon, DB_LINEARIZABLE, count_left, &left, NULL, err) != STATUS_OK)) {
@@ -264,13 +297,16 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
                          "has set up, \"covey ceph status\" names the steps",
                          why.text);
     }
-    const char *way = daemon_phase() == DAEMON_BLOCKED /* no instance can be changed */
-                          ? "covey admin sql global \"DELETE FROM instances_replicas\""
-                          : "setting replica.members of an instance to 0";
+    if (daemon_phase() != DAEMON_BLOCKED) {
+        return check_replicas_unneeded(member, &why, err);
+    }
+    /* Nothing else can change an instance now. */
     return error_set(err, STATUS_FAILED_PRECONDITION,
                      "%" PRId64
-                     " instances of the member have replicas elsewhere that cannot start yet%s%s; %s gives them up",
-                     left.count, why.code != STATUS_OK ? ": " : "", why.text, way);
+                     " instances of the member have replicas elsewhere that cannot start yet%s%s; covey admin "
+                     "sql global \"DELETE FROM instances_replicas WHERE instance_id IN (SELECT id FROM instances WHERE "
+                     "node_id = %" PRIu64 ")\" gives them up",
+                     left.count, why.code != STATUS_OK ? ": " : "", why.text, member);
 }
 
 void failover_register(void)

@@ -322,3 +322,26 @@ int lease_await_end(uint64_t member, bool gone, struct error *err)
     }
     return leads_still(err);
 }
+
+static int64_t granted_until_ms(uint64_t member)
+{
+    pthread_mutex_lock(&leases.lock);
+    const struct granted_lease *given = given_to(member);
+    while (given->asking > 0) { /* bounded as above */
+        pthread_cond_wait(&leases.answered, &leases.lock);
+    }
+    const int64_t until_ms = given->until_ms;
+    pthread_mutex_unlock(&leases.lock);
+    return until_ms;
+}
+
+int lease_await_expiry(uint64_t member, bool gone, struct error *err)
+{
+    const int64_t until_ms = granted_until_ms(member);
+    if (lease_await_end(member, gone, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return granted_until_ms(member) == until_ms
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION, "The member has renewed its lease, so its host is running");
+}

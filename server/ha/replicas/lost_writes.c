@@ -18,23 +18,48 @@ static const char *name_left_volumes(const struct changed_volumes *volumes, stru
     return text;
 }
 
-static const char *describe(const struct failover_switch *over, const struct replica_status *chosen)
+static const char *describe_data(const struct failover_switch *over, const struct replica_status *chosen,
+                                 int64_t loss_s)
+{
+    char taken[TIME_TEXT_SIZE];
+    if (chosen->lossless) {
+        const bool is_whole = *over->left_behind == '\0' && over->flaws.count == 0 && chosen->missing_snapshots == 0;
+        return is_whole ? "all its data" : "all its replicated data";
+    }
+    time_text_utc(replica_date_ns(chosen->replica) / NS_PER_S, taken);
+    if (loss_s == LOSS_UNKNOWN) {
+        return arena_printf(over->arena, "its data as of %s by a clock that ran ahead", taken);
+    }
+    return arena_printf(over->arena, "its data as of %s, %lld s before %s was last heard", taken, (long long)loss_s,
+                        over->was->member_name);
+}
+
+/* Returns sentences about what the replica lacks besides writes, each after a space; or "". */
+static const char *describe_gaps(const struct failover_switch *over, const struct replica_status *chosen)
+{
+    const char *text = over->left_behind;
+    for (size_t i = 0; i < over->flaws.count; i++) {
+        text = arena_printf(over->arena, "%s %s.", text, over->flaws.items[i]);
+    }
+    if (chosen->lossless && chosen->missing_snapshots > 0) {
+        text =
+            arena_printf(over->arena, "%s The replica lacked %zu of the snapshots.", text, chosen->missing_snapshots);
+    }
+    return text;
+}
+
+static const char *describe(const struct failover_switch *over, const struct replica_status *chosen, int64_t loss_s)
 {
     struct arena *arena = over->arena;
-    char taken[TIME_TEXT_SIZE];
-    time_text_utc(replica_date_ns(chosen->replica) / NS_PER_S, taken);
-    const char *doubt = chosen->in_future ? " by a clock that ran ahead" : "";
-    const char *moved =
-        arena_printf(arena, "Instance \"%s\" moved to %s with %s", over->was->name, chosen->replica->location,
-                     chosen->final ? (*over->left_behind != '\0' ? "all its replicated data" : "all its data")
-                                   : arena_printf(arena, "its data as of %s%s", taken, doubt));
+    const char *moved = arena_printf(arena, "Instance \"%s\" moved to %s with %s", over->was->name,
+                                     chosen->replica->location, describe_data(over, chosen, loss_s));
     if (over->gone) {
-        return chosen->final
+        return chosen->lossless
                    ? moved
                    : arena_printf(arena, "%s. Later changes were lost with %s", moved, over->was->member_name);
     }
     const char *volumes = name_left_volumes(&over->volumes, arena);
-    if (!chosen->final) {
+    if (!chosen->lossless) {
         /* The text is stored, so it must stay true after the member's return. */
         return arena_printf(arena, "%s. Later writes are missing; they are on %s, in instance \"%s\"%s", moved,
                             over->was->member_name, over->left, volumes);
@@ -47,21 +72,29 @@ int failover_warning_raise(struct sql *sql, struct failover_switch *over, const 
                            struct error *err)
 {
     const struct instance *was = over->was;
-    const struct warning warning = {.kind = WARNING_REPLICA_STARTED,
-                                    .member = over->gone ? 0 : was->member,
-                                    .project = was->project,
-                                    .entity_url = instance_url(over->arena, "instances", was->project, was->name),
-                                    .message = arena_printf(over->arena, "%s%s%s", describe(over, chosen),
-                                                            *over->left_behind != '\0' ? "." : "", over->left_behind)};
+    const char *gaps = describe_gaps(over, chosen);
+    int64_t loss_s = 0;
+    if (lost_host_loss_s(sql, was->member, replica_date_ns(chosen->replica), &loss_s, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct warning warning = {
+        .kind = WARNING_REPLICA_STARTED,
+        .member = over->gone ? 0 : was->member,
+        .project = was->project,
+        .entity_url = instance_url(over->arena, "instances", was->project, was->name),
+        .message = arena_printf(over->arena, "%s%s%s", describe(over, chosen, loss_s), *gaps != '\0' ? "." : "", gaps)};
     bool known = false;
     over->report = warning.message;
+    if (over->gone && chosen->lossless && *gaps == '\0') {
+        return STATUS_OK; /* nothing is lost, and no old copy remains */
+    }
     /* The acknowledgement of an earlier failover does not cover this one. */
     if (warning_resolve(sql, &warning, time_unix_ns(), err) != STATUS_OK ||
         warning_raise(sql, &warning, time_unix_ns(), err) != STATUS_OK ||
         feature_check(sql, FEATURE_REPLICA_STATES, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!known || over->gone || chosen->final) {
+    if (!known || over->gone || (chosen->lossless && over->flaws.count == 0)) {
         return STATUS_OK;
     }
     return sql_exec(sql, err,

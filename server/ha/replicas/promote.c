@@ -2,9 +2,11 @@
  * suspension, but is fenced like any other: its row keeps the former member from getting a lease. */
 #include "failover.h"
 
+#include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/core/base/features.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/keys/project_name.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/pools/rules.h"
 #include "suspension.h"
@@ -21,7 +23,7 @@ static int promote_run(struct op *op, struct error *err)
         return (int)err->code;
     }
     const struct failover_switch wanted = {
-        .instance = request->instance, .from = op_member(op), .target = request->target};
+        .instance = request->instance, .from = op_member(op), .target = request->target, .as_is = request->as_is};
     return failover_promote(op, &wanted, err);
 }
 
@@ -33,6 +35,7 @@ struct promotion_check {
     struct arena *arena;
     struct online_members online;
     struct instance *instance;
+    struct sharers sharers;
     Promotion promotion;
     Covey__V1__ReplicaPromotionPlan plan;
 };
@@ -65,35 +68,80 @@ static int check_stopped(struct sql *sql, const struct promotion_check *in, stru
                          "Turn that host off, and confirm it with --host-is-off",
                          instance->member_name);
     }
+    if (in->sharers.unfenced != NULL && !in->request->host_is_off) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Instance %s may still be running on %s, and writing to a volume that the replica takes "
+                         "over. Turn that host off, and confirm it with --host-is-off",
+                         in->sharers.unfenced, instance->member_name);
+    }
+    return STATUS_OK;
+}
+
+/* `problems` is NULL if the instance has no replica. */
+static int refuse_unusable(const struct promotion_check *in, const char *problems, bool works_as_is, struct error *err)
+{
+    const struct instance *instance = in->instance;
+    const char *location = in->request->location;
+    error_set(err, STATUS_FAILED_PRECONDITION, "The instance cannot start from a replica: %s",
+              problems != NULL ? problems : "it has none");
+    if (works_as_is) {
+        return error_hint(err, "to use what the replica has, run \"covey replica promote %s%s%s%s --as-is%s\"",
+                          instance->name, project_option(instance->project, in->arena),
+                          str_empty(location) ? "" : " --target ", location,
+                          in->request->host_is_off ? " --host-is-off" : "");
+    }
+    if (members_contain(in->online.ids, in->online.count, instance->member)) {
+        return (int)err->code;
+    }
+    return error_hint(err, "\"covey cluster remove --force --dry-run %s\" names the other ways", instance->member_name);
+}
+
+static int make_plan(struct sql *sql, struct promotion_check *in, const struct replica_choice *choice,
+                     struct error *err)
+{
+    const struct replica_status *chosen = choice->chosen;
+    in->sharers = (struct sharers){.notes = choice->flaws};
+    if (replica_choice_sharers(sql, choice, &in->sharers, in->arena, err) != STATUS_OK ||
+        (!chosen->lossless && lost_host_loss_s(sql, in->instance->member, replica_date_ns(chosen->replica),
+                                               &in->plan.data_loss_seconds, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    in->promotion.instance = in->instance->id;
+    in->promotion.target = chosen->replica->member;
+    in->plan.replica = replica_render(&choice->assessment, chosen, in->arena);
+    in->plan.former_location = (char *)in->instance->member_name;
+    in->plan.starts = power_should_run(in->instance->power.state);
+    in->plan.lossless = chosen->lossless;
+    in->plan.notes = (char **)in->sharers.notes.items;
+    in->plan.n_notes = in->sharers.notes.count;
     return STATUS_OK;
 }
 
 static int choose(struct sql *sql, struct promotion_check *in, struct error *err)
 {
     struct replica_assessment assessment;
+    struct replica_choice choice;
+    struct replica_wish wish = {.instance = in->instance, .online = &in->online, .level_max = SALVAGE_AS_IS};
     const char *location = in->request->location;
-    uint64_t member = 0;
     if (replicas_assess(sql, in->instance, &in->online, NULL, in->arena, &assessment, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < assessment.count; i++) {
-        member = str_eq(assessment.items[i].replica->location, location) ? assessment.items[i].replica->member : member;
+        if (str_eq(assessment.items[i].replica->location, location)) {
+            wish.member = assessment.items[i].replica->member;
+        }
     }
-    if (member == 0 && !str_empty(location)) {
+    if (wish.member == 0 && !str_empty(location)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid location: \"%.64s\" has no replica of the instance",
                          location);
     }
-    const struct replica_status *chosen = replica_choose(&assessment, member);
-    if (chosen == NULL) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance cannot start from a replica: %s",
-                         assessment.problems != NULL ? assessment.problems : "it has none");
+    if (replica_choice_make(sql, &wish, in->arena, &choice, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    in->promotion.instance = in->instance->id;
-    in->promotion.target = chosen->replica->member;
-    in->plan.replica = replica_render(&assessment, chosen, in->arena);
-    in->plan.former_location = (char *)in->instance->member_name;
-    in->plan.starts = power_should_run(in->instance->power.state);
-    return STATUS_OK;
+    if (choice.chosen == NULL || (choice.level == SALVAGE_AS_IS && !in->request->as_is)) {
+        return refuse_unusable(in, assessment.problems, choice.chosen != NULL, err);
+    }
+    return make_plan(sql, in, &choice, err);
 }
 
 static int check_promotion(struct sql *sql, void *ud, struct error *err)
@@ -131,6 +179,7 @@ int promote_instance_replica(struct rpc_call *call, const Request *request, Cove
                                  .plan = COVEY__V1__REPLICA_PROMOTION_PLAN__INIT};
     const char *project = project_or_default(request->project);
     in.promotion.host_is_off = request->host_is_off;
+    in.promotion.as_is = request->as_is;
     replicas_probe(project, request->instance);
     online_members(&in.online, in.arena);
     const int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_promotion, &in, NULL, err);

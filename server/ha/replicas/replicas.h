@@ -35,6 +35,8 @@ int lease_read_longest(struct sql *sql, uint64_t member, int64_t *ms, struct err
 /* For a member that gets no more leases: returns once all its leases have ended. An unlimited lease is an error, unless
  * the member is `gone` for good. */
 int lease_await_end(uint64_t member, bool gone, struct error *err);
+/* The same for a member that is not barred. Fails if it gets another lease meanwhile. */
+int lease_await_expiry(uint64_t member, bool gone, struct error *err);
 
 /* ---- send.c: updates the replicas; the caller holds REPLICAS_LOCK for the instance's `uuid` ---- */
 

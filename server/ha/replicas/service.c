@@ -1,6 +1,7 @@
 /* Binds covey.v1.Replicas and its internal counterpart, and lists the replicas of an instance. */
 #include "failover.h"
 
+#include "give_up.h"
 #include "repair.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/timestamp.h"
@@ -85,6 +86,7 @@ static void bind(struct daemon *daemon)
     repair_register();
     verify_register();
     promote_register();
+    lost_members_bind();
     replicas_sweep_register();
     rpc_bind("covey.v1.Replicas", bindings, sizeof bindings / sizeof *bindings, NULL);
     rpc_bind("covey.internal.v1.Replicas", between_members, sizeof between_members / sizeof *between_members, NULL);

@@ -33,6 +33,8 @@ struct subject {
     struct followers followers;
     struct planned_shutdown shutdown;
     struct power power;
+    bool salvages;        /* the caller has chosen the followers, and accepts damage */
+    bool knows_changes;   /* changes to stopped instances are recorded */
     bool knows_stops;     /* replicas record whether they were taken after a stop */
     bool stopped_by_user; /* and no start is due */
     bool stays_down;      /* for any reason, and no start is due */
@@ -71,7 +73,7 @@ static int check_snapshots(struct sql *sql, const struct subject *in, struct rep
 /* Returns a fault that an update repairs, or NULL. */
 static const char *find_data_fault(const struct subject *in, const struct replica *replica)
 {
-    if (replica->state == REPLICA_DAMAGED) {
+    if (replica->state == REPLICA_DAMAGED && !in->salvages) {
         return "the replica differs from its source";
     }
     if (replica->pool_id != in->instance->pool_id) {
@@ -176,6 +178,9 @@ static int assess_replica(struct sql *sql, const struct subject *in, struct repl
     /* A failover does not resume a machine's saved state. */
     status->final = in->shutdown.stopped_ns != 0 && replica->taken_ns > in->shutdown.stopped_ns &&
                     !in->instance->stateful && !status->lacks_change;
+    const bool is_at_rest = in->knows_changes && status->has_stop && !status->lacks_change && !in->instance->stateful;
+    status->lossless =
+        (status->final && replica->state != REPLICA_DAMAGED) || (is_at_rest && replica->state == REPLICA_GOOD);
     status->faulty = fault != NULL;
     if (fault != NULL) {
         status->problem = arena_printf(in->arena, "%s: %s", replica->location, fault);
@@ -210,6 +215,7 @@ static int load_power(struct sql *sql, struct subject *in, struct error *err)
 {
     bool start_is_due = false;
     if (feature_check(sql, FEATURE_REPLICA_EVIDENCE, &in->knows_stops, err) != STATUS_OK ||
+        feature_check(sql, FEATURE_CONTENT_CHANGES, &in->knows_changes, err) != STATUS_OK ||
         power_read(sql, in->instance->id, in->arena, &in->power, err) != STATUS_OK ||
         content_change_load(sql, in->instance->id, &in->out->changed_ns, err) != STATUS_OK ||
         due_start_exists(sql, in->instance->id, &start_is_due, err) != STATUS_OK) {
@@ -251,11 +257,12 @@ static void summarize(const struct subject *in)
     decide_suspension(in, newest);
 }
 
-int replicas_assess(struct sql *sql, const struct instance *instance, const struct online_members *online,
-                    const struct placement_assumptions *assumed, struct arena *arena, struct replica_assessment *out,
-                    struct error *err)
+static int assess(struct sql *sql, struct subject in, const struct online_members *online,
+                  const struct placement_assumptions *assumed, struct error *err)
 {
-    struct subject in = {.instance = instance, .arena = arena, .out = out};
+    const struct instance *instance = in.instance;
+    struct replica_assessment *out = in.out;
+    struct arena *arena = in.arena;
     *out = (struct replica_assessment){.left_behind = ""};
     if (replicas_load(sql, &(struct replica_filter){.instance = instance->id}, arena, &out->rows, &out->row_count,
                       err) != STATUS_OK) {
@@ -270,7 +277,7 @@ int replicas_assess(struct sql *sql, const struct instance *instance, const stru
     if (out->count == 0) {
         return STATUS_OK;
     }
-    if (followers_load(sql, instance, arena, &in.followers, err) != STATUS_OK ||
+    if ((!in.salvages && followers_load(sql, instance, arena, &in.followers, err) != STATUS_OK) ||
         load_power(sql, &in, err) != STATUS_OK || describe_left_behind(sql, &in, err) != STATUS_OK ||
         replica_parts_load(sql, instance->id, arena, &out->parts, err) != STATUS_OK ||
         planned_shutdown_load(sql, instance->member, &in.shutdown, err) != STATUS_OK ||
@@ -285,6 +292,22 @@ int replicas_assess(struct sql *sql, const struct instance *instance, const stru
     }
     summarize(&in);
     return STATUS_OK;
+}
+
+int replicas_assess(struct sql *sql, const struct instance *instance, const struct online_members *online,
+                    const struct placement_assumptions *assumed, struct arena *arena, struct replica_assessment *out,
+                    struct error *err)
+{
+    return assess(sql, (struct subject){.instance = instance, .arena = arena, .out = out}, online, assumed, err);
+}
+
+int replicas_assess_salvage(struct sql *sql, const struct instance *instance, const struct online_members *online,
+                            const struct followers *volumes, struct arena *arena, struct replica_assessment *out,
+                            struct error *err)
+{
+    const struct subject in = {
+        .instance = instance, .followers = *volumes, .salvages = true, .arena = arena, .out = out};
+    return assess(sql, in, online, NULL, err);
 }
 
 const struct replica_status *replica_status_on(const struct replica_assessment *assessment, uint64_t member)

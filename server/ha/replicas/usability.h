@@ -21,6 +21,7 @@ struct replica_status {
     bool in_future;                /* the clock was ahead when it was taken */
     int64_t date_ns;               /* when it was taken; with `in_future`, the earliest possible time */
     bool final;                    /* it was taken after a planned shutdown had stopped the instance */
+    bool lossless;                 /* it is `final`, or the instance has neither run nor been changed since */
     size_t missing_snapshots;      /* of the instance and its volumes; they would stay with the lost copy */
 };
 
@@ -44,6 +45,11 @@ struct replica_assessment {
 int replicas_assess(struct sql *sql, const struct instance *instance, const struct online_members *online,
                     const struct placement_assumptions *assumed, struct arena *arena, struct replica_assessment *out,
                     struct error *err);
+/* The same if exactly these volumes fail over, and damage does not count (salvage.h). */
+struct followers;
+int replicas_assess_salvage(struct sql *sql, const struct instance *instance, const struct online_members *online,
+                            const struct followers *volumes, struct arena *arena, struct replica_assessment *out,
+                            struct error *err);
 /* NULL if the member has no replica. */
 const struct replica_status *replica_status_on(const struct replica_assessment *assessment, uint64_t member);
 /* Returns the usable replica on `member`, or with 0 the newest usable one; NULL if there is none. Placement decides

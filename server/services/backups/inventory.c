@@ -29,6 +29,8 @@ struct entry {
     char *failure, *last_contents;
     struct backup_flaw flaw; /* its `sound` points to `last_sound` */
     char *last_sound;
+    int64_t earlier_ms;       /* of the newest backup with this ID in another epoch, */
+    char *earlier_name;       /* and the name in it */
     bool stores_inconsistent; /* the backup that is being stored */
     UT_hash_handle hh;
 };
@@ -64,6 +66,7 @@ static void entry_destroy(struct entry *entry)
     free(entry->failure);
     free(entry->last_contents);
     free(entry->last_sound);
+    free(entry->earlier_name);
     free(entry);
 }
 
@@ -220,6 +223,15 @@ struct catalog_read {
     int64_t began_ms; /* monotonic */
 };
 
+static void take_earlier_backup(struct target *target, const struct stored *backup)
+{
+    struct entry *entry = entry_get(target, backup->name.kind, backup->name.id);
+    if (backup->name.created_ms > entry->earlier_ms) {
+        entry->earlier_ms = backup->name.created_ms;
+        replace_text(&entry->earlier_name, backup->name.name);
+    }
+}
+
 static void take_backup(struct target *target, const struct catalog_read *read, const struct stored *backup)
 {
     if (backup->is_future) {
@@ -227,6 +239,9 @@ static void take_backup(struct target *target, const struct catalog_read *read, 
         replace_text(&target->future_key, backup->key);
     }
     const bool is_own = backup->name.kind == STORED_DATABASE || backup->name.epoch == read->epoch;
+    if (!is_own && backup->is_newest && backup->is_whole && !backup->is_future) {
+        take_earlier_backup(target, backup);
+    }
     if (!is_own || (!backup->is_newest && !backup->is_last_contents)) {
         return;
     }
@@ -254,6 +269,7 @@ static void take_catalog(struct target *target, const struct catalog_read *read)
             entry->stored_at_ms = entry->newest_ms = 0;
         }
         entry->is_listed = false;
+        entry->earlier_ms = 0;
         entry->flaw = (struct backup_flaw){0};
         replace_text(&entry->last_contents, NULL);
     }
@@ -270,7 +286,8 @@ static void take_catalog(struct target *target, const struct catalog_read *read)
     HASH_CLEAR(hh, target->entries);
     while (entry != NULL) {
         struct entry *next = entry->hh.next;
-        if (entry->is_listed || entry->stored_at_ms != 0 || entry->failure != NULL || entry->stores_inconsistent) {
+        if (entry->is_listed || entry->earlier_ms != 0 || entry->stored_at_ms != 0 || entry->failure != NULL ||
+            entry->stores_inconsistent) {
             HASH_ADD(hh, target->entries, key, sizeof entry->key, entry);
         } else {
             entry_destroy(entry);
@@ -404,6 +421,39 @@ bool inventory_is_complete(void)
     }
     pthread_mutex_unlock(&known.lock);
     return complete;
+}
+
+bool inventory_has_all_targets(struct arena *arena)
+{
+    const char **names = NULL;
+    const size_t count = bucket_target_names(arena, &names);
+    bool has_all = true;
+    pthread_mutex_lock(&known.lock);
+    for (size_t i = 0; i < count && has_all; i++) {
+        const struct target *target = NULL;
+        HASH_FIND_STR(known.targets, names[i], target);
+        has_all = target != NULL && target->listed_at_ms != 0 && target->unlisted == NULL;
+    }
+    pthread_mutex_unlock(&known.lock);
+    return has_all;
+}
+
+struct newest_backup inventory_find_newest(enum stored_kind kind, int64_t id, const char *name, struct arena *arena)
+{
+    struct newest_backup newest = {0};
+    pthread_mutex_lock(&known.lock);
+    for (const struct target *target = known.targets; target != NULL; target = target->hh.next) {
+        const struct entry *entry = entry_find(target, kind, id);
+        int64_t time_ms = usable_time_ms(entry);
+        if (time_ms == 0 && entry != NULL && str_eq(entry->earlier_name, name)) {
+            time_ms = entry->earlier_ms;
+        }
+        if (time_ms > newest.created_ms) {
+            newest = (struct newest_backup){arena_strdup(arena, target->name), time_ms};
+        }
+    }
+    pthread_mutex_unlock(&known.lock);
+    return newest;
 }
 
 size_t inventory_list_future(struct arena *arena, struct future_backups **out)

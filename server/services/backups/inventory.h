@@ -28,6 +28,16 @@ struct object_state inventory_state_of(const struct stored_object *object, struc
 /* Whether this leader has read the catalog of every target at least once. */
 bool inventory_is_complete(void);
 
+/* Whether it has read them all, and the last attempt has succeeded for each. */
+bool inventory_has_all_targets(struct arena *arena);
+
+struct newest_backup {
+    const char *target; /* NULL if none is known */
+    int64_t created_ms;
+};
+/* Looks in all targets. A backup from before a recovery of the database counts if it has both this ID and this name. */
+struct newest_backup inventory_find_newest(enum stored_kind kind, int64_t id, const char *name, struct arena *arena);
+
 struct future_backups {
     const char *target;
     const char *key; /* of one of them */

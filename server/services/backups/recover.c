@@ -2,6 +2,7 @@
 #include "recover.h"
 
 #include "server/cluster/members.h"
+#include "server/services/instances/run/power.h"
 #include "stored.h"
 #include <string.h>
 
@@ -13,6 +14,9 @@ static int check_request(const Covey__V1__RecoverBackupRequest *request, struct 
     if (request->disk && (str_empty(request->name) || request->in_place || request->keep_volumes || request->start)) {
         return error_invalid(err, "disk",
                              "disk: needs a name for the new volume, and excludes in_place, keep_volumes and start");
+    }
+    if (request->host_is_off && !request->in_place) {
+        return error_invalid(err, "host_is_off", "host_is_off: needs in_place");
     }
     for (size_t i = 0; i < request->n_renamed_volumes; i++) {
         if (!request->keep_volumes || strchr(request->renamed_volumes[i]->value, '/') == NULL) {
@@ -86,6 +90,7 @@ static int recover_backup(struct rpc_call *call, const Covey__V1__RecoverBackupR
     }
     if (checks == STATUS_OK) {
         stored.key = (char *)recovery.backup->key; /* a newer backup may arrive before the operation runs again */
+        stored.start |= recovery.lost.instance != NULL && power_should_run(recovery.lost.instance->power.state);
         op.project = recovery.project;
         op.member = recovery.member;
         op.metadata_json = metadata_of(&recovery, &created);

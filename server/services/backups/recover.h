@@ -4,6 +4,7 @@
  *   recover_choose.c    reads its index, and chooses the backups of its volumes
  *   recover_elsewhere.c looks for later backups in the other targets
  *   recover_missing.c   creates a missing project, networks and ACLs again, before the operation
+ *   recover_lost.c      gives up the objects to replace if their member is offline
  *   recover_plan.c      decides the member, and what happens to each object
  *   recover_settings.c  adapts the instance's settings to the cluster as it is now
  *   recover_store.c     the one transaction that creates or replaces all objects
@@ -17,6 +18,7 @@
 
 #include "bucket.h"
 #include "covey/v1/backup_recovery.rpc.h"
+#include "lost_objects.h"
 #include "restore.h"
 #include "server/services/instances/create/create.h"
 
@@ -40,6 +42,7 @@ struct recovery_volume {
     /* The plan. */
     enum recovery_action action;
     struct volume *present; /* NULL if the place is free */
+    bool replaces_lost;     /* the place is free because the volume is given up */
     struct volume next;     /* with a new ID on disk */
     Covey__Internal__V1__VolumeSpec *spec;
     struct transfer transfer;
@@ -99,6 +102,7 @@ struct recovery {
     uint64_t member;
     const char *member_name;
     struct online_members online;
+    struct lost_objects lost;
     Covey__V1__RecoveryNote **notes;
     size_t note_count;
     size_t decided_notes; /* these stay when recovery__store() runs again */
@@ -147,7 +151,21 @@ int recovery__hint_targets(const struct recovery *recovery, struct error *err);
 int recovery__plan_request(struct rpc_call *call, struct recovery *recovery, Covey__V1__RecoveryPlan *created,
                            struct error *err);
 
+/* ---- recover_lost.c ---- */
+/* Inside a transaction: sets `lost`. */
+int recovery__find_lost(struct sql *sql, struct recovery *recovery, struct error *err);
+/* The steps of lost_objects.h, if anything is lost. Each write gives up before it decides or stores. */
+int recovery__give_up(struct sql *sql, struct recovery *recovery, struct error *err);
+int recovery__fence(struct recovery *recovery, struct job **job, struct error *err);
+/* After the decisions: a restore that was meant for a lost host must not replace what has returned or failed over. */
+int recovery__check_not_back(const struct recovery *recovery, struct error *err);
+
 /* ---- recover_plan.c ---- */
+/* Lists the volumes of this name on the member (0: on any). A missing pool has none. */
+int recovery__find_volumes(struct sql *sql, const struct recovery *recovery, struct volume_filter filter,
+                           struct volume **out, size_t *count, struct error *err);
+/* `origin_ns` is the creation time that the backup records. Without one, the row ID must do. */
+bool recovery__is_backup_of(const struct stored *backup, int64_t origin_ns, int64_t id, int64_t created_ns);
 /* Decides the rest, and tries recovery__store(). Changes nothing, except the copy of an active rehearsal. Blocks. */
 int recovery__plan(struct recovery *recovery, struct error *err);
 /* Tries recovery__store() again with the same decisions, after the size of a disk has become known. */

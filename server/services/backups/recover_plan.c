@@ -67,9 +67,8 @@ static bool has_id(const uint64_t *ids, size_t count, uint64_t id)
     return false;
 }
 
-/* Lists the volumes of this name on the member (0: on any). A missing pool has none. */
-static int find_volumes(struct sql *sql, const struct recovery *recovery, struct volume_filter filter,
-                        struct volume **out, size_t *count, struct error *err)
+int recovery__find_volumes(struct sql *sql, const struct recovery *recovery, struct volume_filter filter,
+                           struct volume **out, size_t *count, struct error *err)
 {
     struct error why = ERROR_INIT;
     filter.project = recovery->project;
@@ -99,8 +98,7 @@ struct planning {
     bool decides, passed;
 };
 
-/* `origin_ns` is the creation time that the backup records. Without one, the row ID must do. */
-static bool is_backup_of(const struct stored *backup, int64_t origin_ns, int64_t id, int64_t created_ns)
+bool recovery__is_backup_of(const struct stored *backup, int64_t origin_ns, int64_t id, int64_t created_ns)
 {
     return origin_ns > 0 ? origin_ns == created_ns : backup->name.id == id;
 }
@@ -126,7 +124,7 @@ static int find_present(struct sql *sql, struct recovery *recovery, struct error
                : recovery->is_copy           ? (int)err->code
                                    : error_hint(err, "replace it with --in-place, or give a new name for a copy");
     }
-    if (!is_backup_of(root->backup, root->old.from.created_ns, found->id, found->created_ns)) {
+    if (!recovery__is_backup_of(root->backup, root->old.from.created_ns, found->id, found->created_ns)) {
         error_set(err, STATUS_ALREADY_EXISTS,
                   "Instance \"%s\" is not the one that was backed up, and only has its name", recovery->name);
         return error_hint(err,
@@ -185,6 +183,12 @@ static int choose_root_snapshots(struct sql *sql, struct recovery *recovery, str
 
 /* ---- the member ---- */
 
+static bool is_given_up(const struct recovery *recovery, uint64_t member)
+{
+    return member == recovery->lost.member ||
+           (recovery->request->host_is_off && !has_id(recovery->online.ids, recovery->online.count, member));
+}
+
 /* Finds the member that has a volume which the recovery would attach or replace; 0 if there is none. */
 static int find_holder(struct sql *sql, const struct planning *in, uint64_t *member, struct error *err)
 {
@@ -196,13 +200,14 @@ static int find_holder(struct sql *sql, const struct planning *in, uint64_t *mem
         size_t count = 0;
         struct volume_filter place = {.pool = part->former_pool, .name = part->former_name};
         follow_rename(recovery, &place);
-        if (find_volumes(sql, recovery, place, &found, &count, err) != STATUS_OK) {
+        if (recovery__find_volumes(sql, recovery, place, &found, &count, err) != STATUS_OK) {
             return (int)err->code;
         }
         /* Unless the user asks for them, only a volume on the former member can be the instance's own. */
         const bool anywhere = recovery->request->keep_volumes || recovery->request->in_place;
         for (size_t k = 0; k < count; k++) {
-            if (!found[k].remote && (found[k].member == in->former || (anywhere && count == 1))) {
+            if (!found[k].remote && !is_given_up(recovery, found[k].member) &&
+                (found[k].member == in->former || (anywhere && count == 1))) {
                 *member = found[k].member;
             }
         }
@@ -255,7 +260,9 @@ static int choose_member(struct sql *sql, const struct planning *in, struct erro
         error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline",
                       member != NULL ? member->name : "(unknown)");
         view_unref(view);
-        return in->target != 0 ? (int)err->code : error_hint(err, "a copy under another name can go to another member");
+        return in->target != 0 ? (int)err->code
+                               : error_hint(err, "a copy under another name can go to another member; to keep the "
+                                                 "name, turn that host off, and use --in-place --host-is-off");
     }
     return STATUS_OK;
 }
@@ -293,8 +300,8 @@ static int name_copy(struct sql *sql, struct recovery *recovery, struct recovery
         place->name = number == 1 && strlen(stem) <= VOLUME_NAME_BYTES_MAX
                           ? stem
                           : arena_printf(recovery->arena, "%.*s-%d", (int)fits, stem, number);
-        if (find_volumes(sql, recovery, (struct volume_filter){.pool = place->pool, .name = place->name}, &found,
-                         &count, err) != STATUS_OK) {
+        if (recovery__find_volumes(sql, recovery, (struct volume_filter){.pool = place->pool, .name = place->name},
+                                   &found, &count, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (count == 0 && !is_planned_earlier(recovery, part)) {
@@ -318,10 +325,11 @@ static int follow_attached(struct sql *sql, struct recovery *recovery, struct re
                                                .member = recovery->member};
         struct volume *found = NULL;
         size_t count = 0;
-        if (attached.name != NULL && find_volumes(sql, recovery, attached, &found, &count, err) != STATUS_OK) {
+        if (attached.name != NULL &&
+            recovery__find_volumes(sql, recovery, attached, &found, &count, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (count > 0 && is_backup_of(part->backup, part->origin_ns, found->id, found->created_ns) &&
+        if (count > 0 && recovery__is_backup_of(part->backup, part->origin_ns, found->id, found->created_ns) &&
             (part->present == NULL || found->id == part->backup->name.id)) {
             part->present = found;
             place->pool = attached.pool;
@@ -343,7 +351,7 @@ static int choose_place(struct sql *sql, struct recovery *recovery, struct recov
                                     .member = recovery->member};
     follow_rename(recovery, place);
     if ((alone || recovery__may_attach(recovery)) &&
-        find_volumes(sql, recovery, *place, &found, &count, err) != STATUS_OK) {
+        recovery__find_volumes(sql, recovery, *place, &found, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     part->present = count > 0 ? found : NULL;
@@ -407,7 +415,7 @@ static int compose_volume(struct sql *sql, struct recovery *recovery, struct rec
 static bool is_unrelated(const struct recovery *recovery, const struct recovery_volume *part)
 {
     if (part->present == NULL ||
-        is_backup_of(part->backup, part->origin_ns, part->present->id, part->present->created_ns)) {
+        recovery__is_backup_of(part->backup, part->origin_ns, part->present->id, part->present->created_ns)) {
         return false;
     }
     const struct instance *present = recovery->root != NULL ? recovery->root->present : NULL;
@@ -477,6 +485,12 @@ static int decide(struct sql *sql, const struct planning *in, struct error *err)
     if (project_id(sql, recovery->project, &project, err) != STATUS_OK) {
         return error_hint(err, "create the project \"%.64s\", or restore into another one", recovery->project);
     }
+    if (recovery__find_lost(sql, recovery, err) != STATUS_OK || recovery__give_up(sql, recovery, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < recovery->lost.notes.count; i++) {
+        recovery__note(recovery, "%s", recovery->lost.notes.items[i]);
+    }
     if ((recovery->root != NULL &&
          (find_present(sql, recovery, err) != STATUS_OK || choose_root_pool(sql, recovery, err) != STATUS_OK ||
           choose_root_snapshots(sql, recovery, err) != STATUS_OK)) ||
@@ -491,14 +505,15 @@ static int decide(struct sql *sql, const struct planning *in, struct error *err)
     recovery->decided_notes = recovery->note_count;
     struct sql_stmt *s = sql_query(sql, "SELECT name FROM nodes WHERE id = ?1", "i", (int64_t)recovery->member);
     recovery->member_name = sql_next(s) ? arena_strdup(recovery->arena, sql_text(s, 0)) : "";
-    return sql_done(s, err);
+    return sql_done(s, err) == STATUS_OK ? recovery__check_not_back(recovery, err) : (int)err->code;
 }
 
 /* Fails on purpose, which rolls the write back. A rehearsal keeps the objects for its later calls. */
 static int write_trial(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct planning *in = ud;
-    if ((in->decides && decide(sql, in, err) != STATUS_OK) || recovery__store(sql, in->recovery, err) != STATUS_OK) {
+    if ((in->decides ? decide(sql, in, err) : recovery__give_up(sql, in->recovery, err)) != STATUS_OK ||
+        recovery__store(sql, in->recovery, err) != STATUS_OK) {
         return (int)err->code;
     }
     in->passed = true;
@@ -603,12 +618,14 @@ Covey__V1__RecoveryPlan *recovery__show(const struct recovery *recovery)
     if (root != NULL) {
         show_object(
             recovery, plan, "instance", (struct volume_filter){.pool = root->old.from.pool, .name = recovery->name},
-            actions[root->present != NULL ? RECOVERY_REPLACE : RECOVERY_CREATE], root->backup, root->data_bytes);
+            actions[root->present != NULL || recovery->lost.instance != NULL ? RECOVERY_REPLACE : RECOVERY_CREATE],
+            root->backup, root->data_bytes);
     }
     for (size_t i = 0; i < recovery->volume_count; i++) {
         const struct recovery_volume *part = &recovery->volumes[i];
         if (part->action != RECOVERY_OMIT) {
-            show_object(recovery, plan, "volume", part->import.place, actions[part->action],
+            show_object(recovery, plan, "volume", part->import.place,
+                        actions[part->replaces_lost && recovery__restores(part) ? RECOVERY_REPLACE : part->action],
                         recovery__restores(part) ? part->backup : NULL, part->data_bytes);
         }
     }

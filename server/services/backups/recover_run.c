@@ -309,7 +309,8 @@ static int write_objects(struct sql *sql, void *ud, struct buf *result, struct e
         }
     }
     if ((recovery->root != NULL && transfer_claim(sql, &recovery->root->transfer, err) != STATUS_OK) ||
-        recovery__store(sql, recovery, err) != STATUS_OK || emit_events(sql, recovery, err) != STATUS_OK) {
+        recovery__give_up(sql, recovery, err) != STATUS_OK || recovery__store(sql, recovery, err) != STATUS_OK ||
+        emit_events(sql, recovery, err) != STATUS_OK) {
         return (int)err->code;
     }
     codec_to_json(&recovery__show(recovery)->base, &plan);
@@ -386,11 +387,24 @@ static int stop_present(struct run *run, struct job *job, struct error *err)
     return agent_forget_instance(to_agent_as_leader(now->member, arena, 0), spec, NULL, err);
 }
 
+static int store_new(struct run *run, struct error *err)
+{
+    const struct instance *lost = run->recovery.lost.instance;
+    AUTO(job_end) struct job *job = NULL;
+    if (recovery__fence(&run->recovery, &job, err) != STATUS_OK || store_with_volumes_locked(run, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (lost != NULL) {
+        instance_nics_publish(lost->id);
+    }
+    return STATUS_OK;
+}
+
 static int switch_over(struct run *run, struct error *err)
 {
     const struct instance *present = run->recovery.root != NULL ? run->recovery.root->present : NULL;
     if (present == NULL) {
-        return store_with_volumes_locked(run, err);
+        return store_new(run, err);
     }
     AUTO(job_end) struct job *job = NULL;
     if (job_begin_one(JOB_RECOVER, present->id, JOB_WAIT_USER, &job, err) != STATUS_OK ||

@@ -159,11 +159,13 @@ class Outage:
             self.moved.append(instance)
         work_meanwhile(walk, self.moved)
 
-    def finish(self):
+    def finish(self, failed_over=True):
         """After the member's return. The lost copies must have the last writes."""
         walk = self.walk
         wait_for_members(walk)
-        restore_member(walk, self.name, self.moved)
+        if failed_over:
+            restore_member(walk, self.name, self.moved)
+        walk.away.discard(self.name)
         checks.check_all(walk)
         checks.check_volumes_of_snapshots(walk)
         for instance in self.lost.instances:
@@ -252,3 +254,38 @@ def promote_replica(walk, instance):
         outage.adopt({one.name: target if one is instance else outage.name for one in outage.residents})
         walk.hosts.boot(outage.host)
         outage.finish()
+
+
+def replace_by_backup(walk, instance, gives_up):
+    """The instance continues from a backup under its name, and its member returns with the later writes."""
+    walk.take("back_up_to_target", instance)
+    saved, target = walk.model.sets[-1], walk.another(walk.members, instance.member)
+    actions.write(walk, instance)
+    with without_healing(walk):
+        outage = Outage(walk, instance.member)
+        walk.hosts.power_off(outage.host)
+        checks.eventually(walk, f"{outage.name} is online", lambda: member_status(walk, outage.name) == "Online")
+        if gives_up:
+            walk.covey(f"cluster give-up {outage.name} {instance} --host-is-off --yes")
+        walk.covey(f"backup restore {saved.target} {saved.key} --target {target} --start"
+                   + " --in-place --host-is-off" * (not gives_up))
+        outage.expect_lost_copy(instance)
+        walk.model.place(instance, target)
+        instance.running = True
+        for disk, former in zip(walk.model.disks(instance), saved.disks.values()):
+            disk.store(former.files)
+            disk.snapshots, disk.backups = former.copy().snapshots, {}
+        outage.moved.append(instance)
+        checks.check_all(walk)
+        walk.hosts.boot(outage.host)
+        outage.finish(failed_over=False)
+
+
+@step(0.2, ceph=False)
+def restore_without_host(walk, instance):
+    replace_by_backup(walk, instance, gives_up=False)
+
+
+@step(0.1, ceph=False)
+def give_up_and_restore(walk, instance):
+    replace_by_backup(walk, instance, gives_up=True)

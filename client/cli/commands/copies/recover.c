@@ -104,7 +104,8 @@ static int add_recover_flags(const struct cli *cli, json_t *request, struct erro
     static const char *const switches[][2] = {
         {"recover-in-place", "in_place"}, {"recover-keep-volumes", "keep_volumes"},
         {"recover-disk", "disk"},         {"recover-start", "start"},
-        {"dry-run", "dry_run"},           {"instance-only", "without_snapshots"}};
+        {"dry-run", "dry_run"},           {"instance-only", "without_snapshots"},
+        {"host-is-off", "host_is_off"}};
     static const char *const texts[][2] = {
         {"backup-cluster", "cluster"}, {"backup-before", "before"}, {"target-project", "to_project"}};
     const char *before = cli_flag(cli, "backup-before");

@@ -313,6 +313,25 @@ int run_replica_verify(struct cli *cli, struct error *err)
     return for_each_instance(cli, verify_instance, err);
 }
 
+static void print_loss(const json_t *plan)
+{
+    const json_t *lossless = json_object_get(plan, "lossless"), *notes = json_object_get(plan, "notes");
+    const long long seconds = (long long)json_number_value(json_object_get(plan, "data_loss_seconds"));
+    /* An older server reports only `final`, which says less. */
+    if (json_is_true(lossless) ||
+        (seconds == 0 && json_is_true(json_object_get(json_object_get(plan, "replica"), "final")))) {
+        puts("The replica has the last changes, so none of the replicated data would be lost.");
+    } else if (seconds > 0) {
+        line_printf("All changes since then would be lost: about %lld s, until %s was last heard.\n", seconds,
+                    json_text(plan, "former_location"));
+    } else {
+        puts("All changes since then would be lost.");
+    }
+    for (size_t i = 0; i < json_array_size(notes); i++) {
+        line_printf("%s.\n", json_string_value(json_array_get(notes, i)));
+    }
+}
+
 static void print_promotion(const char *name, const json_t *plan)
 {
     const json_t *replica = json_object_get(plan, "replica");
@@ -322,9 +341,7 @@ static void print_promotion(const char *name, const json_t *plan)
     line_printf("%s would %s %s, from the replica of %s (%s%s).\n", name,
                 json_is_true(json_object_get(plan, "starts")) ? "start on" : "stay stopped and continue on",
                 json_text(replica, "location"), taken, age, str_eq(age, "unknown") ? " age" : " ago");
-    puts(json_is_true(json_object_get(replica, "final"))
-             ? "The replica has the last changes, so none of the replicated data would be lost."
-             : "All changes since then would be lost.");
+    print_loss(plan);
     if (snapshots > 0) {
         printf("The replica lacks %d snapshot%s.\n", snapshots, snapshots == 1 ? "" : "s");
     }
@@ -341,8 +358,8 @@ static void print_promotion(const char *name, const json_t *plan)
 
 static json_t *promotion_request(struct cli *cli, const char *name, const char *location, bool dry_run)
 {
-    return json_pack("{s:s, s:s*, s:b, s:b}", "instance", name, "location", location, "host_is_off",
-                     cli_switch(cli, "host-is-off"), "dry_run", dry_run);
+    return json_pack("{s:s, s:s*, s:b, s:b, s:b}", "instance", name, "location", location, "as_is",
+                     cli_switch(cli, "as-is"), "host_is_off", cli_switch(cli, "host-is-off"), "dry_run", dry_run);
 }
 
 static int confirm_and_promote(struct cli *cli, struct covey_client *client, const char *name, const char *location,

@@ -1,4 +1,5 @@
 /* Deletes an instance: its member removes the volume, and then the row is deleted. A new leader may repeat the run. */
+#include "delete_rows.h"
 #include "proto/core/hint.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/features.h"
@@ -21,10 +22,28 @@
 #include <stdlib.h>
 #include <string.h>
 
+int instance_delete_rows(struct sql *sql, const struct instance *instance, struct error *err)
+{
+    const struct snapshot_filter snapshots = {.instance = instance->id};
+    if (copies_give_up(sql, instance_uuid(instance), err) != STATUS_OK ||
+        snapshots_drop(sql, &snapshots, NULL, err) != STATUS_OK ||
+        backups_drop(sql, &(struct backup_filter){.instance = instance->id}, err) != STATUS_OK ||
+        replicas_drop(sql, &(struct replica_filter){.instance = instance->id}, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct arena arena;
+    arena_init(&arena);
+    const int status = warnings_drop(sql, instance_url(&arena, "instances", instance->project, instance->name), err);
+    arena_clear(&arena);
+    if (status != STATUS_OK || instance_nics_hook(sql, NIC_DELETE, instance->id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "DELETE FROM instances WHERE id = ?1", "i", instance->id);
+}
+
 static int write_removed(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct steps *in = ud;
-    const struct snapshot_filter snapshots = {.instance = in->instance->id};
     int64_t leaves = 0;
     int status =
         sql_get_int(sql, &leaves, err, "SELECT count(*) FROM instances WHERE id = ?1 AND phase <> " SQL_PHASE_CREATED,
@@ -35,20 +54,7 @@ static int write_removed(struct sql *sql, void *ud, struct buf *result, struct e
     if (leaves == 0) {
         return STATUS_OK;
     }
-    if (copies_give_up(sql, instance_uuid(in->instance), err) != STATUS_OK ||
-        snapshots_drop(sql, &snapshots, NULL, err) != STATUS_OK ||
-        backups_drop(sql, &(struct backup_filter){.instance = in->instance->id}, err) != STATUS_OK ||
-        replicas_drop(sql, &(struct replica_filter){.instance = in->instance->id}, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    struct arena arena;
-    arena_init(&arena);
-    status = warnings_drop(sql, instance_url(&arena, "instances", in->instance->project, in->instance->name), err);
-    arena_clear(&arena);
-    if (status != STATUS_OK || instance_nics_hook(sql, NIC_DELETE, in->instance->id, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return sql_exec(sql, err, "DELETE FROM instances WHERE id = ?1", "i", in->instance->id);
+    return instance_delete_rows(sql, in->instance, err);
 }
 
 bool instance_is_gone(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct error *err)

@@ -1,0 +1,248 @@
+/* See holdings.h. */
+#include "holdings.h"
+
+#include "proto/core/time_text.h"
+#include "replicas.h"
+#include "salvage.h"
+#include "server/core/base/advice.h"
+#include "server/model/keys/project_name.h"
+#include "server/model/sql_values.h"
+#include "server/model/storage/storage_keys.h"
+#include "server/services/backups/inventory.h"
+#include "server/services/instances/run/power.h"
+
+enum { MS_PER_S = 1000, NS_PER_MS = 1000000 };
+
+struct covered_volume { /* it comes back with an instance */
+    int64_t id;
+    bool fails_over;
+};
+
+struct survey {
+    struct holdings *out;
+    struct online_members online;
+    struct arena scratch; /* for one object */
+    struct covered_volume *covered;
+    size_t covered_count, advised;
+};
+
+static void cover_volume(struct survey *survey, int64_t id, bool fails_over)
+{
+    survey->covered = arena_grow(survey->out->arena, survey->covered, survey->covered_count, sizeof *survey->covered);
+    survey->covered[survey->covered_count++] = (struct covered_volume){id, fails_over};
+}
+
+/* ---- backups ---- */
+
+static struct newest_backup find_backup(const struct holding *object, struct arena *arena)
+{
+    return inventory_find_newest(object->pool != NULL ? STORED_VOLUME : STORED_INSTANCE, object->id, object->name,
+                                 arena);
+}
+
+/* Leaves *advice as it is if the object has no backup. */
+static int advise_backup(struct sql *sql, struct survey *survey, const struct holding *object, const char *options,
+                         const char **advice, struct error *err)
+{
+    struct arena *arena = &survey->scratch;
+    const struct newest_backup backup = find_backup(object, arena);
+    char created[TIME_TEXT_SIZE];
+    int64_t seconds = 0;
+    if (backup.target == NULL) {
+        return STATUS_OK;
+    }
+    if (lost_host_loss_s(sql, survey->out->member, backup.created_ms * NS_PER_MS, &seconds, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *name = advice_word(
+        object->pool != NULL ? arena_printf(arena, "%s/%s", object->pool, object->name) : object->name, arena);
+    *advice =
+        arena_printf(survey->out->arena,
+                     "To bring %s%s back from its backup of %s in %s, switch the host off, and run \"covey backup "
+                     "restore %s %s%s --in-place --host-is-off%s\". That may give up %s.",
+                     object->pool != NULL ? "volume " : "", name, time_text_utc(backup.created_ms / MS_PER_S, created),
+                     backup.target, advice_word(backup.target, arena), name, project_option(object->project, arena),
+                     options, loss_text(seconds, arena));
+    return STATUS_OK;
+}
+
+/* A replica that lacks a volume can take over once that volume has been restored on its member. */
+static int advise_lacking_volume(struct sql *sql, struct survey *survey, const struct followers *local,
+                                 const struct replica_choice *choice, struct holding *object, struct error *err)
+{
+    const struct replica *replica = choice->chosen->replica;
+    const char *options = arena_printf(&survey->scratch, " --target %s", replica->location), *advice = NULL;
+    for (size_t i = 0; i < local->count && advice == NULL; i++) {
+        const struct volume *one = &local->volumes[i];
+        const struct holding volume = {.id = one->id, .project = one->project, .name = one->name, .pool = one->pool};
+        bool is_replicated = false;
+        for (size_t k = 0; k < choice->assessment.parts.count; k++) {
+            is_replicated = is_replicated || choice->assessment.parts.items[k].of == one->id;
+        }
+        if (!is_replicated && advise_backup(sql, survey, &volume, options, &advice, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (advice != NULL) {
+        object->advice = arena_printf(survey->out->arena, "The replica of %s on %s first needs a volume. %s",
+                                      object->name, replica->location, advice);
+    }
+    return STATUS_OK;
+}
+
+/* ---- replicas ---- */
+
+static int advise_replica(struct sql *sql, struct survey *survey, const struct instance *instance,
+                          const struct replica_choice *choice, struct holding *object, struct error *err)
+{
+    struct arena *arena = &survey->scratch;
+    const struct replica *replica = choice->chosen->replica;
+    struct sharers sharers = {0};
+    int64_t seconds = 0;
+    bool fenced = false;
+    if (lost_host_fences(sql, instance, &fenced, err) != STATUS_OK ||
+        lost_host_loss_s(sql, instance->member, replica_date_ns(replica), &seconds, err) != STATUS_OK ||
+        replica_choice_sharers(sql, choice, &sharers, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    fenced = fenced && sharers.unfenced == NULL;
+    const char *cost = choice->chosen->lossless ? "The replica has its last changes."
+                                                : arena_printf(arena, "That gives up %s.", loss_text(seconds, arena));
+    for (size_t i = 0; i < choice->flaws.count; i++) {
+        cost = arena_printf(arena, "%s %s.", cost, choice->flaws.items[i]);
+    }
+    const struct newest_backup backup = find_backup(object, arena);
+    if (!choice->chosen->lossless && backup.created_ms * NS_PER_MS > replica_date_ns(replica)) {
+        cost = arena_printf(arena, "%s Its backup in %s is newer.", cost, backup.target);
+    }
+    object->advice = arena_printf(
+        survey->out->arena, "To bring %s back from its replica on %s, %srun \"covey replica promote %s%s%s%s\". %s",
+        object->name, replica->location, fenced ? "" : "switch the host off, and ", object->name,
+        project_option(object->project, arena), choice->level == SALVAGE_AS_IS ? " --as-is" : "",
+        fenced ? "" : " --host-is-off", cost);
+    return STATUS_OK;
+}
+
+/* For an instance without a complete replica. A sound backup is preferred to a damaged replica. */
+static int advise_other_way(struct sql *sql, struct survey *survey, const struct instance *instance,
+                            const struct replica_choice *choice, struct holding *object, struct error *err)
+{
+    struct arena *arena = &survey->scratch;
+    const bool is_sound = choice->chosen != NULL && choice->chosen->replica->state != REPLICA_DAMAGED;
+    const char *options = power_should_run(instance->power.state) ? " --start" : "";
+    struct followers local;
+    if (salvage_list_volumes(sql, instance, arena, &local, err) != STATUS_OK ||
+        (is_sound ? advise_lacking_volume(sql, survey, &local, choice, object, err)
+                  : advise_backup(sql, survey, object, options, &object->advice, err)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < local.count && object->advice != NULL; i++) {
+        cover_volume(survey, local.volumes[i].id, false);
+    }
+    if (choice->chosen != NULL) {
+        return object->advice == NULL ? advise_replica(sql, survey, instance, choice, object, err) : STATUS_OK;
+    }
+    if (choice->assessment.problems != NULL) {
+        const char *give_up = arena_printf(
+            arena, "To do without %s, switch the host off, and run \"covey cluster give-up %s %s%s --host-is-off\".",
+            object->name, instance->member_name, object->name, project_option(object->project, arena));
+        object->advice = arena_printf(
+            survey->out->arena,
+            "No replica of %s can start (%s); remove that cause if you can. %s Its replicas are then deleted.",
+            object->name, choice->assessment.problems, object->advice != NULL ? object->advice : give_up);
+    }
+    return STATUS_OK;
+}
+
+static int examine_instance(struct sql *sql, struct survey *survey, struct holding *object, struct error *err)
+{
+    struct instance *instance = NULL;
+    struct replica_choice choice;
+    if (instance_load_id(sql, object->id, &survey->scratch, &instance, err) != STATUS_OK ||
+        replica_choice_make(sql, &(struct replica_wish){instance, &survey->online, 0, SALVAGE_AS_IS}, &survey->scratch,
+                            &choice, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool is_complete = choice.chosen != NULL && choice.level != SALVAGE_AS_IS;
+    if (is_complete) {
+        object->fate = HOLDING_FAILS_OVER;
+        object->is_automatic = choice.level == SALVAGE_NONE && !choice.assessment.suspended;
+    } else if (choice.assessment.count > 0 && replicas_wanted(instance) > 0) {
+        object->fate = HOLDING_BLOCKS;
+    }
+    for (size_t i = 0; i < choice.volumes.count; i++) {
+        cover_volume(survey, choice.volumes.volumes[i].id, object->fate != HOLDING_DELETED);
+    }
+    return (is_complete ? advise_replica : advise_other_way)(sql, survey, instance, &choice, object, err);
+}
+
+static int examine_volume(struct sql *sql, struct survey *survey, struct holding *object, struct error *err)
+{
+    bool is_covered = false;
+    for (size_t i = 0; i < survey->covered_count; i++) {
+        if (survey->covered[i].id == object->id) {
+            is_covered = true;
+            object->fate = survey->covered[i].fails_over ? HOLDING_FAILS_OVER : object->fate;
+        }
+    }
+    return is_covered ? STATUS_OK : advise_backup(sql, survey, object, "", &object->advice, err);
+}
+
+/* ---- the list ---- */
+
+enum { COLUMN_ID, COLUMN_PROJECT, COLUMN_POOL, COLUMN_NAME, COLUMN_SHARED, COLUMN_COMPLETE, COLUMN_REPLICATED };
+#define SELECT_OBJECTS                                                                                                 \
+    "SELECT i.id, p.name, '', i.name, o." POOL_REMOTE ", i.phase = " SQL_PHASE_CREATED ","                             \
+    " EXISTS (SELECT 1 FROM instances_replicas r WHERE r.instance_id = i.id), 0 AS is_volume FROM instances i"         \
+    " JOIN projects p ON p.id = i.project_id LEFT JOIN storage_pools o ON o.id = i.storage_pool_id"                    \
+    " WHERE i.node_id = ?1 UNION ALL SELECT v.id, p.name, o.name, v.name, o." POOL_REMOTE ", 1, 0, 1"                  \
+    " FROM storage_volumes v JOIN projects p ON p.id = v.project_id JOIN storage_pools o ON o.id = v.storage_pool_id"  \
+    " WHERE v.node_id = ?1 AND v.type = " SQL_VOLUME_CUSTOM " ORDER BY is_volume, 2, 3, 4"
+
+static int examine(struct sql *sql, struct survey *survey, struct sql_stmt *row, struct holding *object,
+                   struct error *err)
+{
+    struct arena *arena = survey->out->arena;
+    const char *pool = sql_text(row, COLUMN_POOL);
+    *object = (struct holding){.id = sql_int(row, COLUMN_ID),
+                               .project = arena_strdup(arena, sql_text(row, COLUMN_PROJECT)),
+                               .name = arena_strdup(arena, sql_text(row, COLUMN_NAME)),
+                               .pool = str_empty(pool) ? NULL : arena_strdup(arena, pool)};
+    if (sql_int(row, COLUMN_COMPLETE) == 0) {
+        return STATUS_OK;
+    }
+    if (sql_int(row, COLUMN_SHARED) != 0) {
+        object->fate = HOLDING_MOVES;
+        return STATUS_OK;
+    }
+    if (object->pool != NULL) {
+        return examine_volume(sql, survey, object, err);
+    }
+    const bool has_copy = sql_int(row, COLUMN_REPLICATED) != 0 || find_backup(object, &survey->scratch).target != NULL;
+    return has_copy ? examine_instance(sql, survey, object, err) : STATUS_OK;
+}
+
+int holdings_read(struct sql *sql, struct holdings *out, struct error *err)
+{
+    struct survey survey = {.out = out};
+    *out = (struct holdings){.arena = out->arena, .member = out->member, .advice_max = out->advice_max};
+    online_members(&survey.online, out->arena);
+    struct sql_stmt *row = sql_query(sql, SELECT_OBJECTS, "i", (int64_t)out->member);
+    while (!out->is_cut && sql_next(row)) {
+        struct holding object;
+        arena_init(&survey.scratch);
+        const int status = examine(sql, &survey, row, &object, err);
+        arena_clear(&survey.scratch);
+        if (status != STATUS_OK) {
+            sql_done(row, ERROR_IGNORED);
+            return status;
+        }
+        survey.advised += object.advice != NULL;
+        out->is_cut = out->advice_max != 0 && survey.advised > out->advice_max;
+        if (!out->is_cut) {
+            out->items = arena_grow(out->arena, out->items, out->count, sizeof object);
+            out->items[out->count++] = object;
+        }
+    }
+    return sql_done(row, err);
+}

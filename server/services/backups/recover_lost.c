@@ -1,0 +1,125 @@
+/* Finds the objects of a restore in place that are on an offline member. See lost_objects.h and recover.h. */
+#include "recover.h"
+
+#include "proto/core/hint.h"
+
+enum { NS_PER_MS = 1000000 };
+
+static const struct give_up_steps *give_up;
+
+void recovery_gives_up_with(const struct give_up_steps *steps)
+{
+    give_up = steps;
+}
+
+/* An operation that has begun to restore onto a member waits for it, because nobody has agreed to give it up. */
+static bool is_lost(const struct recovery *recovery, uint64_t member)
+{
+    for (size_t i = 0; i < recovery->online.count; i++) {
+        if (recovery->online.ids[i] == member) {
+            return false;
+        }
+    }
+    return recovery->op == NULL || op_member(recovery->op) != member;
+}
+
+static int find_instance(struct sql *sql, struct recovery *recovery, bool *exists, struct error *err)
+{
+    const struct recovery_instance *root = recovery->root;
+    struct instance *found = NULL;
+    struct error why = ERROR_INIT;
+    const int status = instance_load(sql, recovery->project, recovery->name, recovery->arena, &found, &why);
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
+        *err = why;
+        return status;
+    }
+    *exists = status == STATUS_OK;
+    if (*exists && is_lost(recovery, found->member) &&
+        recovery__is_backup_of(root->backup, root->old.from.created_ns, found->id, found->created_ns)) {
+        recovery->lost.instance = found;
+        recovery->lost.member = found->member;
+        recovery->lost.member_name = found->member_name;
+    }
+    return STATUS_OK;
+}
+
+static int find_volume(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
+{
+    struct lost_objects *lost = &recovery->lost;
+    const struct volume_filter place = {.pool = part->former_pool,
+                                        .name = recovery->root != NULL ? part->former_name : recovery->name};
+    struct volume *found = NULL;
+    size_t count = 0;
+    if (recovery__find_volumes(sql, recovery, place, &found, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct volume *one = &found[i];
+        if (!one->remote && (lost->member != 0 ? one->member == lost->member : is_lost(recovery, one->member)) &&
+            recovery__is_backup_of(part->backup, part->origin_ns, one->id, one->created_ns)) {
+            lost->member = one->member;
+            lost->member_name = one->member_name;
+            lost->volumes = arena_grow(recovery->arena, lost->volumes, lost->volume_count, sizeof *one);
+            lost->volumes[lost->volume_count++] = *one;
+            part->replaces_lost = true;
+        }
+    }
+    return STATUS_OK;
+}
+
+int recovery__find_lost(struct sql *sql, struct recovery *recovery, struct error *err)
+{
+    const Covey__V1__RecoverBackupRequest *request = recovery->request;
+    bool exists = false;
+    recovery->lost = (struct lost_objects){.arena = recovery->arena,
+                                           .backup_ns = recovery->backup->name.created_ms * NS_PER_MS,
+                                           .host_is_off = request->host_is_off,
+                                           .requestor = recovery->op != NULL ? op_requestor(recovery->op) : NULL};
+    if (!request->in_place || recovery->is_copy) {
+        return STATUS_OK;
+    }
+    if (recovery->root != NULL && find_instance(sql, recovery, &exists, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* Volumes of one name can exist on several members, so those alone are given up only on request. */
+    const bool takes_volumes = exists ? recovery->lost.instance != NULL : request->host_is_off;
+    for (size_t i = 0; i < recovery->volume_count && takes_volumes; i++) {
+        if (recovery->volumes[i].backup != NULL &&
+            find_volume(sql, recovery, &recovery->volumes[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+int recovery__check_not_back(const struct recovery *recovery, struct error *err)
+{
+    bool replaces = recovery->root != NULL && recovery->root->present != NULL;
+    for (size_t i = 0; i < recovery->volume_count; i++) {
+        replaces = replaces || recovery->volumes[i].action == RECOVERY_REPLACE;
+    }
+    const bool has_moved = recovery->op != NULL && recovery->root != NULL && recovery->root->present != NULL &&
+                           op_member(recovery->op) != recovery->member;
+    if (has_moved) {
+        return error_set(err, STATUS_ABORTED, "The instance has moved or returned during the recovery");
+    }
+    if (!replaces || !(recovery->request->host_is_off || recovery->lost.member != 0)) {
+        return STATUS_OK;
+    }
+    error_set(err, STATUS_FAILED_PRECONDITION, "The restore would overwrite data on %s, which is online",
+              recovery->member_name);
+    if (recovery->lost.member != 0) {
+        return error_hint(err, "to attach the volumes there as they are, add --keep-volumes");
+    }
+    return error_hint(err, "if you want that, repeat the command without --host-is-off");
+}
+
+int recovery__give_up(struct sql *sql, struct recovery *recovery, struct error *err)
+{
+    return recovery->lost.member != 0 ? give_up->write(sql, &recovery->lost, err) : STATUS_OK;
+}
+
+int recovery__fence(struct recovery *recovery, struct job **job, struct error *err)
+{
+    return recovery->lost.member != 0 ? give_up->fence(&recovery->lost, job, err) : STATUS_OK;
+}

@@ -1,0 +1,252 @@
+"""Every guard has a way out that does not need the lost host."""
+import glob
+import json
+import pathlib
+import re
+import shlex
+
+import harness
+import leftovers
+from harness import main, needs_covey, test, wait_until
+from moving import create_pool
+from replicated import (HEALING, SECONDS, create, fails, locations, problems, replicas, settle, shell, start_cluster,
+                        wait_for_updates)
+
+NO_HEALING = {"cluster.offline_threshold": "6"}
+
+
+def start(config):
+    needs_covey("LXD has neither replicas nor backup targets")
+    cluster = start_cluster(config)
+    target = pathlib.Path(harness.CURRENT.dir, "off")
+    target.mkdir()
+    cluster[1].covey("backup", "target", "add", "off", str(target), "format=archive", stdin="")
+    return cluster
+
+
+def launch(home, name, *options, count=0):
+    create(home, name, *options, count=count)
+    home.covey("start", name)
+    shell(home, name, "mkdir -p /data; echo early | tee /mark >/data/mark")
+    if count:
+        settle(home)
+        home.covey("replica", "update", name)
+        wait_for_updates(home)
+
+
+def write_late(home, name):
+    shell(home, name, "echo late | tee /mark >/data/mark")
+
+
+def marks(asked, name):
+    return shell(asked, name, "cat /mark /data/mark").split()
+
+
+def lose(asked, home):
+    leftovers.power_off(home)
+    wait_until(lambda: asked.members()[home.name]["status"] != "Online", SECONDS, "an offline member")
+
+
+def bring_back(asked, home):
+    home.start()
+    wait_until(lambda: not locations(asked, "Error"), SECONDS, "the member's return")
+
+
+def volumes(asked):
+    return {one["name"]: one["location"]
+            for one in asked.rest.get("/1.0/storage-pools/default/volumes/custom?recursion=1")}
+
+
+def incidents(asked):
+    return asked.rest.get("/1.0/incidents")["incidents"]
+
+
+def advice(asked, words):
+    return wait_until(lambda: next((step["text"] for one in incidents(asked) for step in one["steps"]
+                                    if words in step["text"]), None), SECONDS, f"the advice {words!r}", every=1)
+
+
+def follow(asked, text):
+    """Runs the one command in the text, and returns all that it has printed."""
+    command, = re.findall(r'"covey ([^"]+)"', text)
+    result = asked.covey(*shlex.split(command), stdin="yes\n", seconds=2 * SECONDS)
+    return result.stdout + result.stderr
+
+
+@test(400)
+def lost_host_returns_after_its_instances_were_replaced():
+    first, _, home = start(NO_HEALING)
+    launch(home, "db", "--volume", "rows:/data", count=1)
+    launch(home, "web", "--volume", "pages:/data")
+    launch(home, "tmp", "--volume", "scratch:/data")
+    first.covey("backup", "create", "off", "web")
+    first.covey("snapshot", "tmp", "kept")
+    create(home, "reader", count=0)
+    first.covey("storage", "volume", "attach", "default", "rows", "reader", "/data")
+    for name in "db", "web", "tmp":
+        write_late(home, name)
+    give_up = ("cluster", "give-up", home.name, "tmp")
+    restore = ("backup", "restore", "off", "web", "--in-place")
+    for command in give_up, restore:
+        fails(first, "is online", *command, "--host-is-off", "--yes")
+    holder, = replicas(first, "db")
+    lose(first, home)
+
+    before = locations(first), volumes(first)
+    for command in give_up, restore, ("replica", "promote", "db"):
+        fails(first, "--host-is-off", *command, stdin="yes\n")
+        first.covey(*command, "--host-is-off", "--dry-run")
+    assert "as the volume scratch-lost" in fails(first, "Cancelled", *give_up, "--host-is-off", stdin="no\n")
+    fails(first, "A replica of instance db has", "cluster", "give-up", home.name, "default/rows", "--host-is-off")
+    assert (locations(first), volumes(first)) == before
+
+    first.covey("cluster", "give-up", home.name, "reader", "--host-is-off", "--yes")
+    assert re.search(r"lost: about \d+ s", follow(first, advice(first, f"db back from its replica on {holder}")))
+    assert re.search(r"about \d+ s of changes", follow(first, advice(first, "web back from its backup")))
+    first.covey(*give_up, "--host-is-off", stdin="yes\n")
+    fails(first, "already a lost copy", "cluster", "give-up", home.name, "tmp-lost", "--host-is-off")
+    assert marks(first, "db") == marks(first, "web") == ["early", "early"]
+    launch(first, "tmp", "--volume", "scratch:/data")
+
+    bring_back(first, home)
+    settle(first)
+    assert locations(first, "Stopped") == {f"{name}-lost": home.name for name in ("db", "web", "tmp", "reader")}
+    assert home.name not in locations(first, "Running").values()
+    assert first.rest.get("/1.0/instances/reader-lost")["devices"]["rows"]["source"] == "rows-lost"
+    for name in "db-lost", "web-lost", "tmp-lost":
+        first.covey("start", name)
+        assert marks(first, name) == ["late", "late"], name
+    first.covey("stop", "--all", "--force")
+    first.covey("restore", "tmp-lost", "kept")
+    assert first.covey("file", "pull", "tmp-lost/mark", "-").stdout == "early\n"
+
+
+@test(500, cost="long")
+def lost_host_is_removed():
+    first, second, home = start(NO_HEALING)
+    for name in "db", "partial", "saved", "unwanted":
+        launch(home, name, "--volume", f"{name}-data:/data", count=2)
+    launch(home, "plain")
+    create(home, "idle", count=1)
+    settle(first)
+    first.covey("storage", "volume", "attach", "default", "db-data", "plain", "/shared")
+    for name in "partial", "saved", "unwanted":  # a shared volume is never replicated
+        first.covey("storage", "volume", "create", "default", f"{name} extra", "--target", home.name)
+        for user in "plain", name:
+            first.covey("storage", "volume", "attach", "default", f"{name} extra", user, name, f"/{name}")
+    shell(first, "saved", "echo extra >/saved/mark")
+    first.covey("backup", "create", "off", "default/saved extra")
+    lose(first, home)
+
+    remove = ("cluster", "remove", "--force", home.name)
+    plan = fails(first, "aborted", *remove, stdin="no\n").split("by force?")[0]
+    for line in ("instance db continues from a replica", "volume default/db-data continues from a replica",
+                 "instance partial prevents the removal", "instance plain is deleted",
+                 "volume default/partial extra is deleted", "The replica has its last changes"):
+        assert line in plan, plan
+    fails(first, "--as-is", "replica", "promote", "partial", "--force", "--host-is-off")
+    assert "loses its device partial" in follow(first, fails(first, "3 instances", *remove, "--yes"))
+    follow(first, fails(first, "first needs a volume", *remove, "--yes"))
+    said = first.covey("cluster", "give-up", home.name, "unwanted", "--host-is-off", "--yes").stdout
+    assert f"The replica of unwanted on {second.name} is deleted" in said, said
+    first.covey(*remove, "--host-is-off", stdin="yes\n", seconds=2 * SECONDS)
+
+    assert set(locations(first)) == {"db", "partial", "saved", "idle"}
+    for name in "db", "partial", "saved":
+        assert marks(first, name) == ["early", "early"], name
+    assert shell(first, "saved", "cat /saved/mark") == "extra"
+    assert "idle" not in str([one["lost"] for one in incidents(first)])
+
+    home.start(wait=False)
+    wait_until(lambda: "member.removed" in pathlib.Path(home.logfile).read_text(), SECONDS, "the news of its removal")
+    for path in "containers/plain/rootfs/mark", "custom/default_unwanted-data/mark":
+        assert pathlib.Path(home.dir, "storage-pools/default", path).read_text() == "early\n"
+    first.covey("stop", "--all", "--force")
+
+
+@test(500, cost="long")
+def lost_host_with_an_expired_lease():
+    """Only instances that the lease does not stop need --host-is-off. A stopped instance loses nothing."""
+    first, _, home = start(HEALING)
+    for name in "busy", "idle", "db", "web":
+        launch(home, name, "--volume", f"{name}-data:/data", count=1)
+    first.covey("stop", "idle", "--force")
+    first.covey("backup", "create", "off", "web")
+    launch(home, "reader")
+    create(home, "copy", count=0)
+    settle(first)
+    first.covey("storage", "volume", "attach", "default", "db-data", "reader", "/shared")
+    first.covey("storage", "volume", "attach", "default", "web-data", "copy", "/shared")
+    lose(first, home)
+
+    said = first.covey("backup", "restore", "off", "web", "--in-place", seconds=2 * SECONDS).stderr
+    assert "The replica of web" in said and "Instance copy uses volume default/web-data" in said, said
+    assert marks(first, "web") == ["early", "early"]
+    wait_until(lambda: len(problems(first, "failover")) == 2, SECONDS, "two failovers")
+    lost, = [fact["text"] for one in incidents(first) for fact in one["lost"]]
+    assert re.search(rf'"busy" moved .* \d+ s before {home.name} was last heard', lost), lost
+    fails(first, "reader may still be running", "replica", "promote", "db", "--force")
+    fails(first, "--host-is-off", "cluster", "give-up", home.name, "reader", "--yes")
+    assert "Instance reader uses volume" in follow(first, advice(first, "db back from its replica"))
+
+    write_late(first, "db")
+    bring_back(first, home)
+    first.covey("cluster", "restore", home.name, "--force", seconds=3 * SECONDS)
+    assert shell(first, "reader", "cat /shared/mark") == "late"
+    first.covey("stop", "--all", "--force")
+
+
+@test(500, cost="long")
+def lost_host_with_a_full_project():
+    """A restore needs no quota, a failed one changes nothing, and the doctor says how to see more than it shows."""
+    first, _, home = start(NO_HEALING)
+    names, project = [f"c{i:02}" for i in range(12)], ("--project", "shop")
+    first.covey("project", "create", "shop", "-c", "features.images=false", "-c", "restricted=true",
+                "-c", "restricted.backups=allow", "-c", f"limits.instances={len(names)}")
+    for name in names:
+        first.covey("init", "--empty", name, "--storage", "default", "--target", home.name, *project,
+                    "-c", "security.protection.delete=true")
+        first.covey("backup", "create", "off", name, *project)
+    first.covey("storage", "volume", "create", "default", "spare", "--target", home.name, *project)
+    lose(first, home)
+
+    assert follow(first, advice(first, "--dry-run")).count("covey backup restore off") == len(names)
+    follow(first, advice(first, "c00 back from its backup"))
+    backup, = (pathlib.Path(one) for one in glob.glob(f"{harness.CURRENT.dir}/off/*/instance/shop/c01/*.enc"))
+    backup.write_bytes(backup.read_bytes()[:-1])
+    fails(first, "Error", "backup", "restore", "off", "c01", "--in-place", "--host-is-off", *project)
+    listed = {one["name"]: one["location"] for one in json.loads(first.covey("list", "-f", "json", *project).stdout)}
+    assert listed.pop("c00") != home.name and listed == dict.fromkeys(["c00-lost", *names[1:]], home.name), listed
+
+    for text, name in (("must be the name", "/spare"), ("not found", "default/none"), ("not found", "none"),
+                       (f"not on {home.name}", "c00")):
+        fails(first, text, "cluster", "give-up", home.name, name, "--host-is-off", "--yes", *project)
+    first.covey("cluster", "give-up", home.name, "default/spare", "--host-is-off", "--yes", *project)
+    left = first.rest.get("/1.0/storage-pools/default/volumes/custom?recursion=1&project=shop")
+    assert [one["name"] for one in left] == ["spare-lost"], left
+
+
+@test(300, cost="long")
+def lost_host_leaves_flawed_replicas():
+    """One replica is in the instance's former pool, and the other is damaged. Neither can be repaired in time."""
+    first, second, home = cluster = start(NO_HEALING)
+    create_pool(cluster, "other", "dir")
+    for name in "moved", "damaged":
+        launch(home, name, count=1)
+    for member in first, second:
+        first.covey("cluster", "set", member.name, "scheduler.instance=manual")
+    first.covey("move", "moved", "--storage", "other", "--stateless")
+    lose(first, home)
+    first.admin("sql", "global", "UPDATE instances_replicas SET state = 2 WHERE instance_id ="
+                " (SELECT id FROM instances WHERE name = 'damaged')")
+    assert "covey cluster give-up" in advice(first, "No replica of moved can start")
+    for member in first, second:
+        first.covey("cluster", "unset", member.name, "scheduler.instance")
+    for name, flaw in ("moved", "former storage pool default"), ("damaged", "files are damaged"):
+        refusal = fails(first, "cannot start from a replica", "replica", "promote", name, "--host-is-off")
+        assert flaw in follow(first, refusal)
+        assert marks(first, name) == ["early", "early"]
+    first.covey("stop", "moved", "damaged", "--force")
+
+
+main()
