@@ -3,7 +3,10 @@
 #include "cluster.h"
 #include "introductions.h"
 
+#include "proto/core/cleanup.h"
 #include "proto/core/time_text.h"
+#include "proto/core/url.h"
+#include "server/core/events/events.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
 #include <inttypes.h>
@@ -16,6 +19,7 @@ struct transition {
     bool online;
     int64_t seen_ns;
     char message[160];
+    const char *url;
 };
 
 static int write_transition(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -26,6 +30,7 @@ static int write_transition(struct sql *sql, void *ud, struct buf *result, struc
     if (status != STATUS_OK || sql_changes(sql) == 0) { /* removed, or written already: the view is a moment late */
         return status;
     }
+    events_lifecycle("cluster-member-updated", t->url, "default", NULL, t->online ? "{\"online\":true}" : "{\"online\":false}", NULL);
     return t->online ? warning_resolve(sql, &warning, time_unix_ns(), err) : warning_raise(sql, &warning, time_unix_ns(), err);
 }
 
@@ -42,7 +47,9 @@ void liveness_check(struct daemon *daemon)
         if (member->state == 1 || online == (bool)member->online) {
             continue;
         }
-        struct transition t = {member->id, online, 0, ""};
+        AUTO(arena_clear) struct arena arena;
+        arena_init(&arena);
+        struct transition t = {member->id, online, 0, "", url_format(&arena, "/1.0/cluster/members/%s", member->name)};
         char silence[64], since[TIME_TEXT_SIZE];
         duration_text(attach_silence_ms(member->id, &t.seen_ns) * 1000000, silence, sizeof silence);
         time_text_utc(t.seen_ns / 1000000000, since);

@@ -184,6 +184,12 @@ static void tell_gateway(struct rpc_call *call, const char *passage)
     }
 }
 
+/* These need their target only for its unmanaged interfaces, so any member can answer with what the database has. */
+static bool answers_for_offline_target(const struct method *method)
+{
+    return str_eq(method->path, "/covey.v1.Networks/GetNetwork") || str_eq(method->path, "/covey.v1.Networks/ListNetworks");
+}
+
 int route_call(void *ud, struct rpc_call *call, const ProtobufCMessage *request, unsigned attempt, const struct error *last, struct rpc_channel **channel,
                struct error *err)
 {
@@ -200,7 +206,13 @@ int route_call(void *ud, struct rpc_call *call, const ProtobufCMessage *request,
     }
     switch (method->route) {
     case RPC_ROUTE_LOCAL: return STATUS_OK;
-    case RPC_ROUTE_TARGET: status = target_route(call, request != NULL ? codec_get_string(request, "target") : "", &member, err); break;
+    case RPC_ROUTE_TARGET:
+        status = target_route(call, request != NULL ? codec_get_string(request, "target") : "", &member, err);
+        if (status != STATUS_OK && err->cause == CAUSE_MEMBER_OFFLINE && answers_for_offline_target(method)) {
+            *err = (struct error)ERROR_INIT;
+            return STATUS_OK;
+        }
+        break;
     case RPC_ROUTE_HOLDER: status = holder_of(call, request, &member, err); break;
     case RPC_ROUTE_OPERATION:
     case RPC_ROUTE_LEADER:

@@ -1,4 +1,4 @@
-"""With one member down, every reading command of the three clients and every screen of the web UI.
+"""With one member down, every reading method, reading command of the three clients, and screen of the web UI.
 
 A command or screen that does not need the member works. Another one names the member in its error."""
 import concurrent.futures
@@ -7,13 +7,17 @@ import pathlib
 import re
 import subprocess
 
+from google.protobuf import json_format
+
 import harness
 from browser import run_script
+from detailed_api import DetailedApi, Failure
 from harness import Member, certificate_body, client_certificate, main, program, test, wait_until
 from host_cluster import HostCluster
 from leftovers import power_off
 from replicated import fails
 from restic_program import use_restic
+from typed_api import definitions
 
 SECONDS = 120
 LOST = "node3"
@@ -34,9 +38,10 @@ OTHERS = """acknowledge activateifneeded add add-cephfs add-certificate assign a
     unexpose unprotect unset unset-property update update-certificate verify wait webui""".split()
 
 # The arguments of reading commands; the default is none. {instance}, {volume} and {member} are replaced once with an
-# object that is available, and once with one on the lost member. After "!", the latter may be refused.
+# object that is available, and once with one on the lost member. After "!", the latter may be refused. After "?", it may
+# be refused only until the member counts as offline.
 ARGUMENTS = {
-    "info": ["", "!{instance}", "!{instance} --show-log", "!--resources --target {member}"],
+    "info": ["", "{instance}", "!{instance} --show-log", "!--resources --target {member}"],
     "list": ["", "--all-projects", "-c ns46tSabcdDlmMNpPuL", "--format json", "status=error"],
     "logs": ["!{instance}"],
     "query": ["/1.0/instances/{instance}?recursion=1", "/1.0/instances?recursion=2",
@@ -56,12 +61,12 @@ ARGUMENTS = {
     "cluster info": ["!{member}"],
     "cluster show": ["{member}"],
     "cluster what-if": ["{member}"],
-    "config device get": ["!{instance} data path"],
-    "config device list": ["!{instance}"],
-    "config device show": ["!{instance}"],
-    "config get": ["cluster.offline_threshold", "!{instance} user.note"],
+    "config device get": ["{instance} data path"],
+    "config device list": ["{instance}"],
+    "config device show": ["{instance}"],
+    "config get": ["cluster.offline_threshold", "{instance} user.note"],
     "config metadata show": ["!{instance}"],
-    "config show": ["", "!--target {member}", "!{instance}", "!{instance} --expanded", "!{instance}/snap0"],
+    "config show": ["", "!--target {member}", "{instance}", "{instance} --expanded", "{instance}/snap0"],
     "config template list": ["!{instance}"],
     "config template show": ["!{instance} motd"],
     "config trust show": ["{certificate}"],
@@ -74,7 +79,7 @@ ARGUMENTS = {
     "network forward get": ["br0 192.0.2.80 user.note"],
     "network forward list": ["br0"],
     "network forward show": ["br0 192.0.2.80"],
-    "network get": ["br0 ipv4.address", "!br0 user.note --target {member}"],
+    "network get": ["br0 ipv4.address", "?br0 user.note --target {member}"],
     "network info": ["br0", "net0", "!br0 --target {member}"],
     "network list-failover": ["net0"],
     "network list-leases": ["br0", "net0"],
@@ -82,7 +87,7 @@ ARGUMENTS = {
     "network load-balancer info": ["net0 192.0.2.81"],
     "network load-balancer list": ["net0"],
     "network load-balancer show": ["net0 192.0.2.81"],
-    "network show": ["br0", "net0", "!br0 --target {member}"],
+    "network show": ["br0", "net0", "?br0 --target {member}"],
     "network zone get": ["lab.test user.note"],
     "network zone record get": ["lab.test www user.note"],
     "network zone record list": ["lab.test"],
@@ -99,7 +104,7 @@ ARGUMENTS = {
     "project show": ["default"],
     "replica list": ["", "{instance}"],
     "snapshot list": ["{instance}"],
-    "snapshot show": ["!{instance} snap0"],
+    "snapshot show": ["{instance} snap0"],
     "storage get": ["default user.note", "default source --target {member}"],
     "storage info": ["default", "!default --target {member}"],
     "storage show": ["default", "default --target {member}"],
@@ -122,6 +127,21 @@ WITHOUT_OBJECTS = {
 REPORT_PROBLEMS = ("admin doctor", "audit", "doctor", "status", "cluster what-if")  # with their exit status
 AVAILABLE = {"instance": "here", "volume": "here-data", "member": "node2"}
 ON_LOST = {"instance": "away", "volume": "away-data", "member": LOST}
+
+# The requests of the reading methods: the values of fields, and `name` by the first word that the method's name has.
+FIELDS = {"instance": "away", "volume": "away-data", "pool": "default", "network": "net0", "zone": "lab.test",
+          "listen_address": "192.0.2.81", "recursion": 1, "target": LOST, "member": LOST}
+NAMES = {"Snapshot": "snap0", "BackupTarget": "nas", "Backup": "kept", "Instance": "away", "Volume": "away-data",
+         "Member": LOST, "Acl": "web", "Record": "www", "Zone": "lab.test", "Network": "br0", "": "default"}
+# Only the host can answer these.
+NEED_THE_HOST = """GetInstanceMetadata GetInstanceState GetMemberHistory GetMemberState GetMetrics GetNetworkState
+    GetResources GetServer GetStoragePoolResources GetStorageVolumeState ListInstanceLogs
+    ListInstanceTemplates""".split()
+# These mix stored facts with current ones. All other methods must answer as they did before the loss.
+VARYING = """GetClusterStatus GetIncidentReport GetInstance GetInstanceHistory GetInstanceProtection
+    GetMaintenanceStatus GetMember GetNetworkLoadBalancerState GetReadiness GetRebalancePlan ListAuditRecords
+    ListExposures ListInstances ListJobs ListMembers ListNetworkAllocations ListNetworkLeases ListNetworks
+    ListOperations ListProblems ListWarnings""".split()
 
 SETUP = """
     network create br0 --target node1
@@ -155,8 +175,7 @@ SETUP_ON_MEMBER = """
     network load-balancer backend add net0 192.0.2.81 {instance} {instance} 80"""
 
 
-def start_cluster() -> HostCluster:
-    """LOST has just lost power, and counts as online until wait_until_offline()."""
+def fill_cluster() -> HostCluster:
     use_restic()
     cluster = HostCluster(3, config={"cluster.offline_threshold": "600"})
     cluster[1].covey("config", "unset", "core.trust_password")  # Incus has no such key.
@@ -168,6 +187,12 @@ def start_cluster() -> HostCluster:
         cluster[1].covey(*line.split(), stdin="")
     cluster[1].rest.post("/1.0/certificates", {"name": "laptop", "type": "client",
                                                "certificate": certificate_body(client_certificate())})
+    return cluster
+
+
+def start_cluster() -> HostCluster:
+    """LOST has just lost power, and counts as online until wait_until_offline()."""
+    cluster = fill_cluster()
     power_off(cluster[3], silently=True)
     return cluster
 
@@ -202,14 +227,14 @@ def reading_commands(member: Member, client: str) -> list[str]:
     return sorted(one for one in runnable if one.split()[-1] in READS)
 
 
-def invocations(command: str, ids: dict[str, str]):
+def invocations(command: str, ids: dict[str, str], is_offline: bool):
     """Yields the command's words, whether they name an object of the lost member, and whether a refusal is right."""
     for arguments in ARGUMENTS.get(command, [WITHOUT_OBJECTS.get(command, "")]):
-        available, lost = (f"{command} {arguments.removeprefix('!')}".format_map(ids | names).split()
+        available, lost = (f"{command} {arguments.lstrip('!?')}".format_map(ids | names).split()
                            for names in (AVAILABLE, ON_LOST))
         yield available, False, False
         if lost != available:
-            yield lost, True, arguments.startswith("!")
+            yield lost, True, arguments.startswith("!" if is_offline else ("!", "?"))
 
 
 def find_fault(member: Member, client: str, command: str, words: list[str], may_refuse: bool) -> str | None:
@@ -229,7 +254,7 @@ def find_faults(cluster: HostCluster, commands: dict[str, list[str]], ids: dict[
                 only_lost: bool) -> list[str]:
     """The members take turns, so that leader and follower both receive commands."""
     calls = [(client, command, words, may_refuse) for client in commands for command in commands[client]
-             for words, on_lost, may_refuse in invocations(command, ids) if on_lost or not only_lost]
+             for words, on_lost, may_refuse in invocations(command, ids, not only_lost) if on_lost or not only_lost]
     with concurrent.futures.ThreadPoolExecutor(12 if only_lost else 2) as pool:  # the former wait for timeouts
         faults = list(pool.map(lambda number: find_fault(cluster[1 + number % 2], *calls[number]), range(len(calls))))
     print(f"{len(calls)} commands")
@@ -241,6 +266,10 @@ def check_incomplete_answers(member: Member) -> None:
         assert "Status: ERROR" in run(member, client, ["info", "away"]).stdout
     whole = member.rest.get("/1.0/instances/away?recursion=1")
     assert (whole["state"]["status"], whole["devices"]["data"]["path"]) == ("Error", "/data"), whole
+    for command in ("volume info default away-data", "volume list default -c nU", f"info default --target {LOST}"):
+        assert "unknown" in member.covey("storage", *command.split()).stdout, command
+    listed = member.covey("rpc", "Networks/ListNetworks", f'{{"target": "{LOST}"}}')
+    assert f"interfaces of {LOST} are missing" in listed.stderr and "br0" in listed.stdout, listed
     for words in (("list-leases", "br0"), ("list-allocations",)):
         assert f"The DHCP leases on {LOST} are missing" in member.covey("network", *words).stderr
 
@@ -278,6 +307,53 @@ def member_down_reading_commands() -> None:
     assert not faults, "\n".join(faults)
     check_incomplete_answers(asked)
     check_changes(asked)
+
+
+def reading_requests() -> dict[str, dict]:
+    """A request about the lost member's objects for each method of the API definition that reads without a stream."""
+    files = [definitions().FindFileByName(f"covey/v1/{path.name}")
+             for path in pathlib.Path(harness.ROOT, "proto/covey/v1").glob("*.proto")]
+    streams = set(re.findall(r"rpc (\w+)\([^{;]*stream ", "".join(
+        pathlib.Path(harness.ROOT, "proto", file.name).read_text(encoding="utf-8") for file in files)))
+    requests = {}
+    for method in (one for file in files for service in file.services_by_name.values() for one in service.methods):
+        if method.name.startswith(("Get", "List")) and method.name not in streams:
+            values = FIELDS | {"name": next(name for word, name in NAMES.items() if word in method.name)}
+            values |= {"type": "custom"} if "Volume" in method.name else {}
+            requests[method.name] = {key: values[key] for key in method.input_type.fields_by_name if key in values}
+    return requests
+
+
+def answer(api: DetailedApi, method: str, request: dict) -> dict | str:
+    """The response, or the reason of the failure."""
+    try:
+        return json_format.MessageToDict(api.call(method, request)) | {"eventNumber": None}
+    except Failure as failure:
+        return failure.reason
+
+
+@test(900, cost="long")
+def member_down_reading_methods() -> None:
+    cluster = fill_cluster()
+    cluster[1].rest.post("/1.0/instances/away/backups", {"name": "kept"})
+    cluster[1].rest.post("/1.0/storage-pools/default/volumes/custom/away-data/backups", {"name": "kept"})
+    api, requests = DetailedApi(cluster[2]), reading_requests()
+    assert set(NEED_THE_HOST + VARYING) <= requests.keys()
+    before = {method: answer(api, method, request) for method, request in requests.items()}
+    unanswered = {method: reason for method, reason in before.items() if isinstance(reason, str)}
+    print(f"{len(requests)} methods; without an object: {unanswered}")
+    power_off(cluster[3], silently=True)
+    wait_until_offline(cluster)
+    faults = [f"{method} has no valid request" for method in unanswered if re.search("Instance|Volume|Pool", method)]
+    for method, request in requests.items():
+        now = answer(api, method, request)
+        if method in NEED_THE_HOST:
+            is_right = now == "MEMBER_OFFLINE"
+        else:
+            is_right = isinstance(now, dict) if method in VARYING else now == before[method]
+        if not is_right:
+            faults.append(f"{method}: {str(before[method]):.300} became {str(now):.300}")
+    assert not faults, "\n".join(faults)
 
 
 @test(1800, cost="long")

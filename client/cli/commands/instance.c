@@ -5,6 +5,7 @@
 #include "client/cli/commands/copies/protect.h"
 #include "client/cli/commands/networks/expose.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/host_call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
@@ -63,6 +64,8 @@ static int stop_for_change(struct cli *cli, struct covey_client *client, const j
 int cli_stop_and_keep(struct cli *cli, struct covey_client *client, const json_t *instance, struct error *err)
 {
     const char *name = json_text(instance, "name");
+    if (json_is_true(json_object_get(instance, "state_unknown")))
+        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s does not answer", json_text(instance, "location"));
     if (!json_is_true(json_object_get(instance, "ephemeral")))
         return stop_for_change(cli, client, instance, err);
     if (set_ephemeral(cli, client, name, false, err) != STATUS_OK)
@@ -309,13 +312,15 @@ static void print_network(const json_t *network)
 
 static void print_instance(const json_t *instance, const json_t *state)
 {
-    char *status = xstrdup(json_text(instance, "status"));
+    char *status = xstrdup(state != NULL ? json_text(instance, "status") : "Error");
     for (char *c = status; *c; c++)
         *c = (char)(*c >= 'a' && *c <= 'z' ? *c - 32 : *c);
     line_printf("Name: %s\nStatus: %s\nType: %s%s%s\nArchitecture: %s\n", json_text(instance, "name"), status, json_text(instance, "type"),
                 str_eq(json_text(json_object_get(instance, "config"), "volatile.container.oci"), "true") ? " (application)" : "",
                 json_is_true(json_object_get(instance, "ephemeral")) ? " (ephemeral)" : "", json_text(instance, "architecture"));
     free(status);
+    if (state == NULL)
+        line_printf("State: unknown, because its member %s does not answer\n", json_text(instance, "location"));
     const json_t *pending = json_object_get(instance, "pending_changes");
     for (size_t i = 0; i < json_array_size(pending); i++)
         line_printf(i + 1 == json_array_size(pending) ? "%s%s\n" : "%s%s", i == 0 ? "Not in effect yet: " : ", ",
@@ -408,7 +413,7 @@ int run_info(struct cli *cli, struct error *err)
     } else {
         status = cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &instance, err);
         if (!status)
-            status = cli_call(cli, client, "Instances/GetInstanceState", json_pack("{s:s}", "name", name), &state, err);
+            status = cli_call_host(cli, client, "Instances/GetInstanceState", json_pack("{s:s}", "name", name), &state, err);
         if (!status)
             status = cli_call(cli, client, "Instances/ListInstanceSnapshots", json_pack("{s:s,s:i}", "instance", name, "recursion", 1), &snapshots, err);
         if (!status) {

@@ -2,6 +2,7 @@
 #include "noun.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/host_call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 #include "proto/core/url.h"
@@ -197,12 +198,12 @@ int run_storage_info(struct cli *cli, struct error *err)
     if (!status)
         status = cli_call(cli, client, "StoragePools/GetStoragePool", json_pack("{s:s}", "name", name), &pool, err);
     if (!status)
-        status = cli_call(cli, client, "StoragePools/GetStoragePoolResources", json_pack("{s:s}", "name", name), &resources, err);
+        status = cli_call_host(cli, client, "StoragePools/GetStoragePoolResources", json_pack("{s:s}", "name", name), &resources, err);
     if (!status) {
         const json_t *space = json_object_get(resources, "space");
         json_t *shown = json_pack("{s:{s:s,s:s,s:s,s:o,s:o},s:o}", "info", "description", json_text(pool, "description"), "driver", json_text(pool, "driver"),
-                                  "name", json_text(pool, "name"), "space used", size_text(cli, json_object_get(space, "used")), "total space",
-                                  size_text(cli, json_object_get(space, "total")), "used by", users_of(pool));
+                                  "name", json_text(pool, "name"), "space used", resources ? size_text(cli, json_object_get(space, "used")) : json_string("unknown"), "total space",
+                                  resources ? size_text(cli, json_object_get(space, "total")) : json_string("unknown"), "used by", users_of(pool));
         note_member_of_space(cli, client, pool);
         status = cli_print_yaml(shown);
         json_decref(shown);

@@ -6,14 +6,17 @@ import { acceptFailedRequests, inBrowser, loginLink, until } from "./support.js"
 
 /** These screens show only objects of node3, so they may report that it is offline. */
 const NEEDS_LOST = /\/(away|away-data|node3)(\/|$)/;
-const EXPECTED = ["#/instances/default/away/", "#/instances/default/here/", "/node3", "#/storage/", "#/networks/"];
+/** These show only what the database has. */
+const STORED = /\/away\/(configuration|snapshot-list|backups|replicas)$/;
+const EXPECTED = ["/away/configuration", "#/instances/default/here/", "/node3", "#/storage/", "#/networks/"];
 
 /** Any screen may warn about node3, and a forecast about the loss of a second member. */
 function isExpected(hash, text) {
   if (text.startsWith("Quorum is lost")) {
     return hash.includes("what-if");
   }
-  return text.includes("node3") && (NEEDS_LOST.test(hash) || !text.endsWith("Cluster member node3 is offline"));
+  const needsLost = NEEDS_LOST.test(hash) && !STORED.test(hash);
+  return text.includes("node3") && (needsLost || !text.endsWith("Cluster member node3 is offline"));
 }
 
 /** Waits until the screen has all of its responses, and returns its links and its errors. */

@@ -95,6 +95,7 @@ static const struct feature_row features[FEATURE_COUNT] = {
     [FEATURE_SERVER_KEYS_0_5] = {.level = 9, .refusal = "Cannot set " SUBJECT UNTIL},
     [FEATURE_SITE] = {.step = 56, .level = 9, .refusal = "Not all members have been upgraded"},
     [FEATURE_CALLER_KEYS] = {.level = 9},
+    [FEATURE_ABSENT_MEMBERS] = {.step = 57},
     [FEATURE_CONTENT_CHANGES] = {.step = 54},
     [FEATURE_PENDING_ITEMS] = {.step = 55},
     [FEATURE_COPIED_SOURCES] = {.step = 58},

@@ -93,6 +93,7 @@ enum feature {
     FEATURE_SERVER_KEYS_0_5,
     FEATURE_SITE,
     FEATURE_CALLER_KEYS, /* a request ID counts only for its caller */
+    FEATURE_ABSENT_MEMBERS,
     FEATURE_CONTENT_CHANGES,
     FEATURE_PENDING_ITEMS,
     FEATURE_COPIED_SOURCES,

@@ -9,9 +9,11 @@
 #include "server/services/instances/read/record.h"
 #include "server/services/instances/read/scan.h"
 #include "server/services/instances/read/snapshots.h"
+#include "server/services/instances/read/unknown_states.h"
 
 #include "proto/core/hint.h"
 #include "proto/rpc/packed.h"
+#include "proto/rpc/response_warnings.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/filter.h"
 #include "server/core/base/project.h"
@@ -54,6 +56,7 @@ struct listing {
     struct listed **items;
     size_t count;
     bool settings, full; /* what is read besides the summary; full: state and snapshots */
+    bool is_single;      /* stock clients crash if a single instance lacks its state */
     const struct caller *caller;
     const char *project; /* NULL = all */
     const char *type; /* empty = all */
@@ -186,7 +189,6 @@ static void set_unreachable(struct listed *one)
 {
     one->summary.code = CODE_ERROR;
     one->summary.unreachable = true;
-    one->settings.len = 0;
 }
 
 static void add_status(struct listing *in)
@@ -198,13 +200,15 @@ static void add_status(struct listing *in)
         uint64_t *slot = &online[one->member % SLOTS];
         if (*slot != one->member && !member_online(the_daemon, one->member)) {
             set_unreachable(one);
+            unknown_states_note_shown(one->member);
             continue;
         }
         *slot = one->member;
         const int64_t code = instance_reported_status(one->member, one->summary.project, one->summary.name, NULL);
         one->summary.code = shown_code(one->ready, code);
-        if (code == CODE_ERROR && !member_online(the_daemon, one->member)) { /* while its report was awaited */
+        if (code == CODE_ERROR && !member_states_are_known(one->member)) {
             set_unreachable(one);
+            unknown_states_note_shown(one->member);
         }
     }
 }
@@ -403,7 +407,7 @@ static void merge_shares(struct listing *in)
 static void pack_rest(struct listing *in, const struct listed *one, bool full)
 {
     record_add_summary(&in->scratch, &one->summary);
-    if (full && (one->state != NULL || one->summary.unreachable)) {
+    if (full && (one->state != NULL || (one->summary.unreachable && !in->is_single))) {
         record_add_full(&in->scratch, one->state, one->snapshots.len);
     } else if (full) {
         Covey__V1__InstanceState stopped = COVEY__V1__INSTANCE_STATE__INIT;
@@ -480,15 +484,22 @@ static bool matches_filter(struct listing *in, const struct listed *one, bool fu
     return matches;
 }
 
-static void apply_filter(struct listing *in, bool full)
+/* Returns whether it has left out an instance whose unknown state might match, and warns of that. */
+static bool apply_filter(struct rpc_call *call, struct listing *in, bool full)
 {
+    const bool needs_state = in->filter != NULL && (full || filter_reads(in->filter, "status") || filter_reads(in->filter, "status_code"));
+    bool is_incomplete = false;
     size_t kept = 0;
     for (size_t i = 0; i < in->count; i++) {
         if (matches_filter(in, in->items[i], full)) {
             in->items[kept++] = in->items[i];
+        } else if (needs_state && in->items[i]->summary.unreachable) {
+            rpc_warn(call, "The list may be incomplete, because the state of the instances on %s is unknown.", in->items[i]->summary.location);
+            is_incomplete = true;
         }
     }
     in->count = kept;
+    return is_incomplete;
 }
 
 static void listing_init(struct listing *in)
@@ -530,14 +541,14 @@ static int make_list(struct rpc_call *call, const Covey__V1__ListInstancesReques
     if (filters_states) {
         add_states(in);
     }
-    apply_filter(in, filters_states);
+    const bool has_warning = apply_filter(call, in, filters_states);
     if (filter_check_matches(in->filter, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (in->full && !filters_states) {
         add_states(in);
     }
-    if (list_window_is_page(in->window)) {
+    if (list_window_is_page(in->window) || (has_warning && request->recursion != 0)) { /* a packed response has no warnings */
         show_page(in, *response, rpc_arena(call));
         return STATUS_OK;
     }
@@ -594,25 +605,17 @@ static int read_one(struct sql *sql, void *ud, struct error *err)
 int get_instance(struct rpc_call *call, const Covey__V1__GetInstanceRequest *request,
                  Covey__V1__Instance **response, struct error *err, void *ud)
 {
-    struct finding in = {.request = request, .listing = {.settings = true, .full = request->recursion != 0, .caller = rpc_caller(call)}};
+    struct finding in = {.request = request, .listing = {.settings = true, .is_single = true, .full = request->recursion != 0, .caller = rpc_caller(call)}};
     struct listing *listing = &in.listing;
     listing_init(listing);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_one, &in, NULL, err);
-    if (status == STATUS_OK && !listing->full) {
-        status = instance_reachable(in.instance, err);
-    }
     if (status == STATUS_OK) {
         merge_shares(listing);
-        const struct rpc_range settings = listing->items[0]->settings;
         add_status(listing);
         if (listing->full) {
             add_states(listing);
         }
-        /* Only a list reduces an unreachable instance to its summary. Stock clients crash if the state is missing here. */
-        struct listed *one = listing->items[0];
-        one->summary.unreachable = false;
-        one->settings = settings;
-        *response = show_listed(listing, one, listing->full, rpc_arena(call));
+        *response = show_listed(listing, listing->items[0], listing->full, rpc_arena(call));
         (*response)->etag = instance_etag(in.instance, rpc_arena(call));
     }
     listing_clear(listing);

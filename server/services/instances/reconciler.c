@@ -5,6 +5,7 @@
 #include "server/services/instances/apply/pass.h"
 #include "server/services/instances/change/cleanup_step.h"
 #include "server/services/instances/machines/state_files.h"
+#include "server/services/instances/read/unknown_states.h"
 #include "server/services/instances/run/checks.h"
 #include "server/services/instances/run/power_steps.h"
 #include "server/services/instances/run/restart_delay.h"
@@ -22,6 +23,9 @@ static void run_sweep(void)
     volumes_sweep();
     reconcile_sweep();
     admission_audit_sweep();
+    if (unknown_states_announce(&err) != STATUS_OK) {
+        scheduler_fail(&err);
+    }
 }
 
 void instances_sweep_register(void)

@@ -237,6 +237,13 @@ static int list_managed(struct rpc_call *call, const Covey__V1__ListNetworksRequ
     return ask_leader(call, &read, out, err);
 }
 
+/* A call arrives at another member than its target only while that is offline. */
+static bool is_for_other_member(const char *target)
+{
+    uint64_t member = 0;
+    return target_resolve(the_daemon, target, &member, ERROR_IGNORED) == STATUS_OK && member != 0 && member != daemon_id(the_daemon);
+}
+
 static int list_networks(struct rpc_call *call, const Covey__V1__ListNetworksRequest *request,
         Covey__V1__ListNetworksResponse **response, struct error *err, void *ud)
 {
@@ -246,7 +253,11 @@ static int list_networks(struct rpc_call *call, const Covey__V1__ListNetworksReq
     size_t count = 0;
     const char *project = project_or_default(request->project);
     int status = list_managed(call, request, &managed, err);
-    status = status == STATUS_OK ? network_interfaces(call, project, &interfaces, &count, err) : status;
+    if (is_for_other_member(request->target)) {
+        rpc_warn(call, "The unmanaged interfaces of %s are missing, because that member is offline.", request->target);
+    } else if (status == STATUS_OK) {
+        status = network_interfaces(call, project, &interfaces, &count, err);
+    }
     if (status != STATUS_OK) {
         return status;
     }
@@ -302,6 +313,9 @@ static int get_network(struct rpc_call *call, const Covey__V1__GetNetworkRequest
     if (managed->n_networks > 0) {
         *response = managed->networks[0];
         return STATUS_OK;
+    }
+    if (is_for_other_member(request->target)) {
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline", request->target);
     }
     status = network_interfaces(call, project, &interfaces, &count, err);
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {

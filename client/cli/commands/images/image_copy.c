@@ -322,7 +322,8 @@ static int stop_for_publishing(struct cli *cli, struct covey_client *client, con
     if (status)
         return status;
     const json_int_t code = json_integer_value(json_object_get(instance, "status_code"));
-    if (code != 0 && code != 102) {
+    if (code != 0 && code != 102 &&
+        !json_is_true(json_object_get(instance, "state_unknown"))) { /* the server refuses that */
         status = cli_switch(cli, "force")
                      ? cli_stop_and_keep(cli, client, instance, err)
                      : error_set(err, STATUS_FAILED_PRECONDITION,

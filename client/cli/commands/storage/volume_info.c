@@ -1,6 +1,7 @@
 /* storage volume info: a volume's disk usage, snapshots and backups. */
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/host_call.h"
 #include "client/cli/core/output.h"
 
 #include "client/cli/core/terminal.h"
@@ -125,8 +126,8 @@ int volume_info(struct cli *cli, struct error *err)
     int status =
         cli_call(cli, client, "StorageVolumes/GetStorageVolume", json_pack("{s:s}", "name", name), &volume, err);
     if (status == STATUS_OK) {
-        status = cli_call(cli, client, "StorageVolumes/GetStorageVolumeState", json_pack("{s:s}", "name", name), &state,
-                          err);
+        status = cli_call_host(cli, client, "StorageVolumes/GetStorageVolumeState", json_pack("{s:s}", "name", name),
+                               &state, err);
     }
     cli->volume = name;
     if (status == STATUS_OK) {
@@ -138,6 +139,9 @@ int volume_info(struct cli *cli, struct error *err)
     }
     if (status == STATUS_OK) {
         print_volume(volume, json_object_get(state, "usage"));
+        if (state == NULL) {
+            printf("Usage: unknown, because its member does not answer\n");
+        }
         if (json_array_size(json_object_get(snapshots, "snapshots")) > 0) {
             print_snapshots(json_object_get(snapshots, "snapshots"));
         }

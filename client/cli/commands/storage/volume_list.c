@@ -2,6 +2,7 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/columns.h"
+#include "client/cli/core/host_call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 
@@ -47,6 +48,9 @@ static char *col_project(const json_t *volume)
 
 static char *col_usage(const json_t *volume)
 {
+    if (json_is_true(json_object_get(volume, "usage_unknown"))) {
+        return xstrdup("unknown");
+    }
     const json_t *used = json_object_get(json_object_get(volume, "usage"), "used");
     return used != NULL ? cli_bytes(json_number_value(used)) : xstrdup("");
 }
@@ -78,12 +82,13 @@ static char *build_filter(const struct cli *cli, struct error *err)
     return buf_take(&text);
 }
 
-/* Adds the field `usage` to the volumes that have one. */
+/* Adds the field `usage` to the volumes that have one, or `usage_unknown` if their member does not answer. */
 static int add_usage(struct covey_client *client, const char *pool, const char *project, json_t *volumes,
                      struct error *err)
 {
     size_t index = 0;
     json_t *volume = NULL, *state = NULL;
+    json_auto_t *silent = json_object(); /* the members that are not asked again */
     json_array_foreach(volumes, index, volume)
     {
         const char *name = json_text(volume, "name"), *type = json_text(volume, "type");
@@ -91,14 +96,24 @@ static int add_usage(struct covey_client *client, const char *pool, const char *
         if (strchr(name, '/') != NULL || str_eq(type, "image")) {
             continue;
         }
+        if (!str_empty(location) && json_object_get(silent, location) != NULL) {
+            json_object_set_new(volume, "usage_unknown", json_true());
+            continue;
+        }
+        struct error failure = ERROR_INIT;
         json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:s}", "pool", pool, "type", type, "name", name, "project",
                                     str_empty(own_project) ? project : own_project, "target",
                                     str_eq(location, "none") ? "" : location);
-        if (client_call(client, "StorageVolumes/GetStorageVolumeState", request, &state, err) != STATUS_OK) {
+        if (client_call(client, "StorageVolumes/GetStorageVolumeState", request, &state, &failure) == STATUS_OK) {
+            json_object_update(volume, state);
+            json_decref(state);
+        } else if (host_is_silent(&failure)) {
+            json_object_set_new(silent, location, json_true());
+            json_object_set_new(volume, "usage_unknown", json_true());
+        } else {
+            *err = failure;
             return (int)err->code;
         }
-        json_object_update(volume, state);
-        json_decref(state);
     }
     return STATUS_OK;
 }

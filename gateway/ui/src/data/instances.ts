@@ -37,7 +37,7 @@ export function instanceUrl({ project, name }: InstanceName, suffix = "", query:
   return apiUrl(segments`/instances/${name}` + suffix, { project, ...query });
 }
 
-/** The list has only the name, project and member of an instance whose member does not answer. */
+/** A leader before version 0.5 lists only the name, project and member of an instance whose member does not answer. */
 export function isPlaceholder(instance: Instance): boolean {
   return !instance.type;
 }

@@ -31,6 +31,7 @@ enum {
     FIELD_PENDING_CHANGES = 40,
     FIELD_PENDING_ERROR = 41,
     FIELD_PENDING_ITEMS = 42,
+    FIELD_STATE_UNKNOWN = 43,
     FIELD_STATUS_ENUM = 90,
     FIELD_TYPE_ENUM = 91,
 };
@@ -262,16 +263,15 @@ void record_add_settings(struct buf *out, const struct instance *instance)
 void record_add_summary(struct buf *out, const struct instance_summary *summary)
 {
     const char *status = instance_code_name(summary->code);
-    const char *type = summary->unreachable ? "" : instance_type_name(summary->type);
+    const char *type = instance_type_name(summary->type);
     add_text(out, FIELD_NAME, summary->name);
     add_text(out, FIELD_STATUS, status);
     add_number(out, FIELD_STATUS_CODE, summary->code);
-    if (!summary->unreachable) { /* clients recognize "never" by the year 1970 */
-        add_time(out, FIELD_LAST_USED_AT, summary->used_ns > 0 ? summary->used_ns : 0);
-    }
+    add_time(out, FIELD_LAST_USED_AT, summary->used_ns > 0 ? summary->used_ns : 0); /* the year 1970 means never */
     add_text(out, FIELD_LOCATION, summary->location);
     add_text(out, FIELD_TYPE, type);
     add_text(out, FIELD_PROJECT, summary->project);
+    add_number(out, FIELD_STATE_UNKNOWN, summary->unreachable);
     add_number(out, FIELD_STATUS_ENUM, codec_enum_of(&covey__v1__instance_status__descriptor, status));
     add_number(out, FIELD_TYPE_ENUM, codec_enum_of(&covey__v1__instance_type__descriptor, type));
 }

@@ -5,17 +5,16 @@
 
 #include "server/services/instances/instance.h"
 
-/* The part that is still shown while the instance's member is unreachable, except `used_ns`. */
 struct instance_summary {
     const char *name, *project, *location;
     int64_t code, used_ns;
     enum instance_type type;
-    bool unreachable;
+    bool unreachable; /* its state is unknown */
 };
 
 /* The fields from `architecture` to `expanded_devices`, and the pending changes. */
 void record_add_settings(struct buf *out, const struct instance *instance);
-/* The fields from `name` to `project`. */
+/* The fields from `name` to `project`, and `state_unknown`. */
 void record_add_summary(struct buf *out, const struct instance_summary *summary);
 /* The field `full`, up to its snapshots, which take `snapshots_size` bytes. `state` may be NULL. */
 void record_add_full(struct buf *out, const Covey__V1__InstanceState *state, size_t snapshots_size);

@@ -91,7 +91,7 @@ function Details({ instance }: { instance: Instance }): JSX.Element {
           ["Memory in use", live?.memory && formatBytes(live.memory.usage)],
           ["Disk space in use", diskBytes > 0 && formatBytes(diskBytes)],
           ["Processes", live?.processes === -1 ? "Unknown: no guest agent runs" : live?.processes],
-          // The record of an offline member's instance has no creation time.
+          // A placeholder has no creation time.
           ["Created", Date.parse(instance.created_at) > 0 && formatTime(instance.created_at)],
         ]}
       />
