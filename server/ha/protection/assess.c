@@ -220,10 +220,23 @@ static void find_host_paths(struct protection *out, struct arena *arena)
     }
 }
 
+/* The leader misses a member before the database says so. A review has no such list. */
+static bool is_missing(const struct online_members *online, uint64_t member)
+{
+    return online->count > 0 && (!members_contain(online->ids, online->count, member) ||
+                                 members_contain(online->lost, online->lost_count, member));
+}
+
 int protection__assess(struct sql *sql, const struct instance *instance, const struct online_members *online,
                        struct arena *arena, struct protection *out, struct error *err)
 {
-    *out = (struct protection){.instance = instance};
+    int64_t offline = 0;
+    if (sql_get_int(sql, &offline, err, "SELECT count(*) FROM nodes WHERE id = ?1 AND NOT online", "i",
+                    (int64_t)instance->member) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = (struct protection){.instance = instance,
+                               .is_unreachable = offline > 0 || is_missing(online, instance->member)};
     if (backup_policy_load(sql, instance, arena, &out->backups, err) != STATUS_OK ||
         assess_failover(sql, online, out, arena, err) != STATUS_OK ||
         (protection__has_backups(out) &&

@@ -20,6 +20,7 @@ struct protection_gap { /* something that the copies of a protected instance lac
 
 struct protection {
     const struct instance *instance;
+    bool is_unreachable; /* its member is offline, or has been lost just now */
     struct backup_policy backups;
     const char *target_problem;  /* why the keys of the backups' target do not work; otherwise NULL */
     const char *encryption_keys; /* of that target, and secret; NULL if it has none */

@@ -154,8 +154,15 @@ static bool relies_on_failover(const struct protection *protection)
 
 static void compare_failover(const struct comparison *in)
 {
+    const bool loses_replicas =
+        in->before->wanted_replicas > 0 && in->after->wanted_replicas == 0 && !in->after->shared;
+    if (loses_replicas && in->after->is_unreachable) {
+        WARN(in, "Its replicas are deleted when its member %s returns. Until then, a failover can still use them.",
+             in->after->instance->member_name);
+        return;
+    }
     if (!relies_on_failover(in->before)) {
-        if (in->before->wanted_replicas > 0 && in->after->wanted_replicas == 0 && !in->after->shared) {
+        if (loses_replicas) {
             WARN(in, "Its replicas are deleted.");
         }
         return;

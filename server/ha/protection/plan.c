@@ -4,6 +4,7 @@
 
 #include "server/core/base/features.h"
 #include "server/services/instances/admission/admission.h"
+#include "server/services/instances/apply/pending.h"
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
@@ -107,18 +108,6 @@ static void begin_step(struct protection_step *step, const char *name, struct ar
     step->shown->instance = (char *)name;
 }
 
-static bool member_answers(const struct online_members *online, uint64_t member)
-{
-    bool answers = false;
-    for (size_t i = 0; i < online->count; i++) {
-        answers = answers || online->ids[i] == member;
-    }
-    for (size_t i = 0; i < online->lost_count; i++) {
-        answers = answers && online->lost[i] != member;
-    }
-    return answers;
-}
-
 static int load_step(struct sql *sql, const struct protection_plan *plan, const char *name,
                      struct protection_step *step, struct error *err)
 {
@@ -129,12 +118,16 @@ static int load_step(struct sql *sql, const struct protection_plan *plan, const 
     if (now->phase != PHASE_CREATED) {
         return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION, "It is being created or deleted");
     }
-    /* No copy could be made, and an undo might delete the only copies that are left. */
-    if (!member_answers(&plan->online, now->member)) {
+    /* After an undo, a leader of an earlier version might delete the only copies that are left. */
+    if (step->now.is_unreachable && feature_require(sql, FEATURE_ABSENT_MEMBERS, ERROR_IGNORED) != STATUS_OK) {
         return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_FAILED_PRECONDITION, "Its member %s is offline",
                              now->member_name);
     }
     begin_step(step, now->name, plan->arena);
+    if (step->now.is_unreachable && plan->request != NULL) {
+        ADD_TEXT(step->shown, warnings, plan->arena,
+                 "Its member %s is offline, so no copy is made before that returns.", now->member_name);
+    }
     step->before = now->own.config;
     step->record = protection__read_record(settings_get(&now->own.config, PROTECTION_RECORD_KEY), plan->arena);
     step->next = *now;
@@ -243,6 +236,10 @@ int protection__plan(struct sql *sql, struct protection_plan *plan, struct error
 static int store_step(struct sql *sql, const struct protection_step *step, struct arena *arena, struct error *err)
 {
     const char *record = record_text(&step->record, arena);
+    struct instance next = step->next;
+    if (step->now.is_unreachable && pending_add_missed(sql, step->now.instance, &next, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < step->shown->n_config; i++) {
         const char *key = step->shown->config[i]->key;
         if (config_put(sql, step->next.id, key, settings_get(&step->next.own.config, key), err) != STATUS_OK) {

@@ -3,6 +3,7 @@
 #include "protection.h"
 
 #include "covey/internal/v1/control.pb-c.h"
+#include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/names.h"
 #include "server/core/scheduler/self_request.h"
@@ -199,7 +200,7 @@ static int await_removal(struct task *task, struct error *err)
     task->until_ms = time_mono_ms() + SETTLE_MS;
     show_progress(task, "Deleting the replicas of");
     while (look(task, err) == STATUS_OK) {
-        if (replicas_wanted(task->now.instance) > 0 || task->replicas.count == 0) {
+        if (replicas_wanted(task->now.instance) > 0 || task->replicas.count == 0 || task->now.is_unreachable) {
             return STATUS_OK;
         }
         if (pause_task(task, POLL_MS, err) != STATUS_OK) {
@@ -357,6 +358,14 @@ static int run_task(struct task *task, const Covey__V1__ProtectionPlan *plan, st
 {
     if (!plan->failover && !plan->backups) {
         return await_removal(task, err);
+    }
+    if (look(task, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!member_online(the_daemon, task->now.instance->member)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Its member %s is offline, so no copy is made before that returns",
+                         task->now.instance->member_name);
     }
     struct error second = ERROR_INIT;
     const int status = plan->failover ? await_replicas(task, err) : STATUS_OK;

@@ -4,6 +4,7 @@
 #include "server/core/base/features.h"
 #include "server/model/devices/volume_source.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/reserved.h"
 
 int followers_load(struct sql *sql, const struct instance *instance, struct arena *arena, struct followers *out,
                    struct error *err)
@@ -14,8 +15,11 @@ int followers_load(struct sql *sql, const struct instance *instance, struct aren
     if (status != STATUS_OK || !known) {
         return status;
     }
-    return volumes_following(sql, instance->project_id, instance->id, instance->member, &instance->expanded, arena,
-                             &out->volumes, &out->count, err);
+    if (volumes_following(sql, instance->project_id, instance->id, instance->member, &instance->expanded, arena,
+                          &out->volumes, &out->count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return reserved_volumes_add_replicated(sql, instance->id, arena, &out->volumes, &out->count, err);
 }
 
 const struct volume *followers_attached_by(const struct followers *followers, const struct device_settings *device)

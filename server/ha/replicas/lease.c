@@ -100,6 +100,8 @@ int lease_bar(struct sql *sql, const char *operation, uint64_t member, struct er
     " WHERE key = '" REPLICA_MEMBERS "' AND value <> '0') OR i.id IN (SELECT ip.instance_id FROM instances_profiles"   \
     " ip JOIN profiles_config pc ON pc.profile_id = ip.profile_id WHERE pc.key = '" REPLICA_MEMBERS "'"                \
     " AND pc.value <> '0') OR i.storage_pool_id IN (SELECT o.id FROM storage_pools o WHERE o." POOL_REMOTE ")"         \
+    " OR i.id IN (SELECT r.instance_id FROM instances_reserved_volumes r JOIN storage_volumes v"                       \
+    " ON v.id = r.storage_volume_id JOIN storage_pools o ON o.id = v.storage_pool_id WHERE o." POOL_EXCLUSIVE ")"      \
     " OR i.id IN (SELECT d.instance_id FROM instances_devices d JOIN instances_devices_config c"                       \
     " ON c.instance_device_id = d.id WHERE" REMOTE_DEVICE ") OR i.id IN (SELECT ip.instance_id FROM"                   \
     " instances_profiles ip JOIN profiles_devices d ON d.profile_id = ip.profile_id JOIN profiles_devices_config c"    \

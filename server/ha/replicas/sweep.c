@@ -7,6 +7,8 @@
 #include "queue.h"
 #include "repair.h"
 #include "server/agent/system/conditions.h"
+#include "server/cluster/agents.h"
+#include "server/cluster/members.h"
 #include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/names.h"
@@ -24,7 +26,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SWEEP_MS = 5000 };
+enum {
+    SWEEP_MS = 5000,
+    ANSWER_MS = 2000, /* for the member of an instance whose replicas are to be deleted */
+};
 
 struct warned { /* a warning about missing replicas */
     const char *url, *message;
@@ -46,7 +51,7 @@ struct sweep {
     size_t warned_count;
     struct due *due;
     size_t due_count;
-    const struct instance **unwanted; /* those that have replicas, and want none */
+    const struct instance **unwanted; /* those that have replicas, want none, and are on an online member */
     size_t unwanted_count;
     struct condition *conditions;
     size_t condition_count;
@@ -177,7 +182,7 @@ static int check_unwanted(struct sql *sql, struct sweep *in, const struct instan
     int64_t rows = 0;
     const int status = sql_get_int(sql, &rows, err, "SELECT count(*) FROM instances_replicas WHERE instance_id = ?1",
                                    "i", instance->id);
-    if (rows > 0) {
+    if (rows > 0 && members_contain(in->online.ids, in->online.count, instance->member)) {
         in->unwanted = arena_grow(&in->arena, in->unwanted, in->unwanted_count, sizeof(void *));
         in->unwanted[in->unwanted_count++] = instance;
     }
@@ -257,6 +262,43 @@ static int write_cleanup(struct sql *sql, void *ud, struct buf *result, struct e
     return status;
 }
 
+static bool host_answers_now(uint64_t member, struct arena *arena)
+{
+    Covey__Internal__V1__ListInstancesRequest request = COVEY__INTERNAL__V1__LIST_INSTANCES_REQUEST__INIT;
+    return member_connected(member) &&
+           agent_list_instances(to_agent(member, arena, ANSWER_MS), &request, NULL, ERROR_IGNORED) == STATUS_OK;
+}
+
+static int by_member(const void *a, const void *b)
+{
+    const uint64_t x = (*(const struct instance *const *)a)->member, y = (*(const struct instance *const *)b)->member;
+    return (x > y) - (x < y);
+}
+
+/* The replicas may be the only copies that are left, although the instance's member still counts as online. Keeps in
+ * `unwanted` the instances whose members answer. */
+static void confirm_unwanted(struct sweep *in)
+{
+    uint64_t asked = 0;
+    bool answers = false;
+    size_t count = 0;
+    if (in->unwanted_count > 1) {
+        qsort((void *)in->unwanted, in->unwanted_count, sizeof(void *), by_member);
+    }
+    for (size_t i = 0; i < in->unwanted_count; i++) {
+        if (in->unwanted[i]->member != asked) {
+            asked = in->unwanted[i]->member;
+            answers = host_answers_now(asked, &in->arena);
+        }
+        if (answers) {
+            in->unwanted[count++] = in->unwanted[i];
+        } else {
+            atomic_store(&changed, true); /* the next round asks again */
+        }
+    }
+    in->unwanted_count = count;
+}
+
 /* A move may have started from a replica, so its instance is left to a later round. Returns a job for each instance
  * that remains in `unwanted`. */
 static struct job **claim_unwanted(struct sweep *in)
@@ -277,6 +319,7 @@ static struct job **claim_unwanted(struct sweep *in)
 
 static int clean_up(struct sweep *in, struct error *err)
 {
+    confirm_unwanted(in);
     struct job **jobs = claim_unwanted(in);
     bool needed = in->orphans + in->orphan_parts > 0 || in->unwanted_count > 0;
     for (size_t i = 0; i < in->warned_count; i++) {

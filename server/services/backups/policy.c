@@ -156,7 +156,7 @@ int backup_volume_ways(struct sql *sql, struct volume *volume, struct arena *are
     for (size_t i = 0; i < count; i++) {
         struct instance *instance = NULL;
         struct backup_policy policy;
-        if (users[i].instance == 0) {
+        if (users[i].instance == 0 || users[i].is_reserved) {
             continue;
         }
         if (instance_load_id(sql, users[i].instance, arena, &instance, err) != STATUS_OK ||

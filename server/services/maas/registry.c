@@ -2,8 +2,10 @@
 #include "maas.h"
 
 #include "interfaces.h"
+#include "server/cluster/members.h"
 #include "server/core/base/quota.h"
 #include "server/services/instances/admission/nics.h"
+#include "server/services/instances/apply/reservations.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/networks/networks.h"
 #include "sync.h"
@@ -91,6 +93,14 @@ static int store_nics(struct sql *sql, enum nic_event event, const struct instan
 {
     struct settings generated = {0};
     const char *nics = "";
+    bool is_reserved = false;
+    if (event == NIC_CHANGE && !member_connected(instance->member) &&
+        reservations_have_address(sql, instance->id, &is_reserved, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (is_reserved) { /* MAAS would give the address to others; the end of the reservation calls this again */
+        return STATUS_OK;
+    }
     if (describe_nics(sql, instance, &generated, &nics, arena, err) != STATUS_OK) {
         return (int)err->code;
     }

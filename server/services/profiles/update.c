@@ -20,6 +20,7 @@
 #include "server/services/instances/apply/own_change.h"
 #include "server/services/instances/apply/pass.h"
 #include "server/services/instances/apply/pending.h"
+#include "server/services/instances/apply/reservations.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/networks/read/ovn_wait.h"
@@ -203,6 +204,11 @@ static int store_profile(struct sql *sql, const struct profile_update *update, s
     return spec_replace(sql, "profile", update->id, &update->before, &update->after, err);
 }
 
+static bool is_at_rest(const struct power *power)
+{
+    return power->state == POWER_OFF || power->state == POWER_STOPPED;
+}
+
 /* An instance at rest needs only its size. A start that has begun already calls apply_note_start(). */
 static int mark_pending(struct sql *sql, const struct profile_update *update, const struct instance *before,
                         struct instance *after, struct error *err)
@@ -215,7 +221,7 @@ static int mark_pending(struct sql *sql, const struct profile_update *update, co
     if (power_read(sql, after->id, update->arena, &power, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (power.state == POWER_OFF || power.state == POWER_STOPPED) {
+    if (is_at_rest(&power)) {
         parts = change_parts_when_stopped(&before->expanded, &after->expanded);
     }
     if (parts == 0) {
@@ -255,6 +261,38 @@ static int store_effects(struct sql *sql, struct profile_update *update, struct 
     return instance_nics_hook_plan(sql, users, err);
 }
 
+/* A member that seems to be connected may have just lost power, so the former devices of an instance that may be
+ * running or has replicas are reserved in any case. */
+static int reserve_for_user(struct sql *sql, const struct instance *before, struct instance *after, struct arena *arena,
+                            struct error *err)
+{
+    struct power power;
+    if (!member_connected(before->member)) {
+        return pending_add_missed(sql, before, after, err);
+    }
+    if (devices_same(&before->expanded.devices, &after->expanded.devices)) {
+        return STATUS_OK;
+    }
+    if (power_read(sql, before->id, arena, &power, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (is_at_rest(&power) && settings_get(&before->expanded.config, "replica.members") == NULL) {
+        return STATUS_OK;
+    }
+    return reservations_add(sql, before, after, err);
+}
+
+static int reserve_for_users(struct sql *sql, const struct profile_update *update, struct error *err)
+{
+    const struct change_plan *users = &update->users;
+    for (size_t i = 0; i < users->count; i++) {
+        if (reserve_for_user(sql, &users->before[i], &users->after[i], update->arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int write_update(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct profile_update *update = ud;
@@ -265,7 +303,7 @@ static int write_update(struct sql *sql, void *ud, struct buf *result, struct er
         return CHANGE_BLOCKS;
     }
     if (plan_users(sql, update, err) != STATUS_OK || admit(sql, update, err) != STATUS_OK ||
-        store_profile(sql, update, err) != STATUS_OK) {
+        reserve_for_users(sql, update, err) != STATUS_OK || store_profile(sql, update, err) != STATUS_OK) {
         return (int)err->code;
     }
     return reaches_users(update) ? store_effects(sql, update, err) : STATUS_OK;

@@ -216,12 +216,13 @@ int volume_attached_only_by(struct sql *sql, const struct volume *volume, int64_
     const int status = volume_users(sql, volume, arena, &users, &count, err);
     *only = status == STATUS_OK;
     for (size_t i = 0; i < count; i++) {
-        *only = *only && (users[i].profile || users[i].instance == instance);
+        *only =
+            *only && (users[i].profile || users[i].instance == instance || (users[i].is_reserved && !volume->remote));
     }
     return status;
 }
 
-static bool is_listed(const struct volume *volumes, size_t count, int64_t id)
+bool volumes_contain(const struct volume *volumes, size_t count, int64_t id)
 {
     for (size_t i = 0; i < count; i++) {
         if (volumes[i].id == id) {
@@ -242,7 +243,7 @@ int volumes_attached(struct sql *sql, int64_t project, uint64_t member, const st
             find_device_volume(sql, project, member, &devices->items[i], arena, &volume, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (volume != NULL && !is_listed(*out, *count, volume->id)) {
+        if (volume != NULL && !volumes_contain(*out, *count, volume->id)) {
             *out = arena_grow(arena, *out, *count, sizeof **out);
             (*out)[(*count)++] = *volume;
         }
@@ -293,7 +294,7 @@ int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64
             (all || (disks && is_disk) || volume_is_dependent(device)) && volume_of_device(device, arena) != NULL
                 ? find_device_volume(sql, project, member, device, arena, &volume, err)
                 : STATUS_OK;
-        if (status == STATUS_OK && volume != NULL && !volume->remote && !is_listed(*out, *count, volume->id)) {
+        if (status == STATUS_OK && volume != NULL && !volume->remote && !volumes_contain(*out, *count, volume->id)) {
             status = volume_attached_only_by(sql, volume, instance, arena, &follows, err);
         }
         if (status != STATUS_OK) {
@@ -318,7 +319,7 @@ int volumes_add_shared(struct sql *sql, int64_t project, int64_t instance, uint6
             find_device_volume(sql, project, member, &devices->items[i], arena, &volume, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (volume == NULL || !volume->remote || volume->concurrent || is_listed(*list, *count, volume->id)) {
+        if (volume == NULL || !volume->remote || volume->concurrent || volumes_contain(*list, *count, volume->id)) {
             continue;
         }
         if (volume_attached_only_by(sql, volume, instance, arena, &only, err) != STATUS_OK) {

@@ -24,6 +24,7 @@ int volumes_lacking(struct sql *sql, int64_t project, uint64_t member, const str
                     struct arena *arena, const char **name, struct error *err);
 
 struct volume;
+bool volumes_contain(const struct volume *volumes, size_t count, int64_t id);
 /* Lists the custom volumes that the devices attach on the member, each once. */
 int volumes_attached(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
                      struct arena *arena, struct volume **out, size_t *count, struct error *err);

@@ -346,7 +346,9 @@ int volume_users(struct sql *sql, const struct volume *volume, struct arena *are
         " JOIN instances_profiles u ON u.profile_id = d.profile_id JOIN instances i ON i.id = u.instance_id"
         " JOIN projects p ON p.id = i.project_id WHERE (?3 = 0 OR i.node_id = ?3) AND NOT EXISTS"
         " (SELECT 1 FROM instances_devices own WHERE own.instance_id = i.id AND own.name = d.name)"
-        " ORDER BY 2, 4, 3";
+        " UNION ALL SELECT NULL, 0, i.name, p.name, p.id, i.id, i.node_id FROM instances_reserved_volumes r"
+        " JOIN instances i ON i.id = r.instance_id JOIN projects p ON p.id = i.project_id"
+        " WHERE r.storage_volume_id = ?4 ORDER BY 2, 4, 3";
     struct volume_user *all = NULL;
     int64_t *projects = NULL;
     size_t n = 0;
@@ -361,8 +363,8 @@ int volume_users(struct sql *sql, const struct volume *volume, struct arena *are
         (*out)[(*count)++] = (struct volume_user){.server = true, .url = "/1.0"};
         return STATUS_OK;
     }
-    struct sql_stmt *s =
-        sql_query(sql, text, "ssi", volume->name, volume->pool, volume->remote ? 0 : (int64_t)volume->member);
+    struct sql_stmt *s = sql_query(sql, text, "ssii", volume->name, volume->pool,
+                                   volume->remote ? 0 : (int64_t)volume->member, volume->id);
     while (sql_next(s)) {
         all = arena_grow(arena, all, n, sizeof *all);
         projects = arena_grow(arena, projects, n, sizeof *projects);
@@ -373,6 +375,7 @@ int volume_users(struct sql *sql, const struct volume *volume, struct arena *are
                                         .instance = sql_int(s, 5),
                                         .member = (uint64_t)sql_int(s, 6),
                                         .profile = profile,
+                                        .is_reserved = sql_null(s, 0),
                                         .url = project_url(arena, path, sql_text(s, 3))};
     }
     int status = sql_done(s, err);

@@ -61,7 +61,8 @@ struct volume_user {
     int64_t instance; /* 0 for a profile */
     uint64_t member;  /* of the instance */
     bool profile;
-    bool server; /* the member itself uses the volume, and is then its only user */
+    bool server;      /* the member itself uses the volume, and is then its only user */
+    bool is_reserved; /* the instance may have the volume from an earlier configuration; see reserved.h */
 };
 /* Lists the profiles with a device that names the volume, and the instances that have such a device and can see it. */
 int volume_users(struct sql *sql, const struct volume *volume, struct arena *arena, struct volume_user **out,

@@ -86,7 +86,6 @@ def protect_and_lose_hosts() -> None:
     said = protect(asked, "db", "--failover-after", "8s")
     power_off(lost)
     assert "It would fail over after about 8 s" in said and "Its backup in off lacks the last" in said, said
-    fails(asked, "is offline", "unprotect", "--yes", "db")
     wait_for_failover(asked, "db", lost)
     assert shell(asked, "db", "cat /root/file /data/file") == "root\nvolume"
 

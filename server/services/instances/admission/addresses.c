@@ -27,6 +27,7 @@ struct search {
     /* Whether the same address of `other` is a conflict; NULL: it always is. */
     bool (*counts)(const struct instance *who, const struct claim *claim, const struct instance *other,
                    const struct claim *theirs);
+    bool yields_to_reservations; /* the instance has not used its addresses yet */
 };
 
 static bool is_mac(const struct claim *claim)
@@ -158,6 +159,65 @@ static bool conflicts(const struct search *search, const struct claim *claim, co
     return false;
 }
 
+static int describe_claim(struct sql *sql, int64_t project, const struct claim *claim, struct arena *arena,
+                          struct nic_address *out, struct error *err)
+{
+    struct subnet address;
+    *out = (struct nic_address){.text = claim->value,
+                                .scope = claim->cluster_wide ? ADDRESS_IN_CLUSTER : ADDRESS_ON_MEMBER};
+    if (!is_mac(claim) && address_parse(claim->value, &address) == 0) {
+        char *canonical = arena_alloc(arena, SUBNET_TEXT_MAX);
+        subnet_text(&address, false, canonical);
+        out->text = canonical;
+    }
+    if (networks_find_for_nic(sql, project, claim->nic, &out->network, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    out->parent = out->network == 0 ? claim->network : "";
+    return STATUS_OK;
+}
+
+int instance_list_nic_addresses(struct sql *sql, const struct instance *instance, const struct device_settings *nic,
+                                struct arena *arena, struct nic_addresses *list, struct error *err)
+{
+    struct claims claims = {0};
+    add_claims(&claims, nic, &instance->expanded.config, devices_find(&instance->own.devices, nic->name) != NULL,
+               arena);
+    for (size_t i = 0; i < claims.count; i++) {
+        list->items = arena_grow(arena, list->items, list->count, sizeof *list->items);
+        if (describe_claim(sql, instance->project_id, &claims.items[i], arena, &list->items[list->count++], err) !=
+            STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* See apply/reservations.h. */
+static int check_not_reserved(const struct search *search, const struct claim *claim, struct error *err)
+{
+    const struct instance *who = search->who;
+    const enum address_scope reaching = claim->cluster_wide ? ADDRESS_IN_CLUSTER : ADDRESS_IN_NETWORK;
+    struct nic_address address;
+    int64_t holders = 0;
+    if (describe_claim(search->sql, who->project_id, claim, search->arena, &address, err) != STATUS_OK ||
+        sql_get_int(search->sql, &holders, err,
+                    "SELECT count(*) FROM instances_reserved_addresses r CROSS JOIN instances i ON i.id = r.instance_id"
+                    " WHERE r.address = ?1 AND r.network_id = ?2 AND r.parent = ?3 AND i.id <> ?4"
+                    " AND (i.node_id = ?5 OR r.scope >= ?6)",
+                    "sisiii", address.text, address.network, address.parent, who->id, (int64_t)who->member,
+                    (int64_t)reaching) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (holders == 0) {
+        return STATUS_OK;
+    }
+    return error_invalid(err, "devices",
+                         "Invalid devices: Device validation failed for \"%s\": %s address \"%s\" is reserved for "
+                         "another instance until the member of that instance has applied a change, or is removed",
+                         claim->device, is_mac(claim) ? "MAC" : "IP", claim->value);
+}
+
 static int check_claim(const struct search *search, const struct claim *claim, struct error *err)
 {
     int64_t *ids = NULL;
@@ -174,7 +234,7 @@ static int check_claim(const struct search *search, const struct claim *claim, s
             return refuse(claim, err);
         }
     }
-    return STATUS_OK;
+    return search->yields_to_reservations ? check_not_reserved(search, claim, err) : STATUS_OK;
 }
 
 static int check_claims(const struct search *search, const struct claims *claims, struct error *err)
@@ -217,7 +277,7 @@ static bool has_claim(const struct claims *claims, const struct claim *claim, bo
 int instance_check_new_addresses(struct sql *sql, const struct instance *who, const struct device_set *before,
                                  const struct device_set *devices, struct arena *arena, struct error *err)
 {
-    const struct search search = {.sql = sql, .who = who, .arena = arena};
+    const struct search search = {.sql = sql, .who = who, .arena = arena, .yields_to_reservations = true};
     const struct claims claims = list_claims(who, devices, &who->expanded.config, arena);
     struct claims stored = {0};
     if (before != NULL && claims.count > 0) {
@@ -347,7 +407,10 @@ int instance_check_start_addresses(const struct instance *instance, struct error
 {
     struct arena arena;
     arena_init(&arena);
-    struct start_check check = {.search = {.who = instance, .arena = &arena, .counts = counts_at_start}};
+    struct start_check check = {.search = {.who = instance,
+                                           .arena = &arena,
+                                           .counts = counts_at_start,
+                                           .yields_to_reservations = instance->used_ns <= 0}};
     const struct claims all = present_claims(instance, &arena);
     check.claims.items = all.items;
     for (size_t i = 0; i < all.count; i++) {

@@ -68,6 +68,29 @@ int instance_nics_prepare_start(const struct instance *instance, struct error *e
 
 /* ---- duplicates (addresses.c) ---- */
 
+/* The NICs among which an address must be unique. The numbers are stored. */
+enum address_scope {
+    ADDRESS_ON_MEMBER = 0,  /* those on the same member */
+    ADDRESS_IN_CLUSTER = 1, /* also those on other members that have this scope too */
+    ADDRESS_IN_NETWORK = 2, /* all */
+};
+
+struct nic_address {
+    int64_t network;    /* 0 for an unmanaged interface */
+    const char *parent; /* the name of that interface; otherwise "" */
+    const char *text;   /* an IP address is in its canonical form */
+    enum address_scope scope;
+};
+
+struct nic_addresses {
+    struct nic_address *items;
+    size_t count;
+};
+
+/* Appends the MAC address and the fixed IP addresses of one of the instance's NICs. In a transaction. */
+int instance_list_nic_addresses(struct sql *sql, const struct instance *instance, const struct device_settings *nic,
+                                struct arena *arena, struct nic_addresses *list, struct error *err);
+
 /* Refuses duplicates among the addresses that a change introduces. `who` has the new configuration and `devices` its
  * new expanded devices; `before` are the stored ones, NULL for a new instance. In a transaction, before the write. */
 int instance_check_new_addresses(struct sql *sql, const struct instance *who, const struct device_set *before,

@@ -8,6 +8,7 @@
 #include "proto/rpc/response_warnings.h"
 #include "report.h"
 #include "server/cluster/members.h"
+#include "server/services/instances/guest/guest_changes.h"
 #include "server/services/volumes/content_change.h"
 
 enum {
@@ -103,6 +104,9 @@ static int deliver(struct run *run, struct error *err)
         return (int)err->code;
     }
     crash_point("change:applying");
+    if ((run->pending.parts & CHANGE_GUEST_SOCKET) != 0) {
+        guest_follow_socket(run->instance->project, run->instance->name);
+    }
     return delivery__send(&run->delivery, err);
 }
 

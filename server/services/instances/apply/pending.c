@@ -1,6 +1,7 @@
 /* See pending.h. Without the table, the generation is the row ID of PENDING_MARK_KEY, which never repeats. */
 #include "pending.h"
 
+#include "reservations.h"
 #include "server/core/base/features.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include <stdlib.h>
@@ -60,6 +61,7 @@ static int store(struct sql *sql, struct pending *pending, struct arena *arena, 
         pending->parts &= ~(unsigned)CHANGE_SHRINK;
     }
     if ((pending->parts & CHANGE_DEVICES) == 0) {
+        pending->parts &= ~(unsigned)CHANGE_GUEST_SOCKET;
         pending->known_devices = "";
     }
     if (!pending->has_table) {
@@ -117,6 +119,16 @@ int pending_add_change(struct sql *sql, int64_t instance, const struct spec *bef
     const struct stored_change change = {before, after, emits ? parts : parts & ~(unsigned)CHANGE_DEVICES,
                                          pending.generation};
     return items__record_change(sql, instance, &change, &arena, err);
+}
+
+int pending_add_missed(struct sql *sql, const struct instance *before, struct instance *after, struct error *err)
+{
+    static const char key[] = "security.devlxd";
+    if (!str_eq(settings_get(&before->expanded.config, key), settings_get(&after->expanded.config, key)) &&
+        pending_add(sql, before->id, CHANGE_DEVICES | CHANGE_GUEST_SOCKET, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return reservations_add(sql, before, after, err);
 }
 
 int pending_add_all_limits(struct sql *sql, struct error *err)
@@ -211,6 +223,10 @@ int pending_record(struct sql *sql, const struct instance *instance, const struc
     }
     if (!is_current) {
         return STATUS_OK;
+    }
+    if (((result->parts | result->items.parts) & CHANGE_DEVICES) != 0 &&
+        reservations__release(sql, instance->id, &result->items, arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (view_devices(&now, result, &guest, arena)) {
         guest_emit_devices(instance->project, instance->name, &guest.before, &guest.after);

@@ -33,6 +33,9 @@ int pending_add(struct sql *sql, int64_t instance, unsigned parts, const struct 
  * emits the guest's events itself, because the devices would not fit into the write. */
 int pending_add_change(struct sql *sql, int64_t instance, const struct spec *before, const struct spec *after,
                        unsigned parts, bool emits, struct error *err);
+/* For a change that the instance's host may not learn of for a long time: makes the reservations (reservations.h), and
+ * records a change of the guest's socket, which is otherwise sent at once. Call it before the change is stored. */
+int pending_add_missed(struct sql *sql, const struct instance *before, struct instance *after, struct error *err);
 /* After the database has lost writes: instances that keep running may have the limits of a later configuration. */
 int pending_add_all_limits(struct sql *sql, struct error *err);
 /* Call this after spec_store(), which deletes PENDING_MARK_KEY. */

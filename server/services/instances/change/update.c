@@ -3,8 +3,11 @@
  *
  * The whole change is one transaction. For a full update (PUT) that concerns no host, that is the transaction which
  * inserts the operation. The host applies limits, devices and the size after the commit (apply/own_change.h), and the
- * next start reads the rest. */
+ * next start reads the rest. For an offline member, the reconciler applies the change later. */
 #include "proto/core/hint.h"
+#include "proto/rpc/response_warnings.h"
+#include "server/cluster/agents.h"
+#include "server/cluster/members.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
@@ -26,6 +29,12 @@
 
 static const char update_step[] = "update";
 
+enum host_contact {
+    HOST_ANSWERS,
+    HOST_SILENT,  /* it still counts as online, so a change that needs it fails unless it answers after all */
+    HOST_OFFLINE, /* the change waits for it */
+};
+
 struct instance_update {
     const Covey__V1__UpdateInstanceRequest *request;
     const char *project;
@@ -36,7 +45,8 @@ struct instance_update {
     struct change_plan checked;
     bool is_admitted;                        /* otherwise the `after` of that plan is incomplete */
     Covey__Internal__V1__InstanceSpec *spec; /* of its `before` */
-    bool is_running;
+    enum host_contact contact;
+    bool is_running;         /* on an offline member: it may be */
     struct settings hwaddrs; /* of new NICs, as outside systems have received them */
 
     /* Set by the commit. */
@@ -201,9 +211,26 @@ static int read_plan(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
+/* A new leader may not have heard of a start yet, so only the host can confirm that the instance is stopped. */
 static void ask_whether_running(struct instance_update *update)
 {
-    update->is_running = code_alive(instance_live_status(update->checked.before, update->spec, update->arena));
+    const struct instance *instance = update->checked.before;
+    Covey__V1__InstanceState *state = NULL;
+    if (!member_online(the_daemon, instance->member)) {
+        update->contact = HOST_OFFLINE;
+        update->is_running = power_should_run(instance->power.state) || power_awaits_exit(instance->power.state);
+        return;
+    }
+    update->is_running =
+        code_alive(instance_status(the_daemon, instance->member, instance->project, instance->name, NULL));
+    if (update->is_running) {
+        update->contact = member_connected(instance->member) ? HOST_ANSWERS : HOST_SILENT;
+        return;
+    }
+    const bool answers = agent_get_instance_state(to_agent(instance->member, update->arena, INSTANCE_STATE_WAIT_MS),
+                                                  update->spec, &state, ERROR_IGNORED) == STATUS_OK;
+    update->contact = answers ? HOST_ANSWERS : HOST_SILENT;
+    update->is_running = answers && code_alive(state->status_code);
 }
 
 static bool concerns_host(const struct instance_update *update)
@@ -244,6 +271,11 @@ static int check_with_host(struct instance_update *update, struct job **job, str
         return STATUS_OK;
     }
     ask_whether_running(update);
+    if (update->contact == HOST_OFFLINE) {
+        const struct device_set changed =
+            devices_changed(&plan->before->expanded.devices, &plan->after->expanded.devices, update->arena);
+        return instance_nics_check(&changed, err);
+    }
     if (check_root_while_running(update, plan, err) != STATUS_OK ||
         change_check_instance(plan->before, &plan->after->expanded, update->arena, err) != STATUS_OK) {
         return (int)err->code;
@@ -320,10 +352,13 @@ static int write_update(struct sql *sql, void *ud, struct buf *result, struct er
         return (int)err->code;
     }
     const struct instance *before = plan.before, *after = plan.after;
-    if (own_change_begin(sql, &update->change, before, update->arena, err) != STATUS_OK ||
-        update_volatile_keys(sql, update, &plan, err) != STATUS_OK ||
+    /* With the items of a change that no host has checked, a start can fall back on the former values. */
+    const bool needs_items = update->is_running || update->contact == HOST_OFFLINE;
+    if (update_volatile_keys(sql, update, &plan, err) != STATUS_OK ||
+        (update->contact != HOST_ANSWERS && pending_add_missed(sql, before, plan.after, err) != STATUS_OK) ||
+        own_change_begin(sql, &update->change, before, update->arena, err) != STATUS_OK ||
         store_instance(sql, &plan, update->arena, err) != STATUS_OK ||
-        own_change_end(sql, &update->change, &after->expanded, update->is_running, update->arena, err) != STATUS_OK) {
+        own_change_end(sql, &update->change, &after->expanded, needs_items, update->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (update->is_running) {
@@ -379,7 +414,8 @@ static int create_operation(struct rpc_call *call, struct instance_update *updat
     stored.project = (char *)update->project;
     struct op_spec op = {.kind = &update_kind,
                          .project = update->project,
-                         .member = update->checked.before->member,
+                         .member =
+                             update->contact == HOST_OFFLINE ? daemon_id(the_daemon) : update->checked.before->member,
                          .resources_json = instance_resources(update->arena, update->project, stored.name),
                          .request = &stored.base,
                          .prepare = commits ? write_with_operation : NULL,
@@ -401,6 +437,15 @@ static int commit_and_apply(struct rpc_call *call, struct instance_update *updat
     if (is_repeated) {
         job_end(job);
         return own_change_resume(call, update->checked.before, err);
+    }
+    if (update->contact == HOST_OFFLINE) {
+        if (update->change.after != NULL) {
+            rpc_warn(call,
+                     "The change is saved, but is not in effect yet. Member %s is offline, and will check and apply it "
+                     "when it returns.",
+                     update->change.after->member_name);
+        }
+        return STATUS_OK;
     }
     if (*job == NULL) { /* a concurrent request may have made the change one that concerns the host */
         return update->change.after != NULL ? apply_wait(call, &update->change.after, 1, err) : STATUS_OK;
@@ -443,8 +488,11 @@ static int make_change(struct rpc_call *call, struct instance_update *update, st
 static int run_update(struct rpc_call *call, struct instance_update *update, Covey__V1__Operation **operation,
                       struct error *err)
 {
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, update, NULL, err) != STATUS_OK ||
-        instance_reachable(update->checked.before, err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, update, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* A leader of an earlier version would delete the replicas, and free the volumes and addresses. */
+    if (!feature_is_usable(FEATURE_ABSENT_MEMBERS) && instance_reachable(update->checked.before, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int64_t id = update->checked.before->id;

@@ -22,6 +22,7 @@ struct address_space {
     struct subnet ipv4, ipv6; /* the gateway's addresses */
     struct dhcp_pool pool;    /* empty without DHCP */
     uint32_t probe;           /* the source of OVN's health checks, which is not allocated; else 0 */
+    int64_t instance;         /* may have the addresses that are reserved for it; 0 if there is none */
 };
 
 static bool parse_gateway(const struct settings *config, const char *key, struct subnet *out)
@@ -162,11 +163,15 @@ static int is_free_ipv4(struct sql *sql, const struct address_space *space, uint
     bool routed = false;
     ipv4_text(number, text);
     address_parse(text, &address);
-    if (address_has_listener(sql, space->id, &address, &listens, err) != STATUS_OK ||
+    if (sql_get_int(sql, &holders, err,
+                    "SELECT count(*) FROM instances_reserved_addresses WHERE address = ?1 AND network_id = ?2"
+                    " AND instance_id <> ?3",
+                    "sii", text, space->id, space->instance) != STATUS_OK ||
+        address_has_listener(sql, space->id, &address, &listens, err) != STATUS_OK ||
         (space->is_ovn && nic_routes_find(sql, space->id, 0, &address, &routed, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    *is_free = !listens && !routed;
+    *is_free = holders == 0 && !listens && !routed;
     return STATUS_OK;
 }
 
@@ -418,6 +423,7 @@ static int store_nic(struct sql *sql, const struct instance_nics *instance, cons
     const struct settings *options = &nic->device->options;
     struct address_space space;
     space_init(&space, &nic->network);
+    space.instance = instance->id;
     struct address_row row = old != NULL ? *old : (struct address_row){.network = space.id, .is_ovn = space.is_ovn};
     row.device = nic->device->name;
     row.location = (int64_t)instance->member;
