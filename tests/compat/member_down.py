@@ -38,8 +38,8 @@ OTHERS = """acknowledge activateifneeded add add-cephfs add-certificate assign a
     unexpose unprotect unset unset-property update update-certificate verify wait webui""".split()
 
 # The arguments of reading commands; the default is none. {instance}, {volume} and {member} are replaced once with an
-# object that is available, and once with one on the lost member. After "!", the latter may be refused. After "?", it may
-# be refused only until the member counts as offline.
+# object that is available, and once with one on the lost member. After "!", the latter may be refused. After "?", it
+# may be refused only until the member counts as offline.
 ARGUMENTS = {
     "info": ["", "{instance}", "!{instance} --show-log", "!--resources --target {member}"],
     "list": ["", "--all-projects", "-c ns46tSabcdDlmMNpPuL", "--format json", "status=error"],
