@@ -243,6 +243,8 @@ const struct flag_meaning flag_meanings[] = {
     {"reuse", "publish", "Replace an existing image alias of the same name"},
     {"public", "remote add", "Do not log in, and use only the server's public images"},
     {"timeout", "stop,restart", "Time that an instance gets to shut down (default: no limit)"},
+    {"timeout", "cluster shutdown", "Time for which the hosts wait for each other and for replicas (default: 300)"},
+    {"timeout", "cluster reboot", "Time limit of each wait for a host or for the cluster's recovery (default: 900)"},
     {"target", "launch,init,copy,move,import,backup import,backup restore,backup recover",
      "Member, or @GROUP of members, that gets the instance"},
     {"target", "replica promote", "Member whose replica is promoted (default: the one with the newest)"},

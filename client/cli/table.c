@@ -5,6 +5,7 @@
 #include "client/cli/commands/access/auth.h"
 #include "client/cli/commands/cluster/alert.h"
 #include "client/cli/commands/cluster/lost_member.h"
+#include "client/cli/commands/cluster/site.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/copies/protect.h"
 #include "client/cli/commands/networks/expose.h"

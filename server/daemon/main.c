@@ -26,6 +26,7 @@
 #include "server/ha/recovery/recovery.h"
 #include "server/ha/replicas/guard.h"
 #include "server/ha/replicas/shutdown.h"
+#include "server/ha/site/shutdown_run.h"
 #include "server/core/warnings/warnings.h"
 #include "restart.h"
 #include "server/core/base/state.h"
@@ -205,7 +206,7 @@ static int lock_directory(struct daemon *daemon, struct error *err)
 
 static int before_start(void *ud, const Covey__Internal__V1__InstanceSpec *spec, struct error *err)
 {
-    if (join_check_start(ud, err) != STATUS_OK) {
+    if (join_check_start(ud, err) != STATUS_OK || site_shutdown_check_start(err) != STATUS_OK) {
         return err->code;
     }
     return guard_before_start(ud, spec, err);
@@ -340,9 +341,9 @@ static void limit_stop(int signal)
     }
 }
 
-static void stop(struct daemon *daemon, int signal)
+/* Announces the stop of this member alone, and evacuates it. Returns how the stop continues. */
+static struct stop_manner prepare_stop(struct daemon *daemon, struct stop_manner how)
 {
-    struct stop_manner how = stop_manner(signal);
     if (how.instances) {
         replicas_shutdown_begin();
     }
@@ -358,12 +359,20 @@ static void stop(struct daemon *daemon, int signal)
     if (how.instances && how.wait) {
         ceph_prepare_shutdown(stop_signalled_again);
     }
+    return how;
+}
+
+static void stop(struct daemon *daemon, int signal)
+{
+    const struct stop_manner asked = stop_manner(signal);
+    const bool whole_cluster = site_shutdown_run(stop_signalled_again);
+    const struct stop_manner how = whole_cluster ? (struct stop_manner){.instances = true} : prepare_stop(daemon, asked);
     daemon_set_phase(DAEMON_STOPPING);
     host_limit_bucket_requests();
     log_info("daemon.stopping", "instances=%s wait=%d", how.instances ? "stop" : "keep", how.wait);
     if (signal == DAEMON_RESTART_SIGNAL) {
         restart_keep_sockets();
-    } else { /* who has left has nothing to give */
+    } else if (!whole_cluster) { /* who has left has nothing to give */
         handover(daemon); /* first: stopping instances may take long */
     }
     if (how.wait) {
@@ -373,7 +382,9 @@ static void stop(struct daemon *daemon, int signal)
     if (how.instances) {
         bgp_speaker_down();
         instances_stop_all(daemon, how.wait);
-        replicas_shutdown_end(how.wait);
+        if (!whole_cluster) {
+            replicas_shutdown_end(how.wait);
+        }
         host_networks_down(daemon->host);
         host_pools_down(daemon->host);
         ceph_finish_shutdown(stop_signalled_again);

@@ -34,6 +34,7 @@
     X(forecast)                                                                                                        \
     X(protection)                                                                                                      \
     X(reboots)                                                                                                         \
+    X(site)                                                                                                            \
     X(health)                                                                                                          \
     X(alerts)                                                                                                          \
     X(overview)                                                                                                        \

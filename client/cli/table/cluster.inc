@@ -146,6 +146,27 @@
                 "--after-reboot directly after the command that reboots it, and ask another member.",
  .examples = "covey cluster wait --timeout 900\n"
              "covey cluster wait --after-reboot node2"},
+{"cluster reboot", "", "[<remote>:][<member>...]", 0, -1, "yes,dry-run,timeout",
+ "Reboot the hosts, one at a time", run_cluster_reboot,
+ .description = "Evacuates, reboots and restores each member, or only the named ones. The command shows its plan "
+                "before it asks. The cluster continues if the command ends, and stops at the first failed evacuation "
+                "or missing host. The daemons must run as systemd's covey.service.",
+ .examples = "covey cluster reboot --dry-run\n"
+             "covey cluster reboot node2 node3"},
+{"cluster shutdown", "", "[<remote>:]", 0, 1, "yes,dry-run,timeout",
+ "Stop all instances, and power off all hosts", run_cluster_shutdown,
+ .description = "Suspends failover, stops the instances by boot.stop.priority across hosts, and updates their "
+                "replicas. The command returns when the shutdown has begun. Without a quorum, only the host that "
+                "receives the command powers off. The hosts may boot again in any order. The daemons must run as "
+                "systemd's covey.service.",
+ .examples = "covey cluster shutdown --dry-run\n"
+             "covey cluster shutdown --timeout 120"},
+{"cluster resume-failover", "", "[<remote>:]<member>", 1, 1, "",
+ "Stop waiting for a member after a shutdown of the cluster", run_cluster_resume_failover,
+ .description = "After \"covey cluster shutdown\", a member's instances do not fail over, however late its host "
+                "boots. Use this command if the host will not return soon. The usual rules of failover then "
+                "apply to the member.",
+ .examples = "covey cluster resume-failover node3"},
 {"cluster try-scriptlet", "", "<file> <request.yaml>", 2, 2, "format",
  "Test a placement scriptlet without installing it", run_cluster_try_scriptlet,
  .description = "Shows where the scriptlet would place an instance. The request file contains the body of POST "

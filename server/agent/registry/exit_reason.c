@@ -53,9 +53,7 @@ static char *first_line(const char *path, size_t size_max)
     return line;
 }
 
-/* Identifies the host's current run by the kernel's boot ID and the start time of process 1. A host that is itself a
- * container restarts without a boot. */
-static char *host_run(void)
+char *host_run(void)
 {
     char *boot = first_line("/proc/sys/kernel/random/boot_id", BOOT_ID_BYTES_MAX);
     struct proc_stat init;

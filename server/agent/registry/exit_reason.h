@@ -6,6 +6,10 @@
 #include "server/agent/runtime/runtime.h"
 #include <jansson.h>
 
+/* Identifies the host's current run by the kernel's boot ID and the start time of process 1. A host that is itself a
+ * container restarts without a boot. The caller frees the result. */
+char *host_run(void);
+
 /* Records that the container is running in these cgroups and that no stop was requested. */
 void exit_reason__record_running(const struct host *host, const char *key, const json_t *groups);
 /* Records that a stop was requested. */

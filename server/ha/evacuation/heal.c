@@ -9,6 +9,7 @@
 #include "covey/internal/v1/healing.rpc.h"
 #include "ping.h"
 #include "server/cluster/failover_mark.h"
+#include "server/cluster/failover_suspension.h"
 #include "server/cluster/members.h"
 #include "server/core/base/keys.h"
 #include "unattended.h"
@@ -58,6 +59,11 @@ static bool is_silent(const struct attempt *attempt, size_t index)
     return status == STATUS_OK && !answers;
 }
 
+static int check_not_suspended(struct sql *sql, void *ud, struct error *err)
+{
+    return member_check_not_suspended(sql, *(const uint64_t *)ud, err);
+}
+
 static void *attempt_main(void *ud)
 {
     struct attempt *attempt = ud;
@@ -70,7 +76,7 @@ static void *attempt_main(void *ud)
     request.term = attempt->term;
     request.members = arena_alloc(&arena, attempt->count * sizeof *request.members);
     for (size_t i = 0; i < attempt->count; i++) {
-        if (is_silent(attempt, i)) {
+        if (daemon_read(attempt->daemon, DB_LOCAL, check_not_suspended, &attempt->ids[i], NULL, ERROR_IGNORED) == STATUS_OK && is_silent(attempt, i)) {
             request.members[request.n_members++] = attempt->ids[i];
         }
     }
@@ -176,6 +182,9 @@ static int write_dead(struct sql *sql, void *ud, const char *uuid, struct error 
     const Covey__Internal__V1__HealRequest *request = ud;
     int changed = 0, status = STATUS_OK;
     for (size_t i = 0; i < request->n_members && status == STATUS_OK; i++) {
+        if (member_check_not_suspended(sql, request->members[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
         status = sql_exec(sql, err, "UPDATE nodes SET state = ?2 WHERE id = ?1 AND state = ?3", "iii", (int64_t)request->members[i], (int64_t)MEMBER_EVACUATED,
             (int64_t)MEMBER_CREATED);
         if (status == STATUS_OK && sql_changes(sql) > 0) {

@@ -3,6 +3,7 @@
 
 #include "covey/v1/maintenance.rpc.h"
 #include "server/cluster/failover_mark.h"
+#include "server/cluster/failover_suspension.h"
 #include "server/cluster/members.h"
 #include "server/services/ceph/ceph.h"
 #include "server/services/instances/policy/start_protection.h"
@@ -38,13 +39,14 @@ static void add_obstacle(struct inspection *in, const char *member, const char *
  * obstacle: it may be the one that goes next. */
 static int describe_member(struct sql *sql, uint64_t member, int64_t operation, const char **out, struct error *err)
 {
-    bool marked = false, failed_over = false;
-    if (member_has_shutdown_mark(sql, member, &marked, err) != STATUS_OK ||
+    bool marked = false, failed_over = false, suspended = false;
+    if (member_is_suspended(sql, member, &suspended, err) != STATUS_OK ||
+        member_has_shutdown_mark(sql, member, &marked, err) != STATUS_OK ||
         member_has_failed_over(sql, member, &failed_over, err) != STATUS_OK) {
         return (int)err->code;
     }
     *out = NULL;
-    if (!attach_member_ready(member)) {
+    if (suspended || !attach_member_ready(member)) {
         *out = "is down or shutting down";
     } else if (operation != 0) {
         *out = operation == KIND_RESTORE ? "is being restored" : "is being evacuated";

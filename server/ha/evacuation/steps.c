@@ -4,6 +4,7 @@
 
 #include "homecoming.h"
 #include "server/cluster/failover_mark.h"
+#include "server/cluster/failover_suspension.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/relocation/stop_order.h"
 #include "server/services/pools/remote.h"
@@ -99,6 +100,9 @@ static int check_turn(struct sql *sql, void *ud, struct error *err)
     }
     if (status == STATUS_OK && state == MEMBER_PENDING) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot evacuate or restore a pending cluster member");
+    }
+    if (status == STATUS_OK && turn->state == MEMBER_EVACUATED) {
+        status = member_check_not_suspended(sql, turn->transfer->member, err);
     }
     bool unfinished = false; /* in service, but without all of its instances */
     if (status == STATUS_OK && state == MEMBER_CREATED) {

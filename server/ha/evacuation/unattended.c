@@ -4,6 +4,7 @@
 
 #include "covey/internal/v1/unattended.rpc.h"
 #include "server/cluster/failover_mark.h"
+#include "server/cluster/failover_suspension.h"
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/features.h"
@@ -119,7 +120,7 @@ static int change_state(struct sql *sql, uint64_t member, enum member_state from
 static int prepare_evacuation(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     const uint64_t member = *(const uint64_t *)ud;
-    if (check_idle(sql, member, uuid, err) != STATUS_OK ||
+    if (member_check_not_suspended(sql, member, err) != STATUS_OK || check_idle(sql, member, uuid, err) != STATUS_OK ||
         change_state(sql, member, MEMBER_CREATED, MEMBER_EVACUATED, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -3,6 +3,7 @@
 #include "forecast.h"
 
 #include "server/cluster/failover_mark.h"
+#include "server/cluster/failover_suspension.h"
 #include "server/cluster/members.h"
 #include "server/ha/evacuation/rules.h"
 #include "server/ha/evacuation/start_order.h"
@@ -22,6 +23,7 @@ struct subject { /* an instance that may be affected */
     bool shared;         /* its root disk is in a pool that all members see */
     bool stalled;        /* that pool is on a Ceph that would stop serving */
     bool in_maintenance; /* its member */
+    bool suspended;      /* likewise */
     int64_t lease_ms;    /* the longest lease that its member may hold; 0 = unlimited, -1 = none yet */
     bool leased;         /* it runs only under a limited lease */
     struct replica *replicas;
@@ -72,6 +74,12 @@ static const char *find_obstacle(const struct forecast *forecast, const struct s
     }
     if (!forecast->majority) {
         return "Automatic failover needs more than half of all members to be online.";
+    }
+    if (subject->suspended) {
+        return arena_printf(forecast->arena,
+                            "Failover is suspended, because its member has not returned since the shutdown of the "
+                            "cluster. To stop waiting, run \"covey cluster resume-failover %s\".",
+                            instance->member_name);
     }
     if (instance->phase != PHASE_CREATED) {
         return "It is being created or deleted.";
@@ -275,6 +283,7 @@ int forecast_instances(struct sql *sql, struct forecast *forecast, struct error 
         }
         if (load_subject(sql, &subject, arena, err) != STATUS_OK ||
             find_stall(sql, forecast, &subject, err) != STATUS_OK ||
+            member_is_suspended(sql, instances[i].member, &subject.suspended, err) != STATUS_OK ||
             member_in_maintenance(sql, instances[i].member, &subject.in_maintenance, err) != STATUS_OK) {
             return (int)err->code;
         }

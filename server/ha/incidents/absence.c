@@ -46,7 +46,7 @@ static const char *make_title(const struct story *story)
     const struct scene_member *member = story->member;
     const char *state = NULL;
     if (story->planned_until_ns != 0 && has_shut_down(member)) {
-        state = "is rebooting";
+        state = member->suspended ? "has shut down with the cluster" : "is rebooting";
     } else if (story->planned_until_ns != 0 && member->evacuated && !member->failed_over && !member->restores_at_boot) {
         state = "is evacuated for maintenance";
     } else if (story->planned_until_ns != 0) {
@@ -83,6 +83,11 @@ static void tell_failover(struct story *story)
     const struct part *stranded = find_part(story, WARNING_INSTANCE_STRANDED);
     if (member->failing_over) {
         story__add_next(story, "covey is starting the instances with replicas or shared storage on other members.");
+    } else if (member->suspended && scene->healing_threshold_s > 0) {
+        story__add_next(story, arena_printf(story->arena,
+                                            "The shutdown of the cluster has suspended the failover of %s until it is "
+                                            "back. To stop waiting for it, run \"covey cluster resume-failover %s\".",
+                                            member->name, member->name));
     } else if (member->online || stranded == NULL || !has_movable_instances(member)) {
         return;
     } else if (is_failover_ahead(scene, member)) {
@@ -128,7 +133,7 @@ static void tell_return(struct story *story)
                         arena_printf(arena, "When %s is %s, run \"covey cluster restore %s\".", member->name,
                                      is_back ? "ready for instances" : "back", member->name));
     } else if (!is_back && has_stranded) {
-        const char *unless = story->scene->healing_threshold_s > 0
+        const char *unless = story->scene->healing_threshold_s > 0 && !member->suspended
                                  ? " If the member has failed over by then, they start only when it has been restored."
                                  : "";
         story__add_next(story,

@@ -23,6 +23,7 @@ struct way_back {    /* of an instance or a volume on an offline member */
 struct scene_member {
     const char *name;
     bool online, evacuated;
+    bool suspended;                     /* see server/cluster/failover_suspension.h */
     int64_t seen_ns;                    /* while it is offline, when it was last heard */
     int64_t shutdown_ns, returned_ns;   /* of the last shutdown that it has announced */
     bool failed_over, restores_at_boot; /* the marks of server/cluster/failover_mark.h */

@@ -3,6 +3,7 @@
 
 #include "proto/core/url.h"
 #include "server/cluster/failover_mark.h"
+#include "server/cluster/failover_suspension.h"
 #include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
@@ -180,6 +181,7 @@ static int read_members(struct sql *sql, struct scene *scene, struct error *err)
                                         .shutdown_ns = sql_int(row, 7),
                                         .returned_ns = sql_int(row, 8)};
         if (member_has_failover_mark(sql, id, &member->failed_over, err) != STATUS_OK ||
+            member_is_suspended(sql, id, &member->suspended, err) != STATUS_OK ||
             member_has_shutdown_mark(sql, id, &member->restores_at_boot, err) != STATUS_OK ||
             ((!member->online || member->evacuated || member->failed_over || member->restores_at_boot) &&
              read_holdings(sql, id, member, scene->arena, err) != STATUS_OK)) {

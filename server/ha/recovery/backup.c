@@ -221,11 +221,11 @@ static int choose_address(struct restore *in, const char *address, struct error 
     return STATUS_OK;
 }
 
-/* Operations on instances that run, and returns to a snapshot: under way when the backup was made, they ended long ago, and a leader would begin
+/* Operations on instances that run, rolling reboots, and returns to a snapshot: under way when the backup was made, they ended long ago, and a leader would begin
  * them anew. Those that make or remove something find what is there. */
-#define LONG_OVER "21, 22, 23, 24, 25, 29, 30, 31, 32, 33, 34, 35, 60, 61, 62, 63, 81"
+#define LONG_OVER "21, 22, 23, 24, 25, 29, 30, 31, 32, 33, 34, 35, 55, 60, 61, 62, 63, 81"
 _Static_assert(KIND_START == 21 && KIND_UNFREEZE == 25 && KIND_EXEC == 29 && KIND_ALL_UNFREEZE == 35 && KIND_STOP_PATIENT == 60 && KIND_ALL_RESTART_PATIENT == 63 &&
-               KIND_SNAPSHOT_RESTORE == 81, "numbers in LONG_OVER");
+               KIND_SNAPSHOT_RESTORE == 81 && KIND_CLUSTER_REBOOT == 55, "numbers in LONG_OVER");
 
 /* The rows that say who this server is, and where the log begins anew. */
 static int change_rows(struct restore *in, struct error *err)

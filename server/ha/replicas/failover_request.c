@@ -4,6 +4,7 @@
 
 #include "holdings.h"
 #include "server/cluster/agents.h"
+#include "server/cluster/failover_suspension.h"
 #include "server/cluster/members.h"
 #include "server/core/base/features.h"
 #include "server/core/base/phase.h"
@@ -88,6 +89,9 @@ static int check_failover(struct sql *sql, void *ud, const char *uuid, struct er
     int64_t due = 0, shared = 0, longest_ms = 0;
     struct planned_shutdown shutdown = {0};
     bool knows_stops = false, knows_changes = false;
+    if (!request->gone && member_check_not_suspended(sql, request->member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (request->only_bar) {
         return STATUS_OK;
     }

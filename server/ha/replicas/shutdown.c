@@ -45,7 +45,7 @@ static int send_one(const Covey__Internal__V1__ReplicatedInstance *instance, int
                                    .request = &instance->base,
                                    .wait_ms = wait_ms};
     if (wait_ms <= 0) {
-        return error_set(err, STATUS_DEADLINE_EXCEEDED, "core.shutdown_timeout has passed");
+        return error_set(err, STATUS_DEADLINE_EXCEEDED, "The time limit of the shutdown has passed");
     }
     const int status = self_request_send(&request, arena, err);
     if (status != STATUS_UNIMPLEMENTED) {
@@ -85,10 +85,8 @@ static void *send_main(void *ud)
 
 static void send_all(struct last_updates *all)
 {
-    const int64_t minutes = config_int("core.shutdown_timeout");
     pthread_t threads[SENDERS - 1];
     size_t started = 0;
-    all->until_ms = time_mono_ms() + (minutes < MINUTES_MAX ? minutes : MINUTES_MAX) * MINUTE_MS;
     while (started < SENDERS - 1 && started + 1 < all->count &&
            pthread_create(&threads[started], NULL, send_main, all) == 0) {
         started++;
@@ -101,13 +99,19 @@ static void send_all(struct last_updates *all)
 
 void replicas_shutdown_end(bool send)
 {
-    struct last_updates all = {0};
+    const int64_t minutes = config_int("core.shutdown_timeout");
+    replicas_shutdown_end_by(send ? time_mono_ms() + (minutes < MINUTES_MAX ? minutes : MINUTES_MAX) * MINUTE_MS : 0);
+}
+
+void replicas_shutdown_end_by(int64_t until_ms)
+{
+    struct last_updates all = {.until_ms = until_ms};
     struct error err = ERROR_INIT;
     struct arena arena;
     arena_init(&arena);
     if (guard_announce_stop(&all.instances, &all.count, &arena, &err) != STATUS_OK) {
         log_warn("replicas.shutdown", "text=\"the last changes cannot be sent\" error=\"%s\"", err.text);
-    } else if (send) {
+    } else if (until_ms != 0) {
         send_all(&all);
     }
     arena_clear(&arena);

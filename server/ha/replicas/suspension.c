@@ -2,6 +2,7 @@
 #include "suspension.h"
 
 #include "replicas.h"
+#include "server/cluster/failover_suspension.h"
 #include "server/core/base/features.h"
 
 typedef Covey__Internal__V1__RenewLeaseRequest RenewLeaseRequest;
@@ -133,10 +134,14 @@ static int check_last_changes(struct sql *sql, void *ud, struct error *err)
     if (!shutdown.planned) {
         return STATUS_OK; /* during an upgrade */
     }
-    if (take_census(sql, &in->online, &census, err) != STATUS_OK) {
+    bool others_wait = false; /* as they do in a shutdown of the whole cluster */
+    if (member_is_suspended(sql, instance->member, &others_wait, err) != STATUS_OK ||
+        take_census(sql, &in->online, &census, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return census.staying > 0 ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "All members are shutting down");
+    return others_wait || census.staying > 0
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION, "All members are shutting down");
 }
 
 int send_last_changes(struct rpc_call *call, const Covey__Internal__V1__ReplicatedInstance *request,

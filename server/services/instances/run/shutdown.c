@@ -1,5 +1,7 @@
 /* Stopping instances because their member shuts down or is evacuated: cleanly within boot.host_shutdown_timeout, then
  * by force. A member that shuts down needs no leader for that. Thread: the caller's, and workers that it joins. */
+#include "shutdown.h"
+
 #include "power.h"
 #include "server/cluster/agents.h"
 #include "server/services/instances/instance.h"
@@ -310,7 +312,7 @@ static void list_ovn_backends(const struct shutdown *in, struct ovn_drain *out)
     drain_clear(&overlays);
 }
 
-void instances_stop_all(struct daemon *daemon, bool patient)
+static void stop_all(struct daemon *daemon, bool patient, void (*await_turn)(int64_t priority))
 {
     struct shutdown in = {.daemon = daemon, .lock = PTHREAD_MUTEX_INITIALIZER};
     arena_init(&in.arena);
@@ -326,10 +328,23 @@ void instances_stop_all(struct daemon *daemon, bool patient)
     ovn_drain_begin(&ovn, (int64_t)STOP_MAX_S * 1000, patient);
     drain_begin(&drain, (int64_t)STOP_MAX_S * 1000, patient);
     while (in.next < in.count) {
+        if (await_turn != NULL) {
+            await_turn(in.stops[in.next].priority);
+        }
         stop_next_priority(&in);
     }
     drain_release(&drain);
     ovn_drain_release(&ovn);
     drain_clear(&drain);
     arena_clear(&in.arena);
+}
+
+void instances_stop_all(struct daemon *daemon, bool patient)
+{
+    stop_all(daemon, patient, NULL);
+}
+
+void instances_stop_in_turns(struct daemon *daemon, void (*await_turn)(int64_t priority))
+{
+    stop_all(daemon, false, await_turn);
 }
