@@ -7,7 +7,8 @@ import shlex
 
 import harness
 import leftovers
-from harness import main, needs_covey, test, wait_until
+from crashes import allow_crashes, waiting_at
+from harness import Cluster, main, needs_covey, test, wait_until
 from moving import create_pool
 from replicated import (HEALING, SECONDS, create, fails, locations, problems, replicas, settle, shell, start_cluster,
                         wait_for_updates)
@@ -247,6 +248,69 @@ def lost_host_leaves_flawed_replicas():
         assert flaw in follow(first, refusal)
         assert marks(first, name) == ["early", "early"]
     first.covey("stop", "moved", "damaged", "--force")
+
+
+@test(500, cost="long")
+def lost_host_returns_during_a_restore():
+    """That restore changes nothing. A second one works after a rescue, which begins a new epoch of backups."""
+    cluster = start(NO_HEALING)
+    for member in cluster:
+        allow_crashes(member.stop()).start()
+    cluster.wait_online(SECONDS)
+    wait_until(lambda: cluster.role_counts() == (3, 0, 0), SECONDS, "three voters")
+    leader, (other, home) = cluster.leader(), cluster.followers()
+    launch(home, "web", "--volume", "pages:/data")
+    leader.covey("backup", "create", "off", "web")
+    write_late(home, "web")
+    lose(leader, home)
+
+    def restore():
+        return leader.rest.call("POST", "/1.0/backup-targets/off/recover",
+                                {"source": "web", "in_place": True, "host_is_off": True}, wait=False)["id"]
+    with waiting_at(cluster.leader(), "recover:filled", restore) as operation:
+        home.start()
+        wait_until(lambda: locations(leader, "Running"), SECONDS, "the instance's start")
+    error = wait_until(lambda: leader.rest.get(f"/1.0/operations/{operation}")["err"], SECONDS, "the failure")
+    assert "is online" in error, error
+    assert (locations(leader), volumes(leader)) == ({"web": home.name}, {"pages": home.name})
+    assert marks(leader, "web") == ["late", "late"]
+
+    for member in home, other:
+        leftovers.power_off(member)
+    wait_until(lambda: not leader.status(digest=False).get("leader_id"), SECONDS, "no leader")
+    leader.covey("admin", "cluster", "rescue", stdin="yes\n", seconds=2 * SECONDS)
+    follow(leader, advice(leader, "web back from its backup"))
+    assert marks(leader, "web") == ["early", "early"]
+    leader.covey("stop", "web", "--force")
+
+
+@test(300, cost="long")
+def lost_host_leaves_replicas_that_cannot_start():
+    """Changes of settings, which a stock client can make too, lift the last guards."""
+    first, second, home = start(NO_HEALING)
+    for name in "guarded", "unwanted":
+        launch(home, name, "-c", "security.protection.delete=true", count=1)
+    for member in first, second:
+        first.covey("cluster", "set", member.name, "scheduler.instance=manual")
+    lose(first, home)
+    remove = ("cluster", "remove", "--force", "--yes", home.name)
+    refusal = fails(first, "2 instances", *remove)
+    follow(first, fails(first, "is protected", "cluster", "give-up", home.name, "guarded", "--host-is-off"))
+    follow(first, refusal)
+    fails(first, "No replica of unwanted can start", *remove)
+    first.covey("config", "set", "unwanted", "replica.members=0")
+    first.covey(*remove, seconds=SECONDS)
+    assert not locations(first)
+
+
+@test(120, cost="long")
+def lost_host_commands_on_a_single_server():
+    needs_covey("LXD gives nothing up")
+    server = Cluster(1, formed=False)[1]
+    fails(server, "not clustered", "cluster", "give-up", "none", "web", "--host-is-off", "--yes")
+    fails(server, "not clustered", "cluster", "remove", "none", "--force", "--dry-run")
+    fails(server, "need --force", "cluster", "remove", "none", "--dry-run")
+    fails(server, "needs in_place", "backup", "restore", "off", "web", "--host-is-off")
 
 
 main()
