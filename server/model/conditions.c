@@ -28,7 +28,8 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                            .names_object = true},
     [WARNING_AUTOSTART] = {.check = "autostart",
                            .name = "Failed to autostart instance",
-                           .fix = "Correct the reported error, and run \"covey start {object}\".",
+                           .fix = "Correct the reported error. If a pool, interface or device was missing, the "
+                                  "instance then starts automatically. Otherwise run \"covey start {object}\".",
                            .severity = WARNING_MODERATE},
     [WARNING_NETWORK_UNAVAILABLE] =
         {.check = "network",

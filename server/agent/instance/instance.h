@@ -85,4 +85,8 @@ int guest__follow(const struct host_job *job, const InstanceSpec *spec, struct e
 int state__get(struct host *host, const InstanceSpec *spec, struct arena *arena, Covey__V1__InstanceState **out,
                struct error *err);
 
+/* The result of the instance's last start. The caller holds the registry lock. */
+void instances__start_answer(const struct instance *one, struct arena *arena,
+                             Covey__Internal__V1__StartInstanceResponse **out);
+
 #endif

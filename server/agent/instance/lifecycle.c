@@ -270,7 +270,7 @@ static int start_files(struct runtime_start *start, struct error *err)
     return rc;
 }
 
-static void start_answer(const struct instance *one, struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out)
+void instances__start_answer(const struct instance *one, struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out)
 {
     Covey__Internal__V1__StartInstanceResponse *response = arena_alloc(arena, sizeof(*response));
     covey__internal__v1__start_instance_response__init(response);
@@ -370,7 +370,7 @@ int instances__start(const struct host_job *job, const InstanceSpec *spec, const
     if (instances__alive(before)) {
         registry__lock(host);
         if (!str_empty(spec->operation) && str_eq(one->operation, spec->operation))
-            start_answer(one, arena, out);
+            instances__start_answer(one, arena, out);
         else if (spec->automatic_start)
             rc = error_set(err, STATUS_ABORTED, AUTOMATIC_START_CANCELLED);
         else
@@ -418,7 +418,7 @@ int instances__start(const struct host_job *job, const InstanceSpec *spec, const
     else
         instances__set_status(host, one, rc || pid <= 0 ? INSTANCE_STOPPED : waits ? INSTANCE_FROZEN : INSTANCE_RUNNING, rc || pid <= 0 ? 0 : pid);
     if (!rc)
-        start_answer(one, arena, out);
+        instances__start_answer(one, arena, out);
     instances__set_volume(one, spec->volume);
     registry__unlock(host);
     if (!rc)

@@ -73,6 +73,18 @@ static int name_instance(const struct held *held, struct error *err)
                         held->instance->project);
 }
 
+/* After a boot, a start that waits for a pool or device is left to the reconciler, and leaves no restore to repeat. */
+static int start_stayed(const struct transfer *transfer, struct held *held, struct error *err)
+{
+    const int status = held_start(held, err);
+    if (status == STATUS_FAILED_PRECONDITION && transfer->cause == TRANSFER_AFTER_SHUTDOWN &&
+        due_start_is_recorded(held->id)) {
+        *err = (struct error)ERROR_INIT;
+        return STATUS_OK;
+    }
+    return status;
+}
+
 static int restart_one(struct transfer *transfer, struct held *held, struct error *err)
 {
     const bool marked = str_eq(settings_get(&held->instance->own.config, EVACUATION_ORIGIN), transfer->name);
@@ -90,7 +102,7 @@ static int restart_one(struct transfer *transfer, struct held *held, struct erro
     }
     if (code == CODE_STOPPED && power_should_run(held->instance->power.state) &&
         (held_may_restart(transfer, held, NULL, &starts, err) != STATUS_OK ||
-         (starts ? held_start(held, err) : due_start_cancel(held->id, err)) != STATUS_OK)) {
+         (starts ? start_stayed(transfer, held, err) : due_start_cancel(held->id, err)) != STATUS_OK)) {
         held->home = transfer->member;
         held_mark_home(held, ERROR_IGNORED); /* without the mark, the restore cannot be repeated, but a start can */
         return name_instance(held, err);

@@ -17,6 +17,7 @@
 #include "server/core/base/features.h"
 #include "server/core/operations/interrupt.h"
 #include "server/core/warnings/warnings.h"
+#include "server/services/instances/boot/boot.h"
 #include "server/services/instances/move/replica_swap.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/transfer/route.h"
@@ -113,6 +114,9 @@ static int require_lease(const struct sending *in, struct error *err)
     const struct rpc_options options = {.timeout_ms = GUARD_MS};
     Covey__Internal__V1__ReplicatedInstance request = COVEY__INTERNAL__V1__REPLICATED_INSTANCE__INIT;
     ProtobufCMessage *answer = NULL;
+    if (boot_withdraw(in->instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct rpc_channel *channel = member_channel(the_daemon, in->instance->member, err);
     if (channel == NULL) {
         return (int)err->code;

@@ -367,6 +367,8 @@ static const struct config_key rows[] = {
     {"boot.host_shutdown_timeout", &integer, "30", KEY_LIVE,
      "Seconds to wait for a clean stop when its member shuts down; -1 waits for the maximum of one hour."},
     {"boot.stop.priority", &integer, "0", KEY_LIVE, "Instances with a higher value stop first."},
+    {"boot.without_quorum", &boolean, "false", KEY_LIVE,
+     "Start the instance after its host's boot even if the cluster has no quorum. Not with replicas or shared pools."},
     {"cloud-init.network-config", &any_lines, NULL, KEY_NEXT_START, "Network configuration for cloud-init."},
     {"cloud-init.user-data", &any_lines, NULL, KEY_NEXT_START, "User data for cloud-init."},
     {"cloud-init.vendor-data", &any_lines, NULL, KEY_NEXT_START, "Vendor data for cloud-init; user data overrides it."},

@@ -8,6 +8,7 @@
  * Thread: an operation's. */
 #include "server/core/base/features.h"
 #include "server/core/operations/interrupt.h"
+#include "server/services/instances/boot/boot.h"
 #include "server/services/instances/apply/disk_size.h"
 #include "server/services/instances/apply/pending.h"
 #include "server/services/instances/move/cargo.h"
@@ -341,7 +342,8 @@ int move_begin(struct op *op, const struct instance *instance, const struct dest
         move_end(move);
         return (int)err->code;
     }
-    if (!move->done && !move->shared && disk_size_check_shrink(&move->there, move->now, &move->transfer, err) != STATUS_OK) {
+    if (!move->done && !move->shared &&
+        (disk_size_check_shrink(&move->there, move->now, &move->transfer, err) != STATUS_OK || boot_withdraw(move->now, err) != STATUS_OK)) {
         undo_move(move);
         move_end(move);
         return (int)err->code;
@@ -399,6 +401,9 @@ static int switch_live(struct move *move, struct error *err)
     }
     if (move->done) {
         return STATUS_OK;
+    }
+    if (boot_withdraw(move->now, err) != STATUS_OK) {
+        return (int)err->code;
     }
     crash_point("live:begun");
     if (live_copy(&move->live, &move->there, err) != STATUS_OK || op_end_cancellation(move->transfer.op, err) != STATUS_OK ||

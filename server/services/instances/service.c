@@ -1,5 +1,6 @@
 /* covey.v1.Instances: the bindings and what its handlers share. Handlers run on the leader, on worker threads. */
 #include "handlers.h"
+#include "server/services/instances/boot/boot.h"
 #include "server/core/base/project.h"
 #include "proto/core/url.h"
 #include "server/services/instances/access/holder.h"
@@ -124,7 +125,8 @@ static void bind(struct daemon *daemon)
     instances_sweep_register();
     instance_holder_bind();
     shutdown_state_bind();
+    boot_bind();
     rpc_bind("covey.v1.Instances", bindings, sizeof bindings / sizeof *bindings, NULL);
 }
 
-const struct noun instances_noun = {.bind = bind, .ready = instances_autostart, .lead = location_leases_lead};
+const struct noun instances_noun = {.bind = bind, .ready = instances_autostart, .lead = location_leases_lead, .tick = boot_tick};

@@ -306,8 +306,8 @@ def a_start_that_failed_at_boot_is_told():
                 and found["entity_url"] == "/1.0/instances/c1"]
     assert "shared" in wait_until(warnings, 20, "the warning")[0]
     os.mkdir(shared)
-    one.rest.put("/1.0/instances/c1/state", {"action": "start"})
-    assert not warnings()
+    wait_until(lambda: not warnings(), 60, "the repeated start")
+    assert one.rest.get("/1.0/instances/c1")["status"] == "Running"
 
 
 @test(120)

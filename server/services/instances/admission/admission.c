@@ -16,6 +16,7 @@
 #include "server/services/snapshots/names.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
+#include "without_quorum.h"
 #include <string.h>
 
 static const struct spec no_settings;
@@ -205,6 +206,7 @@ static int check_validity(struct sql *sql, const struct check *check, struct err
         check_device_set(check, err) != STATUS_OK || check_type(sql, check, err) != STATUS_OK ||
         config_check_new(&check->accepted->config, &next->expanded.config, err) != STATUS_OK ||
         device_set_supported(&check->accepted->devices, &next->expanded.devices, err) != STATUS_OK ||
+        without_quorum_admit(sql, admission, check->arena, err) != STATUS_OK ||
         check_references(sql, check, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -39,6 +39,7 @@ static const struct newer_setting keys[] = {
     {"backups.target", FEATURE_BUCKETS},
     {"boot.autorestart.", FEATURE_APPLICATIONS},
     {"boot.autostart", FEATURE_RELEASE_0_4, is_no_boolean},
+    {"boot.without_quorum", FEATURE_RELEASE_0_5},
     {"hardware.cd_bus", FEATURE_RELEASE_0_3},
     {"hardware.clock", FEATURE_RELEASE_0_3},
     {"hardware.hyperv", FEATURE_RELEASE_0_3},

@@ -4,11 +4,11 @@
 #include "protection_record.h"
 #include <string.h>
 
-/* A final dot stands for all keys that begin so. */
-static const char *const protecting[] = {
-    "backups.",         "protection.",       "replica.",           "security.protection.start",
-    "snapshots.expiry", "snapshots.expiry.", "snapshots.schedule", "snapshots.schedule.",
-    "volumes.follow"};
+/* A final dot stands for all keys that begin so. An earlier boot.without_quorum could exclude today's replicas. */
+static const char *const protecting[] = {"backups.",          "boot.without_quorum",       "protection.",
+                                         "replica.",          "security.protection.start", "snapshots.expiry",
+                                         "snapshots.expiry.", "snapshots.schedule",        "snapshots.schedule.",
+                                         "volumes.follow"};
 
 static bool protects(const char *key)
 {

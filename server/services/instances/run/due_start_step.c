@@ -3,6 +3,7 @@
 
 #include "automatic_start.h"
 #include "due_start.h"
+#include "missing.h"
 #include "power.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
@@ -10,8 +11,9 @@
 #include "server/services/instances/read/pass_instance.h"
 
 enum {
-    PAUSE_MS_MAX = 60 * 1000,     /* between the attempts for one instance */
-    STILL_RUNNING_MS = 30 * 1000, /* a host may still be carrying out a stop whose call has failed */
+    PAUSE_MS_MAX = 60 * 1000,      /* between the attempts for one instance */
+    MISSING_PAUSE_MS = 600 * 1000, /* the same while its host lacks something, in case a start can do without */
+    STILL_RUNNING_MS = 30 * 1000,  /* a host may still be carrying out a stop whose call has failed */
 };
 
 /* Only a record whose operation has ended counts. A member's restore decides itself which instances start. */
@@ -25,8 +27,10 @@ enum {
 struct attempts { /* for one record, while its member stays connected */
     char operation[37];
     int64_t since_ms;
-    int64_t pause_ms, next_ms; /* 0 before the first attempt */
-    int64_t alive_since_ms;    /* or 0 */
+    int64_t pause_ms, next_ms;     /* 0 before the first attempt */
+    int64_t alive_since_ms;        /* or 0 */
+    int64_t missing_since_ms;      /* or 0 if the host lacks nothing */
+    char reported[ERROR_TEXT_MAX]; /* the cause that the doctor has been given */
 };
 
 struct due {
@@ -115,6 +119,30 @@ static int attempt_start(const struct due *due, struct attempts *attempts, struc
     return is_first && operation != NULL ? automatic_start_await(&operation, due->pass->arena, err) : STATUS_OK;
 }
 
+/* After a failure, each sweep asks the host what it lacks. That costs no write while the answer stays the same. */
+static int repeat_start(const struct due *due, struct attempts *attempts, struct error *err)
+{
+    const struct instance *instance = due->found.instance;
+    job_end(&due->pass->job); /* a slow disk must not keep the instance busy */
+    const char *missing = missing_find(instance, due->found.spec, due->pass->arena);
+    const char *cause = missing != NULL ? missing : instance->power.error;
+    const int64_t now_ms = time_mono_ms();
+    if (missing != NULL && attempts->missing_since_ms == 0) {
+        attempts->missing_since_ms = now_ms;
+    }
+    const bool is_time = missing != NULL ? now_ms - attempts->missing_since_ms >= MISSING_PAUSE_MS
+                                         : attempts->missing_since_ms != 0 || now_ms >= attempts->next_ms;
+    if (is_time) {
+        attempts->missing_since_ms = 0;
+        return attempt_start(due, attempts, err);
+    }
+    if (!str_eq(attempts->reported, cause) && missing_report(instance, cause, due->pass->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    snprintf(attempts->reported, sizeof attempts->reported, "%s", cause);
+    return STATUS_OK;
+}
+
 static int run_due_start(struct pass *pass, struct error *err)
 {
     struct due due = {.pass = pass};
@@ -126,7 +154,9 @@ static int run_due_start(struct pass *pass, struct error *err)
     const struct instance *instance = due.found.instance;
     struct attempts *attempts = current_attempts(&due);
     pass->outcome = PASS_LATER;
-    if (instance->power.pending || !power_should_run(instance->power.state) || time_mono_ms() < attempts->next_ms) {
+    const bool has_failed = instance->power.state == POWER_RUNNING && !str_empty(instance->power.error);
+    if (instance->power.pending || !power_should_run(instance->power.state) ||
+        (!has_failed && time_mono_ms() < attempts->next_ms)) {
         return STATUS_OK;
     }
     pass->outcome = PASS_AWAITS_MEMBER;
@@ -148,7 +178,10 @@ static int run_due_start(struct pass *pass, struct error *err)
     }
     pass->outcome = PASS_LATER;
     const bool has_exited = power_observe(&instance->power, &host) != POWER_NO_EVENT; /* that is for the exit step */
-    return has_exited ? STATUS_OK : attempt_start(&due, attempts, err);
+    if (has_exited) {
+        return STATUS_OK;
+    }
+    return has_failed ? repeat_start(&due, attempts, err) : attempt_start(&due, attempts, err);
 }
 
 const struct reconcile_step due_start_step = {.name = "due-start",

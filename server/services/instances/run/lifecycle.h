@@ -25,8 +25,9 @@ int instance_start_accepted(struct op *op, const struct instance *instance, Cove
 /* Writes the request, starts the instance, and records the result. Updates `instance->power`. */
 int instance_request_start(struct op *op, enum power_event request, struct instance *instance,
                            Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err);
-/* Records that a start has failed with `why`. The caller still holds the instance. */
-void instance_record_failed_start(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+/* Records that a start has failed with `why`. The caller still holds the instance.
+ * Returns whether the start will be repeated (missing.h). */
+bool instance_record_failed_start(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                                   const struct error *why, struct arena *arena);
 /* Records that the operation's request has failed with `why`, unless a later request has replaced it. Adds a hint to
  * `why` if a stop stays recorded. */
@@ -41,6 +42,9 @@ int instance_record_stop(struct op *op, const struct instance *instance, struct 
                          struct error *err);
 /* Records that the instance was found running. */
 int instance_record_running(const struct instance *instance, struct error *err);
+/* Inside a transaction: records a start that the member has made without a leader. */
+int instance_adopt_start(struct sql *sql, const struct instance *instance,
+                         const Covey__Internal__V1__StartInstanceResponse *started, struct error *err);
 /* Deletes an instance that has this mark, and emits the event. */
 int instance_remove_ephemeral(struct op *op, const struct instance *instance,
                               const Covey__Internal__V1__InstanceSpec *spec, struct error *err);

@@ -2,13 +2,16 @@
  * holds the instance, except under "failures". */
 #include "lifecycle.h"
 
+#include "covey/internal/v1/boot.call.h"
 #include "due_start.h"
 #include "halted.h"
+#include "missing.h"
 #include "proto/core/hint.h"
 #include "ready.h"
 #include "server/agent/runtimes.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/core/base/levels.h"
 #include "server/core/base/view.h"
 #include "server/core/operations/warn.h"
@@ -144,6 +147,16 @@ struct start_record {
     const Covey__Internal__V1__StartInstanceResponse *started; /* NULL if the instance was found running */
 };
 
+static int store_run(struct sql *sql, int64_t id, const Covey__Internal__V1__StartInstanceResponse *started,
+                     struct error *err)
+{
+    if (instance_store_started_keys(sql, id, started, err) != STATUS_OK ||
+        due_start_delete(sql, id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "UPDATE instances SET last_use_date = ?2 WHERE id = ?1", "ii", id, time_unix_ns());
+}
+
 static int write_started(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct start_record *in = ud;
@@ -158,16 +171,56 @@ static int write_started(struct sql *sql, void *ud, struct buf *result, struct e
     if (in->started == NULL) { /* it may have missed changes while it counted as stopped */
         return pending_add(sql, id, CHANGE_LIMITS, NULL, err);
     }
-    if (instance_store_started_keys(sql, id, in->started, err) != STATUS_OK ||
-        start_record_items(sql, in->instance, err) != STATUS_OK || due_start_delete(sql, id, err) != STATUS_OK) {
+    if (store_run(sql, id, in->started, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return sql_exec(sql, err, "UPDATE instances SET last_use_date = ?2 WHERE id = ?1", "ii", id, time_unix_ns());
+    return start_record_items(sql, in->instance, err);
+}
+
+/* The member may have had an outdated configuration. */
+int instance_adopt_start(struct sql *sql, const struct instance *instance,
+                         const Covey__Internal__V1__StartInstanceResponse *started, struct error *err)
+{
+    struct start_record found = {.instance = instance, .generation = instance->power.generation};
+    if (write_started(sql, &found, NULL, err) != STATUS_OK || store_run(sql, instance->id, started, err) != STATUS_OK ||
+        instance_clear_ready(sql, instance->id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return pending_add(sql, instance->id, CHANGE_DEVICES, NULL, err);
+}
+
+/* A start without a leader must not undo a stop that its member has missed. boot/verdict.c decides on it. */
+static int refuse_undecided_start(const struct instance *instance, struct error *err)
+{
+    const Covey__V1__Empty request = COVEY__V1__EMPTY__INIT;
+    Covey__Internal__V1__BootList *starts = NULL;
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    if (power_should_run(instance->power.state) || !feature_is_usable(FEATURE_RELEASE_0_5)) {
+        return STATUS_OK;
+    }
+    if (boot_agent_list_starts(to_agent(instance->member, &arena, MEMBER_ANSWER_MS), &request, &starts, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < starts->n_entries; i++) {
+        if (str_eq(starts->entries[i]->name, instance->name) &&
+            str_eq(starts->entries[i]->project, instance->project)) {
+            log_info("instance.power", "instance=%s project=%s text=\"awaiting the report of its start\"",
+                     instance->name, instance->project);
+            return error_because(err, CAUSE_BUSY, STATUS_UNAVAILABLE,
+                                 "The instance was started without quorum, and its member is still handing it over");
+        }
+    }
+    return STATUS_OK;
 }
 
 int instance_record_running(const struct instance *instance, struct error *err)
 {
     struct start_record in = {.instance = instance, .generation = instance->power.generation};
+    if (refuse_undecided_start(instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return instance_step(NULL, "started", write_started, &in, instance->id, err);
 }
 
@@ -312,16 +365,18 @@ static bool record_failed_start(const struct instance *instance, const Covey__In
     return runs;
 }
 
-void instance_record_failed_start(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+bool instance_record_failed_start(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                                   const struct error *why, struct arena *arena)
 {
-    if (!is_continued(why) && instance->power.stored) {
-        record_failed_start(instance, spec, true, why, arena);
+    bool stays_due = false;
+    if (!is_continued(why) && instance->power.stored && !record_failed_start(instance, spec, true, why, arena)) {
+        stays_due = missing_keep_start_due(instance, spec, why, arena);
     }
     if (!is_continued(why) && instance->stateful) { /* a boot that fails late has deleted the state */
         struct instance failed = *instance;
         state_files_check(&failed, spec, arena);
     }
+    return stays_due;
 }
 
 /* The stop that holds the instance may end between the host's answer and the write. Its own result is then ignored,
@@ -505,8 +560,7 @@ int instance_request_start(struct op *op, enum power_event request, struct insta
     power_next(instance->power.state, request, &instance->power.state);
     spec->generation = change.generation;
     const int status = instance_start_accepted(op, instance, spec, arena, err);
-    if (status != STATUS_OK) {
-        instance_record_failed_start(instance, spec, err, arena);
+    if (status != STATUS_OK && !instance_record_failed_start(instance, spec, err, arena)) {
         cancel_refused_start(instance, err);
     }
     instance->power.state = POWER_RUNNING;

@@ -3,7 +3,7 @@ import os
 import shutil
 import subprocess
 
-from faults import Finding, fault, run_fix
+from faults import Finding, advised_commands, fault, run_fix
 from harness import certificate_body, client_certificate, wait_until
 from hidden_files import hidden
 
@@ -104,7 +104,7 @@ def stored_state_is_unusable(cluster):
                                     Finding("inactive-keys", "network.ovn.integration_bridge"),
                                     Finding("autostart", shared, url="/1.0/instances/boots"))
     os.mkdir(shared)
-    run_fix(first, autostart, ends="autostart")
+    first.covey(*advised_commands(autostart, ends="autostart")[-1], check=False)  # it may have started already
     run_fix(first, value, ends="stored-value")
     run_fix(first, keys, ends="inactive-keys")
     yield
