@@ -30,8 +30,8 @@ READS = """access audit doctor files get get-current get-default get-property in
     what-if""".split()
 OTHERS = """acknowledge activateifneeded add add-cephfs add-certificate assign attach attach-profile backup
     block clean cluster completion confirm console copy create decrypt delete detach detach-profile dump-memory
-    edit enable evacuate exec export expose form generate-certificate import init launch manpage
-    migrate-from monitor mount move override pause promote protect proxy prune publish push rebalance
+    edit enable evacuate exec export expose form generate-certificate give-up import init launch manpage
+    migrate-from monitor mount move override pause promote protect proxy prune publish push rebalance reboot
     rebuild recover recover-from-quorum-loss refresh rehearse remove remove-host remove-raft-node rename
     renew replace rescue restart restore restore-cluster resume revoke revoke-token rpc selftest set
     set-address set-default set-property set-url shell shutdown snapshot start stop switch test try-scriptlet ui unblock
@@ -141,7 +141,7 @@ NEED_THE_HOST = """GetInstanceMetadata GetInstanceState GetMemberHistory GetMemb
 VARYING = """GetClusterStatus GetIncidentReport GetInstance GetInstanceHistory GetInstanceProtection
     GetMaintenanceStatus GetMember GetNetworkLoadBalancerState GetReadiness GetRebalancePlan ListAuditRecords
     ListExposures ListInstances ListJobs ListMembers ListNetworkAllocations ListNetworkLeases ListNetworks
-    ListOperations ListProblems ListWarnings""".split()
+    GetStatusLink ListOperations ListProblems ListWarnings""".split()
 
 SETUP = """
     network create br0 --target node1

@@ -128,6 +128,7 @@ def absent_member_keeps_replicas_of_changed_instances() -> None:
     run(asked, "profile device remove kept data\n config set cluster.offline_threshold=6")
     wait_until_offline(asked, lost)
     run(asked, "config device remove detached data\n unprotect --yes unprotected")
+    fails(asked, "still in use", "storage", "volume", "delete", "default", "detached")
     sweep_replicas(asked)
     for name in names:
         run(asked, f"replica promote {name} --host-is-off --force")

@@ -390,6 +390,25 @@ def connect(member, url):
     member.rest.patch("/1.0", {"config": {"maas.api.url": url, "maas.api.key": KEY}})
 
 
+@test(300, cost="long")
+def maas_keeps_addresses_of_an_offline_member():
+    needs_covey("LXD cannot change the instances of an offline member")
+    cluster = HostCluster(2, config={"cluster.offline_threshold": "10"})
+    first, second = cluster
+    server = start_maas(cluster)
+    for member, machine in ((first, "host1"), (second, "host2")):
+        member.lxc("config", "set", f"maas.machine={machine}")
+    connect(first, server.url)
+    create(first, "away", {"eth0": NIC}, f"?target={second.name}")
+    before = server.records()["away.maas"]
+    second.kill()
+    wait_until(lambda: first.members()[second.name]["status"] == "Offline", 60, "an offline member")
+    first.lxc("config", "device", "remove", "away", "eth0")  # waits until MAAS has what is due
+    assert server.records()["away.maas"] == before
+    second.start()
+    wait_until(lambda: "away.maas" not in server.records(), 90, "the deletion of the device")
+
+
 @test(240, cost="long")
 def maas_hanging_device():
     """MAAS never answers for the first device in the queue. The others are served after its request has timed out."""

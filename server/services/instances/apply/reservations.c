@@ -6,6 +6,7 @@
 #include "server/agent/network/ip_addresses.h"
 #include "server/core/base/features.h"
 #include "server/services/instances/admission/nics.h"
+#include "server/services/networks/addresses/devices.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/volumes.h"
 
@@ -119,6 +120,20 @@ static int list_allocated(struct sql *sql, const struct reserving *in, const cha
     return sql_done(rows, err);
 }
 
+/* Admission compares no addresses of a NIC without a bridge or network, but MAAS may have given it one. */
+static void list_unmanaged(const struct reserving *in, const struct device_settings *nic, struct nic_addresses *list)
+{
+    const char *parent = settings_get(&nic->options, "parent"), *hwaddr = settings_get(&nic->options, "hwaddr");
+    if (hwaddr == NULL) {
+        hwaddr = settings_get(&in->before->own.config, arena_printf(in->arena, "volatile.%s.hwaddr", nic->name));
+    }
+    if (hwaddr != NULL && networks_of_device(nic) == NULL) {
+        list->items = arena_grow(in->arena, list->items, list->count, sizeof *list->items);
+        list->items[list->count++] =
+            (struct nic_address){.parent = parent != NULL ? parent : "", .text = hwaddr, .scope = ADDRESS_IN_CLUSTER};
+    }
+}
+
 static int reserve_addresses(struct sql *sql, struct reserving *in, const struct device_settings *nic,
                              struct error *err)
 {
@@ -126,6 +141,7 @@ static int reserve_addresses(struct sql *sql, struct reserving *in, const struct
     if (keeps_addresses(in, nic)) {
         return STATUS_OK;
     }
+    list_unmanaged(in, nic, &list);
     if (instance_list_nic_addresses(sql, in->before, nic, in->arena, &list, err) != STATUS_OK ||
         list_allocated(sql, in, nic->name, &list, err) != STATUS_OK) {
         return (int)err->code;
