@@ -23,8 +23,8 @@ static int check_wanted(const struct agent_route *route, struct error *err)
     if (op_check_cancelled(source->op, err) != STATUS_OK || job_check_yield(source->op, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (source->member != 0 && !member_online(the_daemon, source->member)) {
-        return member_refuse_offline(err, source->member, "The cluster member that has the source is offline");
+    if (source->member != 0 && member_check_online(source->member, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (source->instance != NULL &&
         instance_status(the_daemon, source->member, source->project, source->instance, NULL) == INSTANCE_STOPPED) {
