@@ -135,7 +135,7 @@ NAMES = {"Snapshot": "snap0", "BackupTarget": "nas", "Backup": "kept", "Instance
          "Member": LOST, "Acl": "web", "Record": "www", "Zone": "lab.test", "Network": "br0", "": "default"}
 # Only the host can answer these.
 NEED_THE_HOST = """GetInstanceMetadata GetInstanceState GetMemberHistory GetMemberState GetMetrics GetNetworkState
-    GetResources GetServer GetStoragePoolResources GetStorageVolumeState ListInstanceLogs
+    GetRebootPlan GetResources GetServer GetStoragePoolResources GetStorageVolumeState ListInstanceLogs
     ListInstanceTemplates""".split()
 # These mix stored facts with current ones. All other methods must answer as they did before the loss.
 VARYING = """GetClusterStatus GetIncidentReport GetInstance GetInstanceHistory GetInstanceProtection
