@@ -6,6 +6,7 @@ from harness import ROOT, main, test
 
 STEPS = 40
 FAULTS = "kill_daemon reset_host restart_all_hosts fill_pool lose_power partition shut_down promote_replica".split()
+FAULTS += ["restore_without_host", "give_up_and_restore"]
 CHANGES = "refused_change", "concurrent_requests"
 CANCELLATIONS = "cancel_move force_stop_in_move cancel_copy cancel_refresh cancel_replica_update".split()
 
@@ -41,6 +42,11 @@ def data_walk_with_cancellations():
 @test(900, cost="slow")
 def data_walk_with_pending_devices():
     walk(5, "attach_volume", *("cancel_volume_refresh", "pending_device") * 3, steps=0)
+
+
+@test(900, cost="long")
+def data_walk_without_a_host():
+    walk(5, "attach_volume", "snapshot", "restore_without_host", "give_up_and_restore", steps=0)
 
 
 main()
