@@ -6,10 +6,11 @@ import pathlib
 import shutil
 
 import leftovers
+import machines
 from background import SHORT_OFFLINE, speed_up, wait_for_background
 from crashes import allow_crashes, waiting_at
 from harness import Cluster, main, needs_covey, refused, test, wait_until
-from host_cluster import pid_of, run_inside
+from host_cluster import HostCluster, pid_of, run_inside
 from overlay_cluster import OverlayCluster, Place
 
 SECONDS = 90
@@ -262,6 +263,33 @@ def without_quorum_after_a_shutdown():
     pids = wait_for_running(host, "late", *names)
     first.start()
     wait_until(lambda: not any(os.path.exists(f"/proc/{pid}") for pid in pids.values()), SECONDS, "the stops")
+
+
+@test(600, cost="long", needs="machine")
+def without_quorum_a_machine_starts():
+    """A second machine waits for the leader, and then for its bridge."""
+    speed_up(4)
+    cluster = HostCluster(2)
+    first, host = cluster
+    machines.prepare(cluster)
+    for name in ("router", "late"):
+        host.shell("ip", "link", "add", f"{name}0", "up", "type", "bridge")
+        machines.init(first, name, "--target", host.name, config={KEY: str(name == "router").lower()})
+        first.covey("config", "device", "add", name, "eth0", "nic", "nictype=bridged", f"parent={name}0")
+        first.covey("start", name)
+    wait_for_list(host, "router")
+    power_off(first, host)
+    host.shell("ip", "link", "del", "late0")
+    host.start(wait=False)
+    pids = wait_for_running(host, "router")
+    first.start()
+    wait_for_takeover(host)
+    machines.wait_for_agent(first, "router")
+    assert running(host) == pids
+    wait_until(lambda: any("late0" in one["last_message"] and one["count"] > 1
+                           for one in first.rest.get("/1.0/warnings?recursion=1")), SECONDS, "the host's check")
+    host.shell("ip", "link", "add", "late0", "up", "type", "bridge")
+    wait_for_running(host, "router", "late")
 
 
 main()
