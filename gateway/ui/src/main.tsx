@@ -186,7 +186,8 @@ function Frame({ user }: { user: Identity }): JSX.Element {
   const project = useProject();
   const sections = SECTIONS.filter((section) => section.allowed?.() ?? true);
   const current = first ? sections.find(({ title }) => title.toLowerCase() === first) : sections[0];
-  const isOutdated = useOutage() !== "" && current?.title !== "Overview";
+  const hasOutage = useOutage() !== "";
+  const isOutdated = hasOutage && current?.title !== "Overview";
   const serverName = server.value?.environment?.server_name;
   return (
     <div class="frame">
@@ -240,9 +241,7 @@ function Frame({ user }: { user: Identity }): JSX.Element {
           </Page>
         )}
       </main>
-      <Guard what="The bar of operations">
-        <OperationsBar />
-      </Guard>
+      <Guard what="The bar of operations">{!hasOutage && <OperationsBar />}</Guard>
       <DialogHost />
       <Toasts />
     </div>

@@ -32,6 +32,7 @@ await inBrowser(async (open) => {
     await sees(page, "Members that answer: 1 of 3");
     await sees(incident(page, "There is no quorum"), "covey admin cluster rescue");
     assert.equal(await card(page, "Online members").count(), 0);
+    assert.equal(await page.getByText("No running operations").count(), 0);
     await screenshot(page, "outage-overview");
     await page.reload();
     await sees(page, "Members that answer: 1 of 3");
