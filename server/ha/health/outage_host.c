@@ -3,6 +3,7 @@
 
 #include "server/agent/registry/statuses.h"
 #include "server/ha/replicas/watchdog.h"
+#include "server/services/instances/boot/outcomes.h"
 #include "server/services/instances/instance.h"
 
 #include <stdlib.h>
@@ -36,6 +37,37 @@ static int64_t lease_left_s(const char *watched)
     return left_s > 0 ? left_s : 0;
 }
 
+static void add_instance(Covey__Internal__V1__HostInstances *out, const char *project, const char *name,
+                         const char *state, struct arena *arena)
+{
+    Covey__Internal__V1__HostInstance *one = arena_alloc(arena, sizeof *one);
+    covey__internal__v1__host_instance__init(one);
+    one->project = (char *)project;
+    one->name = (char *)name;
+    one->state = (char *)state;
+    out->instances = arena_grow(arena, out->instances, out->n_instances, sizeof(void *));
+    out->instances[out->n_instances++] = one;
+}
+
+/* An instance with boot.without_quorum is expected to run, so it is listed whatever has stopped it. */
+static void add_boot_notes(Covey__Internal__V1__HostInstances *out, struct arena *arena)
+{
+    struct boot_outcome *outcomes = NULL;
+    const size_t count = boot_outcomes(arena, &outcomes);
+    for (size_t i = 0; i < count; i++) {
+        const struct boot_outcome *outcome = &outcomes[i];
+        size_t at = 0;
+        while (at < out->n_instances && !(str_eq(out->instances[at]->name, outcome->name) &&
+                                          str_eq(out->instances[at]->project, outcome->project))) {
+            at++;
+        }
+        if (at == out->n_instances) {
+            add_instance(out, outcome->project, outcome->name, "stopped", arena);
+        }
+        out->instances[at]->note = (char *)outcome->text;
+    }
+}
+
 int outage_list_host_instances(struct rpc_call *call, const Covey__V1__Empty *request,
                                Covey__Internal__V1__HostInstances **response, struct error *err, void *ud)
 {
@@ -49,19 +81,14 @@ int outage_list_host_instances(struct rpc_call *call, const Covey__V1__Empty *re
     /* Without a watchdog, nothing is fenced. If it hangs, the caller's time limit passes first. */
     watchdog_ask("look", watched, WATCHDOG_ANSWER_BYTES, ERROR_IGNORED);
     out->lease_left_s = lease_left_s(watched);
-    out->instances = arena_alloc(arena, (count + 1) * sizeof(void *));
     for (size_t i = 0; i < count; i++) {
         char *container = host_container_name(all[i]->project, all[i]->name);
         const char *state = state_of(all[i], watchdog_flag(watched, container));
         free(container);
         if (state != NULL) {
-            Covey__Internal__V1__HostInstance *one = arena_alloc(arena, sizeof *one);
-            covey__internal__v1__host_instance__init(one);
-            one->project = all[i]->project;
-            one->name = all[i]->name;
-            one->state = (char *)state;
-            out->instances[out->n_instances++] = one;
+            add_instance(out, all[i]->project, all[i]->name, state, arena);
         }
     }
+    add_boot_notes(out, arena);
     return STATUS_OK;
 }

@@ -1,5 +1,6 @@
 """Without a quorum, a member says who answers, which instances are stopped or will be, and what to do."""
 import json
+import pathlib
 import re
 import shlex
 
@@ -105,6 +106,33 @@ def no_quorum_status_links_end():
     assert read_link(asked, secret)["health"] == "no-leader"
     clock.next_hour(30)
     refused(403, "has ended", read_link, asked, secret)
+
+
+@test(300, cost="long")
+def no_quorum_report_explains_early_starts():
+    needs_covey("LXD has no status")
+    speed_up(4)
+    cluster = Cluster(2)
+    lost, alone = cluster
+    cluster.import_image()
+    disk = pathlib.Path(alone.test.dir, "disk")
+    disk.mkdir()
+    lost.covey("profile", "create", "disk")
+    lost.covey("profile", "device", "add", "disk", "data", "disk", f"source={disk}", "path=/mnt")
+    for name, profiles in (("router", []), ("nas", ["-p", "default", "-p", "disk"])):
+        lost.covey("launch", "busybox", name, "--target", alone.name, "-c", "boot.without_quorum=true", *profiles)
+
+    def startable():
+        listed = json.loads(alone.covey("rpc", "covey.internal.v1.BootAgent/GetList", "{}").stdout)
+        return [one for one in listed.get("entries", []) if not one.get("obstacle")]
+    wait_until(lambda: len(startable()) == 2, SECONDS, "the stored instances", every=0.5)
+    lost.kill()
+    leftovers.kill_host_processes(alone)
+    disk.rmdir()
+    alone.start(wait=False)
+    await_effects(alone, {"running": ["router"], "stopped": ["nas"]})
+    for text in ("router was started without quorum", "nas has failed to start without quorum"):
+        wait_until(lambda: text in printed(alone, "status", 3), SECONDS, text, every=0.5)
 
 
 def lose_quorum(config):
