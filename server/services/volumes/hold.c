@@ -14,6 +14,7 @@ struct holding {
     struct volume_user *users;
     size_t count;
     Covey__Internal__V1__VolumeSpec *spec;
+    bool may_be_lost; /* the job replaces the volume without reading it */
 };
 
 static int read_users(struct sql *sql, void *ud, struct error *err)
@@ -28,8 +29,14 @@ static int read_users(struct sql *sql, void *ud, struct error *err)
 static int check_member(const struct holding *in, uint64_t member, struct error *err)
 {
     Covey__Internal__V1__VolumeUsage *answer = NULL;
-    if (agent_get_volume_usage(to_agent(member, in->arena, 0), in->spec, &answer, err) != STATUS_OK) {
-        return (int)err->code;
+    struct error why = ERROR_INIT;
+    const int status = agent_get_volume_usage(to_agent(member, in->arena, 0), in->spec, &answer, &why);
+    if (status == STATUS_NOT_FOUND && in->may_be_lost) {
+        return STATUS_OK;
+    }
+    if (status != STATUS_OK) {
+        *err = why;
+        return status;
     }
     return str_empty(answer->user) ? STATUS_OK
                                    : error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
@@ -92,7 +99,7 @@ int volume_hold(const struct volume *volume, enum job_kind kind, int64_t source,
 {
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    struct holding in = {.arena = &arena, .volume = volume};
+    struct holding in = {.arena = &arena, .volume = volume, .may_be_lost = kind == JOB_VOLUME_RECOVER};
     struct job_request request = {.wait = JOB_WAIT_USER};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;

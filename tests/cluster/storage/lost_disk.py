@@ -29,7 +29,13 @@ def pool_is_recreated_on_a_new_disk():
     for member, name in (first, "kept"), (second, "lost"):
         create(member, name, "--storage", "data", count=1)
         first.covey("replica", "update", name)
-    first.covey("storage", "volume", "create", "data", "files", "--target", second.name)
+    for name in "files", "spool":
+        first.covey("storage", "volume", "create", "data", name, "--target", second.name)
+    nas = os.path.join(first.test.dir, "nas")
+    os.mkdir(nas)
+    first.covey("backup", "target", "add", "offsite", nas, "format=archive")
+    first.covey("storage", "volume", "file", "push", "-", "data", "files/order", stdin="paid")
+    first.covey("backup", "create", "offsite", "data/files")
     wait_for_updates(first)
     before = {name: replicas(first, name) for name in ("kept", "lost")}
 
@@ -43,7 +49,7 @@ def pool_is_recreated_on_a_new_disk():
 
     os.mkdir(new)
     said = first.covey(*recreate, f"source={new}").stderr
-    assert "1 instance and 1 custom volume" in said, said
+    assert "1 instance and 2 custom volumes" in said, said
     assert source(second) == new
     assert replicas(first, "kept").get(second.name, {}).get("taken_at") != before["kept"][second.name]["taken_at"]
 
@@ -58,7 +64,9 @@ def pool_is_recreated_on_a_new_disk():
         assert first.covey(*command, check=False).returncode != 0, command
     assert replicas(first, "lost")[first.name]["taken_at"] == before["lost"][first.name]["taken_at"]
     first.covey("delete", "lost")
-    first.covey("storage", "volume", "delete", "data", "files")
+    first.covey("storage", "volume", "delete", "data", "spool")
+    first.covey("backup", "restore", "offsite", "data/files", "--in-place", "--yes")
+    assert first.covey("storage", "volume", "file", "pull", "data", "files/order", "-").stdout == "paid"
     first.covey("launch", "busybox", "fresh", "--storage", "data", "--target", second.name)
     assert shell(first, "fresh", "echo runs") == "runs"
 
