@@ -88,6 +88,13 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                               .fix = "Create new backups, and run \"covey warning ack {uuid}\".",
                               .severity = WARNING_HIGH,
                               .event = true},
+    [WARNING_DISK_LOST] = {.check = "disk-lost",
+                           .name = "Data was lost with a disk",
+                           .fix = "\"covey storage info {name}{target}\" lists what the pool has. Bring each lost "
+                                  "instance or volume back from a replica, or with \"covey backup restore TARGET NAME "
+                                  "--in-place\", or delete it. Then run \"covey warning ack {uuid}\".",
+                           .severity = WARNING_HIGH,
+                           .event = true},
     [WARNING_SILENT_CHANGE] = {.check = "silent-change",
                                .name = "Files have changed without a recorded write",
                                .fix = "Check the named files and the disks of their storage pool. Restore a damaged "

@@ -7,6 +7,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/rehearsal.h"
+#include "server/core/warnings/warnings.h"
 #include "server/model/sql_values.h"
 #include <inttypes.h>
 
@@ -139,12 +140,37 @@ static int store_keys(struct sql *sql, const struct recreation *in, const struct
     return STATUS_OK;
 }
 
+static const char *describe_loss(const struct recreation *in)
+{
+    return arena_printf(in->arena,
+                        "The data of %" PRId64 " instance%s and %" PRId64 " custom volume%s was on the lost disk.",
+                        in->instances, in->instances == 1 ? "" : "s", in->volumes, in->volumes == 1 ? "" : "s");
+}
+
+/* The pool is available again, so no check would notice the stopped instances and the volumes without data. */
+static int report_loss(struct sql *sql, const struct recreation *in, struct error *err)
+{
+    if (in->instances + in->volumes == 0) {
+        return STATUS_OK;
+    }
+    const struct condition pool = {.object = CONDITION_POOL, .name = in->row.name};
+    const struct warning warning = {.kind = WARNING_DISK_LOST,
+                                    .member = in->member,
+                                    .entity_url = condition_url(&pool, in->arena),
+                                    .message = describe_loss(in)};
+    /* The acknowledgement of an earlier loss does not cover this one. */
+    if (warning_resolve(sql, &warning, time_unix_ns(), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return warning_raise(sql, &warning, time_unix_ns(), err);
+}
+
 static int write_recreated(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct recreation *in = ud;
     if (store_keys(sql, in, &in->former, true, err) != STATUS_OK ||
         store_keys(sql, in, &in->request->local, false, err) != STATUS_OK ||
-        store_keys(sql, in, &in->chosen, false, err) != STATUS_OK) {
+        store_keys(sql, in, &in->chosen, false, err) != STATUS_OK || report_loss(sql, in, err) != STATUS_OK) {
         return (int)err->code;
     }
     return forget_copies(sql, in->row.id, in->member, err);
@@ -168,11 +194,8 @@ static int recreate(struct rpc_call *call, struct recreation *in, struct error *
         return (int)err->code;
     }
     if (in->instances + in->volumes > 0) {
-        rpc_warn(call,
-                 "The data of %" PRId64 " instance%s and %" PRId64 " custom volume%s was on the lost disk. Restore or "
-                 "delete them; \"covey storage info %s%s%s\" lists them.",
-                 in->instances, in->instances == 1 ? "" : "s", in->volumes, in->volumes == 1 ? "" : "s", in->row.name,
-                 in->request->target != 0 ? " --target " : "",
+        rpc_warn(call, "%s Restore or delete them; \"covey storage info %s%s%s\" lists them.", describe_loss(in),
+                 in->row.name, in->request->target != 0 ? " --target " : "",
                  in->request->target != 0 ? in->request->target_name : "");
     }
     return STATUS_OK;
