@@ -10,6 +10,7 @@
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/change/delete_rows.h"
 #include "server/services/instances/machines/saved_state.h"
+#include "server/services/instances/policy/delete_protection.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/handlers.h"
 
@@ -29,10 +30,8 @@ static int check_replicas(struct sql *sql, struct lost_objects *lost, const stru
         return (int)err->code;
     }
     if (count > 0 && config_flag(&now->expanded.config, "security.protection.delete", false)) {
-        error_because(err, CAUSE_PROTECTED, STATUS_FAILED_PRECONDITION,
-                      "The instance is protected, and its replicas would be deleted");
-        return error_hint(err, "first run \"covey config set %s%s security.protection.delete=false\"", now->name,
-                          project_option(now->project, arena));
+        return delete_protection_refuse(now->project, now->name,
+                                        "The instance is protected, and its replicas would be deleted", err);
     }
     for (size_t i = 0; i < count; i++) {
         const bool is_newer = lost->backup_ns != 0 && replica_date_ns(&rows[i]) > lost->backup_ns;

@@ -5,6 +5,7 @@
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
 #include "server/services/instances/guest/guest_changes.h"
+#include "server/services/instances/policy/delete_protection.h"
 #include "server/services/instances/policy/protection_keys.h"
 #include "server/services/instances/snapshots/snapshot_restore.h"
 #include "server/services/volumes/admission.h"
@@ -241,8 +242,8 @@ static int replace_instance(struct sql *sql, struct recovery *recovery, struct e
         return error_set(err, STATUS_ABORTED, "The instance was moved or deleted during the recovery");
     }
     if (config_flag(&now->expanded.config, "security.protection.delete", false)) {
-        return error_because(err, CAUSE_PROTECTED, STATUS_FAILED_PRECONDITION,
-                             "The instance is protected by security.protection.delete");
+        return delete_protection_refuse(now->project, now->name,
+                                        "The instance is protected by security.protection.delete", err);
     }
     if (now->ephemeral) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "An ephemeral instance cannot be replaced: stop it first");

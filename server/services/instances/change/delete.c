@@ -8,6 +8,7 @@
 #include "server/services/instances/create/create.h"
 #include "server/services/instances/create/creation_epoch.h"
 #include "server/services/instances/handlers.h"
+#include "server/services/instances/policy/delete_protection.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/run/lifecycle.h"
 
@@ -341,7 +342,7 @@ int delete_instance(struct rpc_call *call, const Covey__V1__DeleteInstanceReques
         checks = error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is running");
     }
     if (checks == STATUS_OK && config_flag(&instance->expanded.config, "security.protection.delete", false)) {
-        checks = error_because(err, CAUSE_PROTECTED, STATUS_FAILED_PRECONDITION, "Container is protected");
+        checks = delete_protection_refuse(instance->project, instance->name, "Container is protected", err);
     }
     if (checks == STATUS_OK) {
         checks = copied_source_await_unread(as_source(instance->id), in.caller, err);
