@@ -8,6 +8,7 @@
 #include "server/ha/evacuation/rules.h"
 #include "server/ha/evacuation/start_order.h"
 #include "server/ha/replicas/replicas.h"
+#include "server/ha/replicas/salvage.h"
 #include "server/model/backups/copy_age.h"
 #include "server/model/storage/storage_keys.h"
 #include "server/services/ceph/ceph.h"
@@ -137,6 +138,52 @@ static const char *predict_shared(struct forecast *forecast, const struct subjec
     return "It is on shared storage, so it would move without losing data.";
 }
 
+/* Members fail over side by side, so their order decides which of two equally good members has fewer instances. */
+static const char *describe_alternatives(const struct forecast *forecast, const struct replica_assessment *replicas,
+                                         const struct replica_status *chosen)
+{
+    const char *names = NULL;
+    size_t lost = 0;
+    for (size_t i = 0; i < forecast->member_count; i++) {
+        lost += forecast->members[i].named;
+    }
+    for (size_t i = 0; i < replicas->count && lost > 1; i++) {
+        const struct replica_status *one = &replicas->items[i];
+        if (one != chosen && one->problem == NULL && one->replica->taken_ns == chosen->replica->taken_ns) {
+            names = names == NULL ? one->replica->location
+                                  : arena_printf(forecast->arena, "%s or %s", names, one->replica->location);
+        }
+    }
+    if (names == NULL) {
+        return "";
+    }
+    return arena_printf(forecast->arena, " Depending on which member fails over first, it may go to %s instead.",
+                        names);
+}
+
+/* Adds a complete replica that only an administrator can use, such as one with a volume that is shared by now. */
+static int mention_salvage(struct sql *sql, const struct forecast *forecast, const struct subject *subject,
+                           struct error *err)
+{
+    AUTO(arena_clear) struct arena scratch;
+    arena_init(&scratch);
+    const struct replica_wish wish = {
+        .instance = subject->instance, .online = &forecast->survivors, .level_max = SALVAGE_COMPLETE};
+    struct replica_choice choice;
+    if (subject->result->fails_over || subject->shared || !has_replica_elsewhere(subject)) {
+        return STATUS_OK;
+    }
+    if (replica_choice_make(sql, &wish, &scratch, &choice, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (choice.chosen != NULL && choice.level == SALVAGE_COMPLETE) {
+        subject->result->reason =
+            arena_printf(forecast->arena, "%s You could promote its replica on %s, which has all its volumes.",
+                         subject->result->reason, choice.chosen->replica->location);
+    }
+    return STATUS_OK;
+}
+
 static const char *predict_replicated(struct forecast *forecast, const struct subject *subject,
                                       struct replica_assessment *replicas)
 {
@@ -149,9 +196,11 @@ static const char *predict_replicated(struct forecast *forecast, const struct su
                             replicas->usable == 0 ? replicas->problems : "earlier failovers would take the memory");
     }
     set_target(forecast, subject, &replicas->place, chosen->replica->member);
-    if (chosen->final) {
+    const char *remarks =
+        arena_printf(forecast->arena, "%s%s", describe_alternatives(forecast, replicas, chosen), replicas->left_behind);
+    if (chosen->lossless) {
         return arena_printf(forecast->arena, "It would continue from its replica on %s, which has its last changes.%s",
-                            subject->result->target, replicas->left_behind);
+                            subject->result->target, remarks);
     }
     const int64_t taken_ns = replica_date_ns(chosen->replica), now_ns = time_unix_ns();
     subject->result->data_loss_seconds = copy_age_s(taken_ns, subject->instance->created_ns, now_ns);
@@ -159,10 +208,10 @@ static const char *predict_replicated(struct forecast *forecast, const struct su
         return arena_printf(forecast->arena,
                             "It would continue from its replica on %s, whose age is unknown because it is dated in the "
                             "future.%s",
-                            subject->result->target, replicas->left_behind);
+                            subject->result->target, remarks);
     }
     return arena_printf(forecast->arena, "It would continue from its replica on %s and lose the changes since then.%s",
-                        subject->result->target, replicas->left_behind);
+                        subject->result->target, remarks);
 }
 
 static int predict_failover(struct sql *sql, struct forecast *forecast, const struct subject *subject,
@@ -305,7 +354,8 @@ int forecast_instances(struct sql *sql, struct forecast *forecast, struct error 
     }
     qsort(lost, lost_count, sizeof *lost, by_failover_order);
     for (size_t i = 0; i < lost_count; i++) {
-        if (predict_failover(sql, forecast, &lost[i], remote_pools, err) != STATUS_OK) {
+        if (predict_failover(sql, forecast, &lost[i], remote_pools, err) != STATUS_OK ||
+            mention_salvage(sql, forecast, &lost[i], err) != STATUS_OK) {
             return (int)err->code;
         }
     }

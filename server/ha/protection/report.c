@@ -4,6 +4,7 @@
 
 #include "server/ha/forecast/single.h"
 #include "server/ha/replicas/replicas.h"
+#include "server/ha/replicas/salvage.h"
 #include "server/model/backups/copy_age.h"
 #include "server/services/backups/ages.h"
 #include "server/services/backups/bucket.h"
@@ -22,6 +23,7 @@ struct report {
     struct online_members online;
     struct protection now;
     struct replica_assessment replicas;
+    int64_t salvage_ns; /* the date of a complete replica that only a promotion would use, or 0 */
     int64_t member_count;
     bool pool_outlives_hosts; /* its pool is shared, and not on the members' own disks */
     const char *failure;      /* of its last scheduled backup, or NULL */
@@ -38,6 +40,21 @@ int64_t protection__failover_s(int64_t threshold_s)
     return threshold_s > offline_s ? threshold_s : offline_s;
 }
 
+static int find_salvage(struct sql *sql, struct report *in, struct error *err)
+{
+    const struct replica_wish wish = {
+        .instance = in->now.instance, .online = &in->online, .level_max = SALVAGE_COMPLETE};
+    struct replica_choice choice;
+    if (in->replicas.usable > 0 || in->replicas.count == 0) {
+        return STATUS_OK;
+    }
+    if (replica_choice_make(sql, &wish, in->arena, &choice, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->salvage_ns = choice.chosen != NULL ? replica_date_ns(choice.chosen->replica) : 0;
+    return STATUS_OK;
+}
+
 static int read_report(struct sql *sql, void *ud, struct error *err)
 {
     struct report *in = ud;
@@ -51,7 +68,10 @@ static int read_report(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     in->pool_outlives_hosts = in->now.shared && !on_members;
-    return replicas_assess(sql, in->now.instance, &in->online, NULL, in->arena, &in->replicas, err);
+    if (replicas_assess(sql, in->now.instance, &in->online, NULL, in->arena, &in->replicas, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return find_salvage(sql, in, err);
 }
 
 /* Returns the changes that the copy lacks, in words. */
@@ -220,6 +240,13 @@ static Covey__V1__LossCost *judge_outage(const struct report *in, const char *re
     } else if (in->replicas.usable > 0) {
         const int64_t age_s = copy_age_s(in->replicas.newest_usable_ns, in->now.instance->created_ns, time_unix_ns());
         data = arena_printf(arena, "Its newest replica lacks %s.", state_replica_age(in, cost, NULL, age_s));
+    } else if (in->salvage_ns > in->backup.created_ns) {
+        cost->age_unknown = copy_is_future(in->salvage_ns, time_unix_ns());
+        cost->data_loss_seconds = copy_age_s(in->salvage_ns, in->now.instance->created_ns, time_unix_ns());
+        data = arena_printf(arena, "Its last complete replica lacks %s.", describe_age(cost, arena));
+    } else if (in->salvage_ns != 0) { /* such a replica gets no updates */
+        *cost = *total;
+        data = "Its backup is newer than its last complete replica.";
     } else {
         *cost = *total;
         data = str_eq(total->outcome, "lost") ? "All its data would be lost with the host's disks."
