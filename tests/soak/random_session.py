@@ -1,12 +1,14 @@
-"""What the random tests on three hosts share: their random numbers, their log, and commands on any member."""
+"""What the random tests on several hosts share: their random numbers, their log, and commands on any member."""
 import itertools
 import random
 import subprocess
 import time
 
-from harness import program
+from faults import is_about_the_test_host
+from harness import RestError, program
 
 COMMAND_SECONDS = 400
+SECONDS = 120
 
 
 class NotApplicable(Exception):
@@ -46,10 +48,34 @@ class Session:
     def another(self, choices, current):
         return self.dice.choice([one for one in choices if one != current])
 
+    def eventually(self, what, complaints, seconds=SECONDS):
+        """Waits until complaints() returns nothing."""
+        began = time.monotonic()
+        while True:
+            try:
+                found = complaints()
+            except (OSError, RestError) as error:
+                found = repr(error)
+            if not found:
+                return
+            assert time.monotonic() - began < seconds, f"{what}: {found}"
+            time.sleep(min(0.1 + (time.monotonic() - began) / 4, 1.5))
+
+    def wait_for_operations(self):
+        def running():
+            listed = self.rest.get("/1.0/operations?recursion=1&all-projects=true")
+            return [one["description"] for status in ("pending", "running") for one in listed.get(status, [])]
+        self.eventually("unfinished operations", running)
+
+    def problems(self, *kinds):
+        """The findings of the doctor whose check begins with one of these words."""
+        return [one for one in self.rest.get("/1.0/cluster/problems")
+                if one["check"].startswith(kinds or "") and not is_about_the_test_host(one)]
+
     def attempt(self, line, *arguments, stdin="", member=None):
         """Runs a command on some member. `line` is split at spaces, and `arguments` are not."""
         member = member or self.dice.choice(self.members)
-        self.note(f"  {member}: covey {' '.join([line, *map(str, arguments)])}")
+        self.note(f"  {member}: covey {' '.join([*line.split(), *map(str, arguments)])}")
         result = subprocess.run([program("covey"), *line.split(), *arguments], input=stdin, text=True,
                                 env=self.hosts.named(member).environment(), capture_output=True,
                                 timeout=COMMAND_SECONDS, check=False)

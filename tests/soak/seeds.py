@@ -15,11 +15,12 @@ import prepare
 TAKEN = "steps taken: "
 
 
-def add_options(parser, steps, steps_help):
+def add_options(parser, steps=None, steps_help=""):
     count = prepare.positive(int)
     parser.add_argument("--seed", type=int, default=int.from_bytes(os.urandom(3), "big"), help="default: random")
     parser.add_argument("--seeds", type=count, default=1, help="the number of consecutive seeds (default: 1)")
-    parser.add_argument("--steps", type=count, default=steps, help=f"{steps_help} (default: {steps})")
+    if steps:
+        parser.add_argument("--steps", type=count, default=steps, help=f"{steps_help} (default: {steps})")
     parser.add_argument("--jobs", type=count, default=4, help="seeds at a time (default: 4)")
     parser.add_argument("--minutes", type=prepare.positive(float), default=math.inf,
                         help="begin none of the remaining seeds after this time")

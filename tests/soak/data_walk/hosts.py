@@ -1,4 +1,4 @@
-"""Three hosts on one link, each with a btrfs pool and a dir pool on disks that can fill up and lose power."""
+"""Hosts on one link, each with a btrfs pool and a dir pool on disks that can fill up and lose power."""
 import contextlib
 import errno
 import os
@@ -66,6 +66,16 @@ class Host(HostMember):
     def mount_dir_disk(self):
         self.run(["mount", "--mkdir", "-o", "loop,discard", str(self.disks["dir"]), f"{self.dir}-disk"])
 
+    def erase(self):
+        """Deletes the state directory and the disks of a host that is off."""
+        subprocess.run(["find", self.dir, "-xdev", "-mindepth", "1", "-delete"], check=True)
+
+    def pool_config(self, pool, size_mib):
+        return {"source": self.pool_paths[pool]} if pool == "dir" else {"size": f"{size_mib}MiB"}
+
+    def sync(self, pool):
+        subprocess.run(["sync", "--file-system", self.pool_directory(pool)], check=True)
+
     def pool_directory(self, pool):
         return pathlib.Path(f"/proc/{self.holder.pid}/root{self.pool_paths[pool]}")
 
@@ -86,7 +96,7 @@ class Host(HostMember):
                 file.truncate(size - spare_bytes)
         yield
         path.unlink()
-        subprocess.run(["sync", "--file-system", path.parent], check=True)
+        self.sync(pool)
 
 
 class Hosts(OverlayCluster):
@@ -103,9 +113,8 @@ class Hosts(OverlayCluster):
             member.create_dir_disk(size_mib)
         for pool in POOLS:
             for member in self:
-                config = {"source": member.pool_paths[pool]} if pool == "dir" else {"size": f"{size_mib}MiB"}
                 self[1].rest.post(f"/1.0/storage-pools?target={member.name}",
-                                  {"name": pool, "driver": pool, "config": config})
+                                  {"name": pool, "driver": pool, "config": member.pool_config(pool, size_mib)})
             self[1].rest.post("/1.0/storage-pools", {"name": pool, "driver": pool})
 
     def stored(self):
@@ -138,5 +147,6 @@ class Hosts(OverlayCluster):
         self.create_host_namespace(member.index, member.host)
         member.shell("ip", "link", "set", "eth0", "address", hwaddr)
         member.create_mount_namespace()
-        member.mount_dir_disk()
+        if member.disks["dir"].exists():
+            member.mount_dir_disk()
         member.start(wait=False)

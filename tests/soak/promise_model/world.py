@@ -10,9 +10,7 @@ import urllib.parse
 import background
 import harness
 from data_walk.hosts import Hosts
-from faults import is_about_the_test_host
-from harness import RestError
-from random_session import NotApplicable, Session
+from random_session import SECONDS, NotApplicable, Session
 from restic_program import use_restic
 
 from . import targets
@@ -23,7 +21,6 @@ NIGHT = "0 3 * * *"
 MONTH = "0 3 1 * *"
 SPEEDUP = 5
 OFFLINE_SECONDS, HEALING_SECONDS = 20, 30
-SECONDS = 120
 PROJECTS = ("default", "second")
 STEPS = {}
 
@@ -120,34 +117,10 @@ class World(Session):
                      "config set backups.compression_algorithm=lz4"):
             self.covey(line)
 
-    def eventually(self, what, complaints, seconds=SECONDS):
-        """Waits until complaints() returns nothing."""
-        began = time.monotonic()
-        while True:
-            try:
-                found = complaints()
-            except (OSError, RestError) as error:
-                found = repr(error)
-            if not found:
-                return
-            assert time.monotonic() - began < seconds, f"{what}: {found}"
-            time.sleep(min(0.1 + (time.monotonic() - began) / 4, 1.5))
-
-    def wait_for_operations(self):
-        def running():
-            listed = self.rest.get("/1.0/operations?recursion=1&all-projects=true")
-            return [one["description"] for status in ("pending", "running") for one in listed.get(status, [])]
-        self.eventually("unfinished operations", running)
-
     def wait_for_members(self):
         for member in self.hosts:
             member.wait_ready()
         self.eventually("members are missing", lambda: self.problems("member", "quorum"))
-
-    def problems(self, *kinds):
-        """The findings of the doctor whose check begins with one of these words."""
-        return [one for one in self.rest.get("/1.0/cluster/problems")
-                if one["check"].startswith(kinds or "") and not is_about_the_test_host(one)]
 
     def records(self):
         return self.rest.get("/1.0/instances?recursion=1&all-projects=true")

@@ -1,0 +1,33 @@
+"""Fixed seeds of tests/soak/drill. `tests/soak/drill --plan --seed N` shows what a seed does."""
+import os
+import sys
+
+from harness import ROOT, main, test
+
+
+def drill(seed, *steps):
+    """The steps show whether the seed still has its subject."""
+    sys.path.insert(0, os.path.join(ROOT, "tests", "soak"))
+    from disaster_drill import driver
+    taken = driver.run(seed)
+    assert set(steps) <= set(taken), f"seed {seed} has taken only the steps {taken}"
+
+
+@test(900)
+def drill_recovers_from_a_lost_host():
+    """One instance fails over, one has a replica with a volume that is shared by now, and two have only backups."""
+    drill(2390, "job", "hosts", "failover", "takeover", "removal")
+
+
+@test(900, cost="long")
+def drill_recovers_from_a_power_cut():
+    drill(110, "power", "rescue", "takeover", "return")
+
+
+@test(900, cost="long")
+def drill_recovers_from_a_lost_disk():
+    """Two instances with deletion protection share a volume on the other disk."""
+    drill(5062, "disk", "takeover")
+
+
+main()

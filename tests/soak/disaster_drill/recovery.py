@@ -1,0 +1,184 @@
+"""The operator's goals after a disaster, in the order of the manual."""
+from harness import to_yaml
+
+from . import checks, disasters, manual
+from .advice import begins
+from .plan import Instance
+from .world import POOL_MIB
+
+
+class Recovery:
+    def __init__(self, world, operator, prediction):
+        self.world, self.plan, self.operator, self.prediction = world, world.plan, operator, prediction
+
+    def advised(self, name, *prefixes):
+        """The doctor's commands of these kinds that have this word."""
+        return [words for words in self.operator.advice(self.operator.incidents())
+                if begins(words, *prefixes) and name in words]
+
+    def about(self, disk, instruction, **more):
+        path = f"{disk.pool}/{disk.name}"
+        names = {"offsite": self.world.target.name, "web": disk.name, "data": disk.name, "fast": disk.pool,
+                 "local/data": path, "fast/data": path}
+        return instruction.fill(names | more) + ["--project", disk.project]
+
+    def wait_for_leader(self):
+        """Until it also knows which members are absent."""
+        def differences():
+            listed = self.world.rest.get("/1.0/status")
+            return not listed["leader"] or [one for one in listed["members"] if one["state"] == "silent"
+                                            or (one["state"] == "offline") != (one["name"] in self.world.away)]
+        self.world.eventually("the status of the members", differences)
+        for name in self.world.members:
+            self.world.hosts.named(name).wait_ready()
+
+    def rescue(self):
+        self.operator.pursue("a quorum", lambda: not self.world.rest.get("/1.0/status")["leader"],
+                             lambda: self.advised("rescue", "admin cluster"))
+        self.world.taken.append("rescue")
+
+    def bring_back(self, disk):
+        """While its member is still listed. Without any copy, it is given up if the host will not return."""
+        def commands():
+            advised = self.advised(disk.argument, "replica promote", "backup restore", "cluster give-up")
+            if disk in self.prediction.promotable:
+                return advised or [self.about(disk, manual.PROMOTE)]
+            if disk not in self.prediction.kept_until and disk.member not in self.plan.returning("late"):
+                return advised or [self.about(disk, manual.GIVE_UP, MEMBER=disk.member, NAME=disk.argument)]
+            return advised
+
+        def still_away():
+            return [f"{one.name} is on {one.member}" for one in checks.find_copies(self.world, disk)
+                    if one.member in self.world.away]
+        if still_away() and commands():
+            self.operator.pursue(f"{disk.name} on another member", still_away, commands)
+            self.world.taken.append("takeover")
+
+    def remove(self, name):
+        self.operator.pursue(f"a cluster without {name}",
+                             lambda: f"/1.0/cluster/members/{name}" in self.world.rest.get("/1.0/cluster/members"),
+                             lambda: self.advised(name, "cluster remove"))
+        self.world.taken.append("removal")
+
+    def replace(self, name):
+        """A new host gets the name and the address. Its pools need values of its own, so it joins with a token."""
+        world, host = self.world, self.world.hosts.named(name)
+        host.erase()
+        world.hosts.boot(host)
+        host.create_dir_disk(POOL_MIB)
+        host.wait_ready()
+        token = world.covey("", *manual.ADD_MEMBER.fill({"node2": name})).split()[-1]
+        keys = [{"entity": "storage-pool", "name": pool, "key": key, "value": value}
+                for pool in host.disks for key, value in host.pool_config(pool, POOL_MIB).items()]
+        host.covey(*manual.JOIN.words, stdin=to_yaml({"cluster": {
+            "enabled": True, "server_address": host.address, "cluster_token": token, "member_config": keys}}))
+        world.away.discard(name)
+
+    def restore_missing(self):
+        for disk in self.plan.instances + self.plan.volumes:
+            if self.prediction.newest_backup(disk) and not checks.find_copies(self.world, disk):
+                instruction = manual.RESTORE_VOLUME
+                if isinstance(disk, Instance):
+                    instruction = manual.RESTORE_AND_START if disk.running else manual.RESTORE
+                printed = [words for words in self.operator.printed
+                           if begins(words, "backup restore") and disk.argument in words]
+                self.operator.pursue(f"a restored {disk.name}", lambda: not checks.find_copies(self.world, disk),
+                                     lambda: printed[-1:] or [self.about(disk, instruction)])
+                self.world.taken.append("restore")
+
+    def welcome(self, names):
+        self.wait_for_leader()
+        checks.check_returned_members(self.world, self.prediction, names)
+        self.world.taken += ["return"] * len(names)
+
+    def after_lost_hosts(self):
+        world, plan, prediction = self.world, self.plan, self.prediction
+        if prediction.quorum:
+            self.wait_for_leader()
+            checks.check_failovers(world, prediction)
+        else:
+            world.eventually("the doctor does not report the predicted loss of the quorum",
+                             lambda: not self.advised("rescue", "admin cluster"))
+        disasters.boot(world, plan.returning("early"))
+        if not prediction.has_quorum_now():
+            self.rescue()
+        self.welcome(plan.returning("early"))
+        world.note(world.attempt("doctor").stdout)
+
+        for one in plan.instances + plan.volumes:
+            if not plan.removes_first or one.member in plan.returning("late"):
+                self.bring_back(one)
+        disasters.boot(world, plan.returning("late"))
+        self.welcome(plan.returning("late"))
+
+        for name in plan.returning("never", "removed"):
+            self.remove(name)
+        for name in plan.returning("removed"):
+            disasters.boot(world, [name])
+            checks.check_removed_host(world, world.hosts.named(name))
+            disasters.cut_power(world, [name])
+        for name in plan.returning("never", "removed"):
+            self.replace(name)
+        self.restore_missing()
+
+    def after_lost_disk(self):
+        world, (name,), (pool,) = self.world, self.plan.victims, self.plan.lost_pools
+        host = world.hosts.named(name)
+        self.wait_for_leader()
+        world.eventually("the doctor does not report the lost disk", lambda: not world.problems("pool-unavailable"))
+        world.note(world.attempt("doctor").stdout)
+        replicated = [one for one in self.prediction.promotable if any(map(self.plan.is_hit, one.disks))]
+        if replicated:
+            host.expected_down = True
+            world.covey("", *manual.SHUT_DOWN.words, member=name)
+            world.eventually(f"the daemon of {name} still runs", host.alive)
+            world.away.add(name)
+            for one in replicated:
+                self.bring_back(one)
+            host.start()
+            world.away.discard(name)
+            self.wait_for_leader()
+        if pool == "dir":
+            host.create_dir_disk(POOL_MIB)
+        (key, value), = host.pool_config(pool, POOL_MIB).items()
+        self.operator.insist(manual.RECREATE_POOL.fill({
+            "fast": pool, "btrfs": pool, "source=/dev/disk/by-id/NEW-DISK": f"{key}={value}", "node2": name}))
+        lost = [one for disk in self.plan.volumes + self.plan.instances
+                for one in checks.find_copies(world, disk, prefixes=("", disasters.EXTRA)) if self.plan.is_hit(one)]
+        assert not lost or world.problems("disk-lost"), "the doctor does not report the lost data"
+        for disk in lost:
+            self.delete_snapshots(disk)
+        if replicated:  # it can fail to start the instances without data
+            self.operator.run(manual.RESTORE_MEMBER.fill({"node2": name}))
+        for disk in lost:
+            self.refill(disk)
+
+    def delete_snapshots(self, disk):
+        deletion = manual.DELETE_SNAPSHOT if isinstance(disk, Instance) else manual.DELETE_VOLUME_SNAPSHOT
+        for url in self.world.rest.get(disk.url("/snapshots")):
+            name = url.partition("?")[0].rpartition("/")[2]
+            self.operator.insist(self.about(disk, deletion, **{"snap0": name, "data/snap0": f"{disk.name}/{name}"}))
+
+    def refill(self, disk):
+        has_backup = self.prediction.newest_backup(disk)
+        if isinstance(disk, Instance):
+            self.operator.insist(self.about(disk, manual.REFILL_ROOT if has_backup else manual.DELETE))
+        elif has_backup:
+            self.operator.insist(self.about(disk, manual.REFILL_VOLUME))
+        else:
+            for name, record in self.world.records().items():
+                if record["devices"].get("data", {}).get("source") == disk.name:
+                    self.operator.insist(self.about(disk, manual.DETACH, web=name))
+            self.operator.insist(self.about(disk, manual.DELETE_VOLUME))
+
+    def satisfy_doctor(self):
+        """No host is missing any more, and no instance is meant to stay down."""
+        operator, incidents = self.operator, []
+
+        def problems():
+            incidents[:] = operator.new_incidents()
+            return [f"[{one['check']}] {one['description']}" for incident in incidents
+                    for one in incident["problems"] if operator.is_new(one)]
+        operator.pursue("a doctor without findings", problems, lambda: [
+            words for words in operator.advice(incidents)
+            if not begins(words, "cluster remove", "cluster form", "admin cluster rescue", "stop")])
