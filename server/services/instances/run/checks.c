@@ -3,6 +3,7 @@
 
 #include "automatic_start.h"
 #include "due_start.h"
+#include "missing_volume.h"
 #include "power.h"
 #include "restart_delay.h"
 #include "server/agent/devices/device_check.h"
@@ -204,9 +205,14 @@ static int examine(struct sql *sql, struct findings_of_round *findings, struct m
     if (cause == NULL) {
         return STATUS_OK;
     }
-    const char *fix = "Remove the cause, and run";
+    const char *fix = "Remove the cause, and run", *for_volume = NULL;
+    if (missing_volume_advise(sql, instance, arena, &for_volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (one->code == CODE_ERROR) {
         fix = arena_printf(arena, "Run \"covey stop --force %s\", and then", object);
+    } else if (for_volume != NULL) {
+        fix = arena_printf(arena, "A volume is missing, so %s. Then run", for_volume);
     } else if (!instance->ephemeral) {
         fix = arena_printf(
             arena, "If it is to stay stopped, run \"covey stop %s\". Otherwise remove the cause, and run", object);

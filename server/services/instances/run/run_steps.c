@@ -6,6 +6,7 @@
 #include "due_start.h"
 #include "halted.h"
 #include "missing.h"
+#include "missing_volume.h"
 #include "proto/core/hint.h"
 #include "ready.h"
 #include "server/agent/runtimes.h"
@@ -275,7 +276,7 @@ static int try_start(struct op *op, const struct start_attempt *attempt, struct 
         *err = (struct error)ERROR_INIT;
         return call_start(op, instance->member, spec, arena, &in->started, err);
     }
-    return status;
+    return status == STATUS_FAILED_PRECONDITION ? missing_volume_hint(instance, arena, err) : status;
 }
 
 /* Returns the error of the stored configuration if no other one starts either. */
