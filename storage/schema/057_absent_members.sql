@@ -26,3 +26,12 @@ CREATE TABLE nodes_unknown_states (
   node_id INTEGER PRIMARY KEY REFERENCES nodes (id) ON DELETE CASCADE,
   is_complete INTEGER NOT NULL                      -- 0 while events of either direction are still to be emitted
 );
+
+-- The instances that were replaced or given up without their member, until that member is known not to run them.
+CREATE TABLE nodes_stale_runs (
+  id INTEGER PRIMARY KEY,
+  node_id INTEGER NOT NULL REFERENCES nodes (id) ON DELETE CASCADE,
+  project TEXT NOT NULL,
+  name TEXT NOT NULL
+);
+CREATE INDEX nodes_stale_runs_node_id ON nodes_stale_runs (node_id);

@@ -1,6 +1,7 @@
 /* See lost_copy.h. */
 #include "lost_copy.h"
 
+#include "give_up.h"
 #include "replicas.h"
 #include "server/core/base/quota.h"
 #include "server/services/instances/admission/nics.h"
@@ -100,7 +101,7 @@ int lost_copy_configure(struct sql *sql, const struct instance *now, const struc
 int lost_copy_insert(struct sql *sql, const struct instance *now, struct arena *arena, int64_t *id, const char **name,
                      struct error *err)
 {
-    if (free_name(sql, now, arena, name, err) != STATUS_OK) {
+    if (stale_run_record(sql, now, err) != STATUS_OK || free_name(sql, now, arena, name, err) != STATUS_OK) {
         return (int)err->code;
     }
     const char *description =

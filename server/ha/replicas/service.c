@@ -87,10 +87,17 @@ static void bind(struct daemon *daemon)
     verify_register();
     promote_register();
     lost_members_bind();
+    stale_runs_register();
     replicas_sweep_register();
     rpc_bind("covey.v1.Replicas", bindings, sizeof bindings / sizeof *bindings, NULL);
     rpc_bind("covey.internal.v1.Replicas", between_members, sizeof between_members / sizeof *between_members, NULL);
     guard_begin(daemon);
 }
 
-const struct noun replicas_noun = {.bind = bind, .tick = replicas_watch, .secure = replicas_secure};
+static void tick(struct daemon *daemon, bool serves)
+{
+    replicas_watch(daemon, serves);
+    stale_runs_watch();
+}
+
+const struct noun replicas_noun = {.bind = bind, .tick = tick, .secure = replicas_secure};

@@ -7,6 +7,7 @@ import shlex
 
 import harness
 import leftovers
+from background import wait_for_background
 from crashes import allow_crashes, waiting_at
 from harness import Cluster, main, needs_covey, test, wait_until
 from moving import create_pool
@@ -194,6 +195,9 @@ def lost_host_with_an_expired_lease():
     bring_back(first, home)
     first.covey("cluster", "restore", home.name, "--force", seconds=3 * SECONDS)
     assert shell(first, "reader", "cat /shared/mark") == "late"
+    follow(first, fails(first, "to join the volume", "start", "copy"))
+    first.covey("start", "copy")
+    assert shell(first, "copy", "cat /shared/mark") == "early"
     first.covey("stop", "--all", "--force")
 
 
@@ -301,6 +305,49 @@ def lost_host_leaves_replicas_that_cannot_start():
     first.covey("config", "set", "unwanted", "replica.members=0")
     first.covey(*remove, seconds=SECONDS)
     assert not locations(first)
+
+
+@test(400, cost="long")
+def lost_host_was_not_off():
+    """Only its daemon was dead. The replaced instances are killed at its return, and the others keep running."""
+    first, _, home = start(NO_HEALING)
+    for name in "db", "web", "tmp", "bystander":
+        launch(home, name, count=int(name == "db"))
+    first.covey("backup", "create", "off", "web")
+    write_late(home, "web")
+    pids = {name: first.rest.get(f"/1.0/instances/{name}/state")["pid"] for name in locations(first)}
+
+    def old_runs():
+        return {name for name, pid in pids.items() if pathlib.Path(f"/proc/{pid}").exists()}
+    home.kill()
+    follow(first, advice(first, "db back from its replica"))
+    follow(first, advice(first, "web back from its backup"))
+    first.covey("cluster", "give-up", home.name, "tmp", "--host-is-off", "--yes")
+    assert old_runs() == set(pids)
+    wait_for_background(first)
+
+    bring_back(first, home)
+    wait_until(lambda: old_runs() == {"bystander"}, SECONDS, "the end of the old runs")
+    first.covey("start", "web-lost")
+    assert (marks(first, "web"), marks(first, "web-lost")) == (["early", "early"], ["late", "late"])
+    first.covey("move", "web", "--target", home.name, "--stateless")
+    settle(first)
+    assert marks(first, "web") == ["early", "early"] and old_runs() == {"bystander"}
+    first.covey("stop", "--all", "--force")
+
+
+@test(300, cost="long")
+def lost_host_returns_without_a_volume():
+    first, _, home = start(NO_HEALING)
+    launch(home, "web", "--volume", "pages:/data")
+    lose(first, home)
+    first.covey("cluster", "give-up", home.name, "default/pages", "--host-is-off", "--yes")
+    bring_back(first, home)
+    wait_until(lambda: "covey config device remove web" in str(incidents(first)), SECONDS, "the advice", every=1)
+    follow(first, fails(first, "to do without it", "start", "web"))
+    first.covey("start", "web")
+    assert first.covey("storage", "volume", "file", "pull", "default", "pages-lost/mark", "-").stdout == "early\n"
+    first.covey("stop", "web", "--force")
 
 
 @test(120, cost="long")
