@@ -26,6 +26,7 @@
 #include "server/ha/recovery/recovery.h"
 #include "server/ha/replicas/guard.h"
 #include "server/ha/replicas/shutdown.h"
+#include "server/ha/site/host_power.h"
 #include "server/ha/site/shutdown_run.h"
 #include "server/core/warnings/warnings.h"
 #include "restart.h"
@@ -344,6 +345,8 @@ static void limit_stop(int signal)
 /* Announces the stop of this member alone, and evacuates it. Returns how the stop continues. */
 static struct stop_manner prepare_stop(struct daemon *daemon, struct stop_manner how)
 {
+    /* covey-shutdown.service is not active while covey.service is still starting, as it is without a quorum. */
+    how.instances = how.instances || (how.wait && host_power_is_going_down());
     if (how.instances) {
         replicas_shutdown_begin();
     }

@@ -124,6 +124,30 @@ def cluster_shutdown_with_failing_hosts():
     boot_all(3)
 
 
+@nested
+def cluster_shutdown_of_a_host_that_boots_alone():
+    """covey.service is still starting then, so covey-shutdown.service is not active."""
+    site = Site(2)
+    launch(site, "router", "--target host2 -c boot.without_quorum=true", stop="sleep 3")
+    site.run(1, f"{SETTLE}; covey cluster shutdown --yes")
+    site.await_off(1, 2)
+    shorten_wait = "sed -Ei 's/(waitready --timeout) [0-9]+/\\1 5/' /usr/lib/systemd/system/covey.service"
+    for state, command in (("activating", "covey cluster shutdown --yes"), ("activating", f"{shorten_wait}; poweroff"),
+                           ("active", "poweroff")):
+        site.power_on(2)
+        site.await_output(2, "pgrep -a -P $(pgrep -f '[l]xc monitor.* router')", "init")
+        site.await_output(2, "systemctl show -p ActiveState covey", f"={state}\n")
+        assert site.output(2, "systemctl show -P NRestarts covey") == "0\n"
+        site.run(2, command, check=False)
+        site.await_off(2)
+    site.power_on(1, 2)
+    site.await_output(1, LIST, "router,RUNNING")
+    assert len(stop_times(site, "router")) == 2 * 4, stop_times(site, "router")
+    # BusyBox also shuts down at systemd's last signal to all processes, which other guests ignore.
+    stops = site.output(2, "journalctl -u covey -o cat | grep daemon.stopping")
+    assert stops.count("instances=stop") == 4, stops
+
+
 NUT = """apt-get install --no-install-recommends nut-server nut-client
 cd /etc/nut
 echo MODE=standalone >nut.conf

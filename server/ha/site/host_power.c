@@ -79,6 +79,17 @@ int host_power_request(enum host_power_action action, const char *boot, struct e
     return STATUS_OK;
 }
 
+bool host_power_is_going_down(void)
+{
+    static const char *const argv[] = {"systemctl", "show", "--property=SystemState", "--value", NULL};
+    struct buf state = {0};
+    const bool stops = host_power_check(ERROR_IGNORED) == STATUS_OK &&
+                       tool__run_for(argv, NULL, &state, SYSTEMCTL_MS, ERROR_IGNORED) == STATUS_OK && state.len > 0 &&
+                       str_prefix(state.data, "stopping");
+    buf_free(&state);
+    return stops;
+}
+
 void host_power_note_stop(void)
 {
     atomic_store(&leaving, true);

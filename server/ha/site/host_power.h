@@ -11,6 +11,8 @@ enum host_power_action { HOST_REBOOT, HOST_POWER_OFF };
 int host_power_check(struct error *err);
 /* Repeats that check, and has systemd begin the action. Refuses unless `boot` names the host's present boot. */
 int host_power_request(enum host_power_action action, const char *boot, struct error *err);
+/* Whether this process passes that check, and systemd is shutting its host down. */
+bool host_power_is_going_down(void);
 /* Records that the daemon stops, for whatever reason. Does not block. */
 void host_power_note_stop(void);
 
