@@ -1,4 +1,5 @@
-/* What has become of this member's instances with boot.without_quorum since its daemon started. For the status of a member without a leader. Any thread; never blocks. */
+/* What has become of this member's instances with boot.without_quorum since its daemon started. For the status of a
+ * member without a leader. Any thread; never blocks. */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_BOOT_OUTCOMES_H
 #define COVEY_SERVER_SERVICES_INSTANCES_BOOT_OUTCOMES_H
 
