@@ -33,7 +33,7 @@ OTHERS = """acknowledge activateifneeded add add-cephfs add-certificate assign a
     edit enable evacuate exec export expose form generate-certificate give-up import init launch manpage
     migrate-from monitor mount move override pause promote protect proxy prune publish push rebalance reboot
     rebuild recover recover-from-quorum-loss refresh rehearse remove remove-host remove-raft-node rename
-    renew replace rescue restart restore restore-cluster resume revoke revoke-token rpc selftest set
+    renew replace rescue restart restore restore-cluster resume resume-failover revoke revoke-token rpc selftest set
     set-address set-default set-property set-url shell shutdown snapshot start stop switch test try-scriptlet ui unblock
     unexpose unprotect unset unset-property update update-certificate verify wait webui""".split()
 
