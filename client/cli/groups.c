@@ -15,7 +15,8 @@ const struct help_group help_groups[] = {
 
     {"cluster", "Look at the members", "list,info,show,what-if"},
     {"cluster", "Add and remove members", "form,add,list-tokens,revoke-token,enable,remove"},
-    {"cluster", "Maintenance", "evacuate,restore,wait,rebalance,update-certificate"},
+    {"cluster", "Maintenance", "evacuate,restore,wait,reboot,shutdown,rebalance,update-certificate"},
+    {"cluster", "Go on without a host", "resume-failover,give-up"},
     {"cluster", "Settings of members", "get,set,unset,edit,rename,role,group,try-scriptlet"},
 
     {"backup", "Make backups", "target,create,list,delete,clean,prune"},

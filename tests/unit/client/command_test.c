@@ -215,7 +215,8 @@ static void complete(const char *program, char **words, int count, const char *e
 static void completes(void **state)
 {
     complete("covey", (char *[]){"clu"}, 1, "cluster\n");
-    complete("covey", (char *[]){"cluster", "re"}, 2, "revoke-token\nremove\nrebalance\nrestore\nrename\n");
+    complete("covey", (char *[]){"cluster", "re"}, 2,
+             "revoke-token\nremove\nrebalance\nrestore\nreboot\nresume-failover\nrename\n");
     complete("covey", (char *[]){"list", "--fo"}, 2, "--force-local\n--format\n");
     complete("covey", (char *[]){"completion", ""}, 2, "bash\nfish\nzsh\n");
     complete("covey", (char *[]){"list", "--format", "c"}, 3, "csv\ncsv-safe\ncompact\n");

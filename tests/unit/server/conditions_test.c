@@ -88,9 +88,11 @@ static void texts_name_the_object(void **state)
     assert_string_equal(condition_describe(WARNING_AUTOSTART, url, "No disk", &arena),
                         "Instance web in project shop: No disk");
     assert_string_equal(condition_default_fix(WARNING_AUTOSTART, url, "", "", &arena),
-                        "Correct the reported error, and run \"covey start web --project shop\".");
+                        "Correct the reported error. If a pool, interface or device was missing, the instance then "
+                        "starts automatically. Otherwise run \"covey start web --project shop\".");
     assert_string_equal(condition_default_fix(WARNING_AUTOSTART, "/1.0/instances/web?project=r%26d", "", "", &arena),
-                        "Correct the reported error, and run \"covey start web --project 'r&d'\".");
+                        "Correct the reported error. If a pool, interface or device was missing, the instance then "
+                        "starts automatically. Otherwise run \"covey start web --project 'r&d'\".");
     assert_string_equal(condition_describe(WARNING_BGP_UNAVAILABLE, "", "No BIRD", &arena), "BGP unavailable: No BIRD");
 }
 
