@@ -105,12 +105,14 @@ int failover_warning_raise(struct sql *sql, struct failover_switch *over, const 
                     over->left);
 }
 
-/* Without lost writes, the warning ends with the restore of the former member: no instance names it as its origin. */
+/* Without lost writes, the warning ends with the restore of the former member: no instance elsewhere names it as
+ * its origin. An instance that has stayed keeps that mark if the restore fails to start it. */
 #define ENDED                                                                                                          \
     " WHERE type_code = ?1 AND status <> ?2 AND CASE WHEN id IN (SELECT warning_id FROM warnings_lost_copies)"         \
     " THEN id NOT IN (SELECT l.warning_id FROM warnings_lost_copies l JOIN instances i ON i.id = l.instance_id)"       \
     " ELSE node_id IN (SELECT id FROM nodes n WHERE state = ?3 AND online AND NOT EXISTS"                              \
-    " (SELECT 1 FROM instances_config WHERE key = '" EVACUATION_ORIGIN "' AND value = n.name)) END"
+    " (SELECT 1 FROM instances_config c JOIN instances i ON i.id = c.instance_id"                                      \
+    " WHERE c.key = '" EVACUATION_ORIGIN "' AND c.value = n.name AND i.node_id <> n.id)) END"
 
 static int count_ended(struct sql *sql, void *ud, struct error *err)
 {

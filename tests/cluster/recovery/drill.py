@@ -30,4 +30,10 @@ def drill_recovers_from_a_lost_disk():
     drill(5062, "disk", "takeover")
 
 
+@test(900, cost="long")
+def drill_ends_a_failover_after_an_incomplete_restore():
+    """The member's restore brings one instance back, and fails to start another."""
+    drill(143, "disk", "takeover")
+
+
 main()
