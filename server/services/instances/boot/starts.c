@@ -86,6 +86,7 @@ static BootList select_due(const BootList *list, struct arena *arena)
         } else if (obstacle != NULL) {
             boot__set_outcome(entry->project, entry->name, BOOT_SKIPPED, obstacle);
         } else {
+            covey_assert(status != NULL);
             entry->spec->generation = status->generation; /* the host refuses the start after a leader's stop */
             boot__append(&due, entry, arena);
         }
