@@ -5,6 +5,7 @@
  *   recover_elsewhere.c looks for later backups in the other targets
  *   recover_missing.c   creates a missing project, networks and ACLs again, before the operation
  *   recover_lost.c      gives up the objects to replace if their member is offline
+ *   recover_identity.c  passes their IDs and addresses on to the restored objects
  *   recover_plan.c      decides the member, and what happens to each object
  *   recover_settings.c  adapts the instance's settings to the cluster as it is now
  *   recover_store.c     the one transaction that creates or replaces all objects
@@ -42,7 +43,8 @@ struct recovery_volume {
     /* The plan. */
     enum recovery_action action;
     struct volume *present; /* NULL if the place is free */
-    bool replaces_lost;     /* the place is free because the volume is given up */
+    int64_t lost_id;        /* of the volume that is given up to free the place, or 0 */
+    bool had_contents;      /* that volume is in backup_contents */
     struct volume next;     /* with a new ID on disk */
     Covey__Internal__V1__VolumeSpec *spec;
     struct transfer transfer;
@@ -62,7 +64,8 @@ struct recovery_instance {
     size_t profile_count;
 
     /* The plan. */
-    struct instance *present; /* the one to replace, or NULL */
+    struct instance *present;       /* the one to replace, or NULL */
+    struct former_identity *former; /* of the one that is given up, or NULL */
     const char *volume, **snapshot_volumes;
     struct creation creation;
     struct instance *next;
@@ -159,6 +162,14 @@ int recovery__give_up(struct sql *sql, struct recovery *recovery, struct error *
 int recovery__fence(struct recovery *recovery, struct job **job, struct error *err);
 /* After the decisions: a restore that was meant for a lost host must not replace what has returned or failed over. */
 int recovery__check_not_back(const struct recovery *recovery, struct error *err);
+
+/* ---- recover_identity.c: inside a write ---- */
+/* Before the lost objects are given up: reads what their successors keep. */
+int recovery__save_identity(struct sql *sql, struct recovery *recovery, struct error *err);
+/* volume_insert() for part->next, and creation_prepare() for the admitted instance, with anything that was saved. */
+int recovery__insert_volume(struct sql *sql, struct recovery_volume *part, struct error *err);
+int recovery__insert_instance(struct sql *sql, const struct recovery *recovery, const char *operation,
+                              struct error *err);
 
 /* ---- recover_plan.c ---- */
 /* Lists the volumes of this name on the member (0: on any). A missing pool has none. */

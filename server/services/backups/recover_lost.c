@@ -61,7 +61,7 @@ static int find_volume(struct sql *sql, struct recovery *recovery, struct recove
             lost->member_name = one->member_name;
             lost->volumes = arena_grow(recovery->arena, lost->volumes, lost->volume_count, sizeof *one);
             lost->volumes[lost->volume_count++] = *one;
-            part->replaces_lost = true;
+            part->lost_id = one->id;
         }
     }
     return STATUS_OK;
@@ -75,6 +75,9 @@ int recovery__find_lost(struct sql *sql, struct recovery *recovery, struct error
                                            .backup_ns = recovery->backup->name.created_ms * NS_PER_MS,
                                            .host_is_off = request->host_is_off,
                                            .requestor = recovery->op != NULL ? op_requestor(recovery->op) : NULL};
+    for (size_t i = 0; i < recovery->volume_count; i++) {
+        recovery->volumes[i].lost_id = 0;
+    }
     if (!request->in_place || recovery->is_copy) {
         return STATUS_OK;
     }
@@ -116,7 +119,13 @@ int recovery__check_not_back(const struct recovery *recovery, struct error *err)
 
 int recovery__give_up(struct sql *sql, struct recovery *recovery, struct error *err)
 {
-    return recovery->lost.member != 0 ? give_up->write(sql, &recovery->lost, err) : STATUS_OK;
+    if (recovery->lost.member == 0) {
+        return STATUS_OK;
+    }
+    if (recovery__save_identity(sql, recovery, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return give_up->write(sql, &recovery->lost, err);
 }
 
 int recovery__fence(struct recovery *recovery, struct job **job, struct error *err)

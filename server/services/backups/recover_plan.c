@@ -625,7 +625,7 @@ Covey__V1__RecoveryPlan *recovery__show(const struct recovery *recovery)
         const struct recovery_volume *part = &recovery->volumes[i];
         if (part->action != RECOVERY_OMIT) {
             show_object(recovery, plan, "volume", part->import.place,
-                        actions[part->replaces_lost && recovery__restores(part) ? RECOVERY_REPLACE : part->action],
+                        actions[part->lost_id != 0 && recovery__restores(part) ? RECOVERY_REPLACE : part->action],
                         recovery__restores(part) ? part->backup : NULL, part->data_bytes);
         }
     }

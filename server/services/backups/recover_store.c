@@ -93,7 +93,7 @@ static int insert_volume(struct sql *sql, struct recovery_volume *part, const st
                          struct error *err)
 {
     if (volume_name_free(sql, &part->next, err) != STATUS_OK || volume_admit(sql, admission, err) != STATUS_OK ||
-        volume_insert(sql, &part->next, 0, err) != STATUS_OK) {
+        recovery__insert_volume(sql, part, err) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_exec(sql, err, "UPDATE storage_volumes SET creation_date = ?2 WHERE id = ?1 AND ?2 > 0", "ii",
@@ -178,20 +178,12 @@ int recovery__admit_instance(struct sql *sql, struct recovery *recovery, struct 
 static int insert_instance(struct sql *sql, struct recovery *recovery, struct error *err)
 {
     struct recovery_instance *root = recovery->root;
-    struct instance_source source = source_backup;
-    struct op_spec unused = {0};
-    if (recovery__admit_instance(sql, recovery, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    struct creation creation = root->creation;
-    source.insert = NULL; /* the volumes of the snapshots already have their IDs */
-    creation.source = &source;
-    creation.op = &unused;
-    if (creation_prepare(sql, &creation, operation_of(recovery), err) != STATUS_OK ||
+    if (recovery__admit_instance(sql, recovery, err) != STATUS_OK ||
+        recovery__insert_instance(sql, recovery, operation_of(recovery), err) != STATUS_OK ||
         sql_exec(sql, err,
                  "UPDATE instances SET phase = " SQL_PHASE_CREATED ", operation = '', volume = ?3"
                  " WHERE project_id = ?1 AND name = ?2",
-                 "iss", creation.project_id, recovery->name, root->volume) != STATUS_OK) {
+                 "iss", root->creation.project_id, recovery->name, root->volume) != STATUS_OK) {
         return (int)err->code;
     }
     return STATUS_OK;

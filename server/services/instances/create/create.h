@@ -26,6 +26,7 @@ struct creation {
     bool unsuitable;      /* the member that the scriptlet chose has become unsuitable */
     bool target_blocked;  /* by an upgrade */
     bool waives_affinity; /* strict rules between instances are only preferences */
+    int64_t former_id;    /* optional: the row ID of a deleted instance, which this one continues */
     struct op_spec *op;   /* its member is set once it is chosen */
 
     /* The transaction sets the rest. The source may change the defaults. */

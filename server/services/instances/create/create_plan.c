@@ -286,11 +286,11 @@ static int insert_instance(struct sql *sql, struct creation *work, const char *u
     int64_t architecture = architecture_id(!str_empty(work->architecture) ? work->architecture : member->architecture);
     if (sql_exec(sql, err,
                  "INSERT INTO instances (node_id, project_id, name, architecture, ephemeral, creation_date, "
-                 "description, storage_pool_id, phase, operation, type)"
-                 " VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
-                 "iisiiisiisi", (int64_t)member->id, work->project_id, work->name, architecture,
+                 "description, storage_pool_id, phase, operation, type, id)"
+                 " VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, nullif(?12, 0))",
+                 "iisiiisiisii", (int64_t)member->id, work->project_id, work->name, architecture,
                  (int64_t)work->request->ephemeral, work->created_ns, work->request->description, work->pool_id,
-                 (int64_t)PHASE_CREATING, uuid, (int64_t)work->type) != STATUS_OK) {
+                 (int64_t)PHASE_CREATING, uuid, (int64_t)work->type, work->former_id) != STATUS_OK) {
         return (int)err->code;
     }
     const int64_t id = sql_last_id(sql);
