@@ -7,6 +7,7 @@
 #include "server/core/base/features.h"
 #include "server/core/scheduler/reconcile.h"
 #include "server/model/sql_values.h"
+#include "server/services/instances/run/lost_start.h"
 
 #include <stdatomic.h>
 
@@ -98,11 +99,29 @@ static int kill_runs(const struct stale_runs *runs, const Covey__Internal__V1__L
     return status;
 }
 
+static int end_runs(struct stale_runs *runs, struct error *err)
+{
+    const Covey__Internal__V1__ListInstancesRequest request = COVEY__INTERNAL__V1__LIST_INSTANCES_REQUEST__INIT;
+    Covey__Internal__V1__ListInstancesResponse *host = NULL;
+    if (agent_list_instances(to_agent(runs->member, runs->arena, 0), &request, &host, err) != STATUS_OK ||
+        kill_runs(runs, host, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return daemon_write(the_daemon, NULL, write_ended, runs, NULL, NULL, NULL, err);
+}
+
+static int end_before_start(uint64_t member, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    struct stale_runs runs = {.arena = &arena, .member = member};
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_runs, &runs, NULL, err);
+    return status != STATUS_OK || runs.count == 0 ? status : end_runs(&runs, err);
+}
+
 static int end_stale_runs(struct pass *pass, struct error *err)
 {
     struct stale_runs runs = {.arena = pass->arena, .member = pass->item.member};
-    const Covey__Internal__V1__ListInstancesRequest request = COVEY__INTERNAL__V1__LIST_INSTANCES_REQUEST__INIT;
-    Covey__Internal__V1__ListInstancesResponse *host = NULL;
     const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_runs, &runs, NULL, err);
     if (status != STATUS_OK || runs.last_id == 0) {
         return status;
@@ -112,11 +131,7 @@ static int end_stale_runs(struct pass *pass, struct error *err)
         pass->outcome = PASS_AWAITS_MEMBER;
         return STATUS_OK;
     }
-    if (agent_list_instances(to_agent(runs.member, runs.arena, 0), &request, &host, err) != STATUS_OK ||
-        kill_runs(&runs, host, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return daemon_write(the_daemon, NULL, write_ended, &runs, NULL, NULL, NULL, err);
+    return end_runs(&runs, err);
 }
 
 static int find_members(struct sql *sql, struct reconcile_list *owed, struct error *err)
@@ -154,4 +169,5 @@ void stale_runs_watch(void)
 void stale_runs_register(void)
 {
     reconcile_add(&step);
+    lost_start_ends_runs_with(end_before_start);
 }

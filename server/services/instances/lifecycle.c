@@ -6,6 +6,7 @@
 #include "server/services/instances/run/automatic_start.h"
 #include "server/services/instances/run/bulk.h"
 #include "server/services/instances/run/halted.h"
+#include "server/services/instances/run/lost_start.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/machines/saved_state.h"
@@ -289,7 +290,8 @@ static int apply(struct op *op, const struct job *job, const struct change *chan
         if (change->stateful || change->discards_state) {
             machine_spec_set(spec, change->stateful ? MACHINE_NEEDS_STATE_KEY : MACHINE_RUN_KEY, change->stateful ? "true" : NULL, arena);
         }
-        status = count_left(op, instance, err);
+        status = lost_start_prepare(instance, err);
+        status = status == STATUS_OK ? count_left(op, instance, err) : status;
         status = status == STATUS_OK ? instance_start_accepted(op, instance, spec, arena, err) : status;
         if (status != STATUS_OK && !(spec->automatic_start && err->cause == CAUSE_BUSY)) { /* that one is repeated */
             instance_record_failed_start(instance, spec, err, arena);
