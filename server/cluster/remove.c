@@ -9,6 +9,7 @@
  *
  * Thread: the handler's worker. */
 #include "remove.h"
+#include "removal_report.h"
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
 #include "server/core/base/features.h"
@@ -519,7 +520,11 @@ int member_remove(struct rpc_call *call, const Covey__V1__RemoveMemberRequest *r
     if (!in.force && daemon_phase() == DAEMON_BLOCKED) {
         return error_set(err, STATUS_UNAVAILABLE, DAEMON_BLOCKED_TEXT);
     }
+    const int64_t began_ns = time_unix_ns();
     int status = decide(call, &in, &result, &replayed, err);
+    if (in.force) {
+        removal_report_failovers(call, began_ns, status != STATUS_OK ? err : NULL);
+    }
     if (status == STATUS_OK) {
         char *rest = result.data;
         in.id = strtoull(rest, &rest, 10);

@@ -111,6 +111,28 @@ static int switch_to_replica(struct sql *sql, struct switchover *work, struct er
                : instance_came_home(sql, now->id, chosen->member, err);
 }
 
+static int check_removal(struct sql *sql, const struct switchover *work, struct error *err)
+{
+    struct failover_switch *in = work->in;
+    struct removal_risk risk = {0};
+    if (in->gone && replica_choice_risk(sql, &work->choice, &risk, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (risk.needs_promotion) {
+        return error_set(
+            err, STATUS_FAILED_PRECONDITION,
+            "The volumes of instance \"%s\" may still be in use, so it needs a promotion with --host-is-off",
+            work->now->name);
+    }
+    if (risk.may_run_twice) {
+        sentences_add(&in->flaws,
+                      arena_printf(in->arena, "No lease has stopped it on %s, so it runs twice unless that host is off",
+                                   work->now->member_name),
+                      in->arena);
+    }
+    return STATUS_OK;
+}
+
 int failover_switch_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct failover_switch *in = ud;
@@ -148,7 +170,8 @@ int failover_switch_write(struct sql *sql, void *ud, struct buf *result, struct 
     in->member = work.chosen->member;
     in->flaws = work.choice.flaws;
     in->volumes.followers = work.choice.volumes;
-    if (keep_lost_copy(sql, &work, err) != STATUS_OK || switch_to_replica(sql, &work, err) != STATUS_OK ||
+    if (check_removal(sql, &work, err) != STATUS_OK || keep_lost_copy(sql, &work, err) != STATUS_OK ||
+        switch_to_replica(sql, &work, err) != STATUS_OK ||
         change_volumes_attach_in_snapshots(sql, &in->volumes, err) != STATUS_OK ||
         (in->operation != NULL && due_start_put(sql, in->instance, in->operation, err) != STATUS_OK) ||
         failover_warning_raise(sql, in, chosen, err) != STATUS_OK) {

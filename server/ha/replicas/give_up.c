@@ -160,7 +160,7 @@ static int note_loss(struct sql *sql, struct lost_objects *lost, struct error *e
         return (int)err->code;
     }
     add_note(lost, arena_printf(lost->arena, "The backup may lack %s, from before %s was last heard",
-                                loss_text(seconds, lost->arena), lost->member_name));
+                                backup_loss_text(lost->instance, seconds, lost->arena), lost->member_name));
     return STATUS_OK;
 }
 

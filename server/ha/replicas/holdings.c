@@ -47,11 +47,13 @@ static int advise_backup(struct sql *sql, struct survey *survey, const struct ho
     struct arena *arena = &survey->scratch;
     const struct newest_backup backup = find_backup(object, arena);
     char created[TIME_TEXT_SIZE];
+    struct instance *instance = NULL;
     int64_t seconds = 0;
     if (backup.target == NULL) {
         return STATUS_OK;
     }
-    if (lost_host_loss_s(sql, survey->out->member, backup.created_ms * NS_PER_MS, &seconds, err) != STATUS_OK) {
+    if (lost_host_loss_s(sql, survey->out->member, backup.created_ms * NS_PER_MS, &seconds, err) != STATUS_OK ||
+        (object->pool == NULL && instance_load_id(sql, object->id, arena, &instance, err) != STATUS_OK)) {
         return (int)err->code;
     }
     const char *name = advice_word(
@@ -62,7 +64,7 @@ static int advise_backup(struct sql *sql, struct survey *survey, const struct ho
                      "restore %s %s%s --in-place --host-is-off%s\". That may give up %s.",
                      object->pool != NULL ? "volume " : "", name, time_text_utc(backup.created_ms / MS_PER_S, created),
                      backup.target, advice_word(backup.target, arena), name, project_option(object->project, arena),
-                     options, loss_text(seconds, arena));
+                     options, backup_loss_text(instance, seconds, arena));
     return STATUS_OK;
 }
 
@@ -165,7 +167,11 @@ static int examine_instance(struct sql *sql, struct survey *survey, struct holdi
     }
     const bool is_complete = choice.chosen != NULL && choice.level != SALVAGE_AS_IS;
     if (is_complete) {
-        object->fate = HOLDING_FAILS_OVER;
+        struct removal_risk risk = {0};
+        if (replica_choice_risk(sql, &choice, &risk, &survey->scratch, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        object->fate = risk.needs_promotion ? HOLDING_BLOCKS : HOLDING_FAILS_OVER;
         object->is_automatic = choice.level == SALVAGE_NONE && !choice.assessment.suspended;
     } else if (choice.assessment.count > 0 && replicas_wanted(instance) > 0) {
         object->fate = HOLDING_BLOCKS;

@@ -5,6 +5,7 @@
 #include "server/core/base/quota.h"
 #include "server/model/backups/copy_age.h"
 #include "server/services/instances/policy/rest_mark.h"
+#include "server/services/volumes/devices.h"
 
 #include <inttypes.h>
 
@@ -86,4 +87,15 @@ const char *loss_text(int64_t seconds, struct arena *arena)
         return arena_printf(arena, "about %" PRId64 " s of changes", seconds);
     }
     return arena_printf(arena, "about %" PRId64 " s (%" PRId64 " hours) of changes", seconds, seconds / HOUR_S);
+}
+
+/* Others can write to a custom volume. Changes by clients are recorded only for instances with replicas. */
+const char *backup_loss_text(const struct instance *instance, int64_t seconds, struct arena *arena)
+{
+    bool is_unused = instance != NULL && instance->used_ns <= 0 && rest_mark(&instance->power) != 0;
+    for (size_t i = 0; is_unused && i < instance->expanded.devices.count; i++) {
+        is_unused = volume_of_device(&instance->expanded.devices.items[i], arena) == NULL;
+    }
+    return is_unused ? "only later changes by clients, such as pushed files (the instance has not run)"
+                     : loss_text(seconds, arena);
 }

@@ -21,5 +21,7 @@ enum { LOSS_UNKNOWN = -1 };
 int lost_host_loss_s(struct sql *sql, uint64_t member, int64_t copy_ns, int64_t *seconds, struct error *err);
 /* "about 47 s of changes"; pure. */
 const char *loss_text(int64_t seconds, struct arena *arena);
+/* The same for a backup. An instance that has never run has no such time; `instance` is NULL for a volume. */
+const char *backup_loss_text(const struct instance *instance, int64_t seconds, struct arena *arena);
 
 #endif

@@ -2,6 +2,7 @@
 #include "salvage.h"
 
 #include "lost_copy.h"
+#include "server/services/instances/policy/rest_mark.h"
 #include "server/services/volumes/devices.h"
 
 static void add_volume(struct followers *list, const struct volume *volume, struct arena *arena)
@@ -138,5 +139,19 @@ int replica_choice_sharers(struct sql *sql, const struct replica_choice *choice,
             return (int)err->code;
         }
     }
+    return STATUS_OK;
+}
+
+int replica_choice_risk(struct sql *sql, const struct replica_choice *choice, struct removal_risk *out,
+                        struct arena *arena, struct error *err)
+{
+    struct sharers sharers = {0};
+    bool fenced = false;
+    if (lost_host_fences(sql, &choice->next, &fenced, err) != STATUS_OK ||
+        replica_choice_sharers(sql, choice, &sharers, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    out->may_run_twice = !fenced && rest_mark(&choice->next.power) == 0;
+    out->needs_promotion = choice->level != SALVAGE_NONE && (out->may_run_twice || sharers.unfenced != NULL);
     return STATUS_OK;
 }

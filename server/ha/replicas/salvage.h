@@ -34,6 +34,14 @@ int replica_choice_make(struct sql *sql, const struct replica_wish *wish, struct
 int replica_choice_sharers(struct sql *sql, const struct replica_choice *choice, struct sharers *out,
                            struct arena *arena, struct error *err);
 
+struct removal_risk {
+    bool may_run_twice;   /* the instance may be running, and no lease stops it */
+    bool needs_promotion; /* a removal must not use the replica, because nobody has confirmed that the host is off */
+};
+/* For a forced removal. That takes a usable replica without fencing, as it has in all releases, but salvages none. */
+int replica_choice_risk(struct sql *sql, const struct replica_choice *choice, struct removal_risk *out,
+                        struct arena *arena, struct error *err);
+
 /* Lists the local volumes that follow the instance or that it attaches. Those that a replica has can be salvaged. */
 int salvage_list_volumes(struct sql *sql, const struct instance *instance, struct arena *arena, struct followers *out,
                          struct error *err);
