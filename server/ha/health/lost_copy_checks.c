@@ -1,8 +1,64 @@
 /* Finds the `-lost` copies that no warning about their failover names any more. Runs on the leader. */
 #include "health.h"
 
+#include "server/core/base/advice.h"
 #include "server/core/base/quota.h"
+#include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
+#include "server/services/volumes/volumes.h"
+
+static int check_volume(struct sql *sql, int64_t id, struct findings *findings, struct error *err)
+{
+    struct arena *arena = findings->arena;
+    struct volume *volume = NULL;
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    if (volume_load(sql, id, arena, &volume, err) != STATUS_OK ||
+        volume_users(sql, volume, arena, &users, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count > 0) {
+        return STATUS_OK;
+    }
+    const char *fix =
+        arena_printf(arena,
+                     "To keep its data, attach the volume to an instance, or copy it. " CONDITION_LAST_RESORT
+                     "When you need nothing more from it, run \"covey storage volume delete %s %s --target %s%s\". "
+                     "That deletes its files, snapshots and local backups.",
+                     advice_word(volume->pool, arena), advice_word(volume->name, arena), volume->member_name,
+                     project_option(volume->project, arena));
+    findings_add(
+        findings,
+        (struct condition){
+            .kind = WARNING_LOST_COPY,
+            .object = CONDITION_VOLUME,
+            .project = volume->project,
+            .pool = volume->pool,
+            .name = volume->name,
+            .by_leader = true,
+            .member = volume->member,
+            .cause = "The failure of its member has left this old copy of a volume behind, and it takes disk space",
+            .fix = fix});
+    return STATUS_OK;
+}
+
+/* Those that were given up alone, or whose `-lost` instance was deleted. The key has the ID of that instance. */
+static int check_lone_volumes(struct sql *sql, struct findings *findings, struct error *err)
+{
+    struct sql_stmt *row =
+        sql_query(sql,
+                  "SELECT v.id FROM storage_volumes_config m JOIN storage_volumes v ON v.id = m.storage_volume_id"
+                  " JOIN nodes n ON n.id = v.node_id WHERE m.key = ?1 AND v.term = 0 AND n.state = ?2 AND n.online"
+                  " AND CAST(m.value AS INTEGER) NOT IN (SELECT id FROM instances)",
+                  "si", QUOTA_LEFT, (int64_t)MEMBER_CREATED);
+    while (sql_next(row)) {
+        if (check_volume(sql, sql_int(row, 0), findings, err) != STATUS_OK) {
+            sql_done(row, ERROR_IGNORED);
+            return (int)err->code;
+        }
+    }
+    return sql_done(row, err);
+}
 
 /* A warning about lost writes lasts as long as its copy. Any other ends when the copy's member is back in service. */
 int check_lost_copies(struct sql *sql, struct findings *findings, struct error *err)
@@ -32,5 +88,5 @@ int check_lost_copies(struct sql *sql, struct findings *findings, struct error *
                                                                     : arena_printf(arena, "%s. So do its volumes: %s",
                                                                                    cause, volumes)});
     }
-    return sql_done(row, err);
+    return sql_done(row, err) == STATUS_OK ? check_lone_volumes(sql, findings, err) : (int)err->code;
 }

@@ -4,6 +4,7 @@
 #include "protection.h"
 #include "server/model/storage/volume_contents.h"
 #include "server/services/backups/target.h"
+#include "server/services/volumes/devices.h"
 #include <inttypes.h>
 #include <string.h>
 
@@ -124,6 +125,21 @@ static void explain_lost_failover(const struct comparison *in)
     }
 }
 
+/* A member that is online sends a new volume to the replicas at once. */
+static void compare_followers(const struct comparison *in)
+{
+    const struct followers *before = &in->before->followers, *after = &in->after->followers;
+    for (size_t i = 0; i < after->count && in->after->is_unreachable; i++) {
+        const struct volume *volume = &after->volumes[i];
+        if (!volumes_contain(before->volumes, before->count, volume->id)) {
+            WARN(in,
+                 "Its replicas cannot receive the volume %s/%s while %s is offline. Unless they have it already, the "
+                 "instance cannot fail over until you detach it.",
+                 volume->pool, volume->name, in->after->instance->member_name);
+        }
+    }
+}
+
 static void compare_replicas(const struct comparison *in)
 {
     const struct protection *before = in->before, *after = in->after;
@@ -131,6 +147,7 @@ static void compare_replicas(const struct comparison *in)
         WARN(in, "It has left shared storage, so a failover loses the changes since the last update of its replicas.");
         return;
     }
+    compare_followers(in);
     if (after->possible_replicas < before->possible_replicas) {
         WARN(in, "It gets %zu replica%s instead of %zu.%s%s", after->possible_replicas,
              after->possible_replicas == 1 ? "" : "s", before->possible_replicas, after->obstacle != NULL ? " " : "",
