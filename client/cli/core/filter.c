@@ -189,6 +189,20 @@ bool filters_match_instance(const json_t *instance, char **filters, int count)
     return all_match(instance_matches, instance, filters, count);
 }
 
+static bool matches_without_state(const json_t *instance, const char *filter)
+{
+    const struct shorthand *shorthand = find_shorthand(filter);
+    const bool reads_state = shorthand != NULL ? shorthand->field == NULL || str_eq(shorthand->field, "status")
+                                               : str_prefix(filter, "status_code=");
+    return reads_state || instance_matches(instance, filter);
+}
+
+bool filters_may_match_unknown(const json_t *instance, char **filters, int count)
+{
+    return json_is_true(json_object_get(instance, "state_unknown")) &&
+           all_match(matches_without_state, instance, filters, count);
+}
+
 bool filters_match_image(const json_t *image, char **filters, int count)
 {
     return all_match(image_matches, image, filters, count);

@@ -9,6 +9,8 @@
 
 /* type, status, state, architecture, location, ipv4 and ipv6 take comma-separated alternatives. */
 bool filters_match_instance(const json_t *instance, char **filters, int count);
+/* Whether the state of the instance is unknown, and it matches all filters that are not about that state. */
+bool filters_may_match_unknown(const json_t *instance, char **filters, int count);
 /* Whether a filter is about addresses, which only the full form of an instance has. */
 bool filters_need_state(char **filters, int count);
 bool filters_match_image(const json_t *image, char **filters, int count);

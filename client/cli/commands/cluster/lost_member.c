@@ -23,6 +23,16 @@ static void print_notes(const json_t *response)
     }
 }
 
+static int explain_failure(struct error *err)
+{
+    if (err->code != STATUS_UNIMPLEMENTED) {
+        return (int)err->code;
+    }
+    return error_set(
+        err, STATUS_UNIMPLEMENTED,
+        "This command needs version 0.5 on the member that you ask and on the leader. Upgrade those first");
+}
+
 /* ---- remove ---- */
 
 static const char *outcome_text(const char *outcome)
@@ -44,7 +54,7 @@ static int show_removal(struct covey_client *client, const char *member, struct 
     json_auto_t *plan = NULL;
     if (client_call(client, "LostMembers/GetRemovalPlan", json_pack("{s:s}", "name", member), &plan, err) !=
         STATUS_OK) {
-        return (int)err->code;
+        return explain_failure(err);
     }
     const json_t *objects = json_object_get(plan, "objects");
     if (json_array_size(objects) > 0) {
@@ -149,8 +159,9 @@ static int request_give_up(struct cli *cli, struct covey_client *client, const c
     if (request == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
     }
-    return client_call_options(client, "LostMembers/GiveUp", request, response, NULL,
-                               &(struct covey_options){.timeout_ms = GIVE_UP_MS}, err);
+    const int status = client_call_options(client, "LostMembers/GiveUp", request, response, NULL,
+                                           &(struct covey_options){.timeout_ms = GIVE_UP_MS}, err);
+    return status == STATUS_OK ? status : explain_failure(err);
 }
 
 int run_cluster_give_up(struct cli *cli, struct error *err)

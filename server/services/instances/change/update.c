@@ -493,7 +493,7 @@ static int run_update(struct rpc_call *call, struct instance_update *update, Cov
     }
     /* A leader of an earlier version would delete the replicas, and free the volumes and addresses. */
     if (!feature_is_usable(FEATURE_ABSENT_MEMBERS) && instance_reachable(update->checked.before, err) != STATUS_OK) {
-        return (int)err->code;
+        return error_hint(err, "its instances can be changed without it only after all members are upgraded to 0.5");
     }
     const int64_t id = update->checked.before->id;
     AUTO(job_end) struct job *job = NULL;
