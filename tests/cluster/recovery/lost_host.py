@@ -7,9 +7,10 @@ import shlex
 
 import harness
 import leftovers
-from background import wait_for_background
+from background import speed_up, wait_for_background
 from crashes import allow_crashes, waiting_at
 from harness import Cluster, main, needs_covey, test, wait_until
+from host_cluster import HostCluster
 from moving import create_pool
 from replicated import (HEALING, SECONDS, create, fails, locations, problems, replicas, settle, shell, start_cluster,
                         wait_for_updates)
@@ -17,12 +18,16 @@ from replicated import (HEALING, SECONDS, create, fails, locations, problems, re
 NO_HEALING = {"cluster.offline_threshold": "6"}
 
 
+def add_target(member):
+    target = pathlib.Path(harness.CURRENT.dir, "off")
+    target.mkdir()
+    member.covey("backup", "target", "add", "off", str(target), "format=archive", stdin="")
+
+
 def start(config):
     needs_covey("LXD has neither replicas nor backup targets")
     cluster = start_cluster(config)
-    target = pathlib.Path(harness.CURRENT.dir, "off")
-    target.mkdir()
-    cluster[1].covey("backup", "target", "add", "off", str(target), "format=archive", stdin="")
+    add_target(cluster[1])
     return cluster
 
 
@@ -142,16 +147,18 @@ def lost_host_is_removed():
 
     remove = ("cluster", "remove", "--force", home.name)
     plan = fails(first, "aborted", *remove, stdin="no\n").split("by force?")[0]
-    for line in ("instance db continues from a replica", "volume default/db-data continues from a replica",
+    for line in ("instance db prevents the removal", "volume default/db-data continues from a replica",
                  "instance partial prevents the removal", "instance plain is deleted",
                  "volume default/partial extra is deleted", "The replica has its last changes"):
         assert line in plan, plan
     fails(first, "--as-is", "replica", "promote", "partial", "--force", "--host-is-off")
+    assert "Instance plain uses volume" in follow(first, fails(first, "4 instances", *remove, "--yes"))
     assert "loses its device partial" in follow(first, fails(first, "3 instances", *remove, "--yes"))
     follow(first, fails(first, "first needs a volume", *remove, "--yes"))
     said = first.covey("cluster", "give-up", home.name, "unwanted", "--host-is-off", "--yes").stdout
     assert f"The replica of unwanted on {second.name} is deleted" in said, said
-    first.covey(*remove, "--host-is-off", stdin="yes\n", seconds=2 * SECONDS)
+    said = first.covey(*remove, "--host-is-off", stdin="yes\n", seconds=2 * SECONDS).stderr
+    assert re.search(r'"saved" moved .* runs twice unless that host is off', said + str(incidents(first))), said
 
     assert set(locations(first)) == {"db", "partial", "saved", "idle"}
     for name in "db", "partial", "saved":
@@ -347,7 +354,87 @@ def lost_host_returns_without_a_volume():
     follow(first, fails(first, "to do without it", "start", "web"))
     first.covey("start", "web")
     assert first.covey("storage", "volume", "file", "pull", "default", "pages-lost/mark", "-").stdout == "early\n"
+    follow(first, advice(first, "covey storage volume delete default pages-lost"))
+    assert not volumes(first)
     first.covey("stop", "web", "--force")
+
+
+@test(400, cost="long")
+def lost_host_keeps_addresses_and_backups():
+    """A restored instance is the same one for forwards, exposures and the advice about its next lost host."""
+    needs_covey("LXD has no backup targets")
+    speed_up(4)
+    first, second, home = HostCluster(3, config=NO_HEALING)
+    add_target(first)
+    first.shell("ip", "addr", "add", "192.0.2.11/24", "dev", "eth0")
+    first.covey("network", "create", "net0", "bridge.mode=overlay", "ipv4.address=10.99.0.1/16", stdin="")
+    first.covey("init", "--empty", "web", "--network", "net0", "--target", home.name)
+    first.covey("storage", "volume", "create", "default", "data", "user.note=kept", "--target", home.name)
+    first.rest.post("/1.0/exposures", {"instances": ["web"], "listen_address": "192.0.2.50",
+                                       "ports": [{"listen_port": 80, "target_port": 80}]})
+    for name in "web", "default/data":
+        first.covey("backup", "create", "off", name)
+
+    def identity():
+        return ({(one["address"], one["hwaddr"]) for one in first.rest.get("/1.0/networks/net0/leases")
+                 if one["hostname"] == "web"},
+                [(one["instance"], one.get("instance_missing")) for one in first.rest.get("/1.0/exposures")])
+    before = identity()
+    assert all(before), before
+    home.kill()
+    text = advice(first, "web back from its backup")
+    assert "has not run" in text and "s of changes" not in text, text
+    for name in "web", "default/data":
+        first.covey("backup", "restore", "off", name, "--in-place", "--host-is-off", "--target", second.name)
+    assert identity() == before, (before, identity())
+    assert first.covey("storage", "volume", "get", "default", "data", "user.note").stdout == "kept\n"
+    assert "Its backup in off" in first.covey("info", "web").stdout
+
+    bring_back(first, home)
+    wait_until(lambda: all("database" in one["roles"] for one in first.members().values()), SECONDS, "three voters")
+    second.kill()
+    for name in "web", "default/data":
+        advice(first, f"{name} back from its backup")
+
+
+@test(300, cost="long")
+def lost_host_causes_warnings():
+    first, _, home = start(NO_HEALING)
+    launch(home, "db", "-c", "volumes.follow=true", count=1)
+    for name in "late", "spare":
+        first.covey("storage", "volume", "create", "default", name, "--target", home.name)
+    lose(first, home)
+    for filters, warns in ("status=running", 1), ("ipv4=10.0.0.1", 1), ("other status=running", 0), ("db", 0):
+        assert first.covey("list", *filters.split()).stderr.count(f"on {home.name} is unknown") == warns, filters
+    wait_until(lambda: home.name in first.admin("sql", "global", "SELECT name FROM nodes WHERE NOT online").stdout,
+               SECONDS, "the record of its absence")
+    said = first.covey("storage", "volume", "attach", "default", "late", "db", "/late").stderr
+    assert "cannot fail over until you detach" in said, said
+    first.covey("storage", "volume", "detach", "default", "late", "db")
+    first.covey("storage", "volume", "delete", "default", "spare")  # as in all releases
+    said = first.covey("cluster", "remove", "--force", "--yes", home.name, seconds=2 * SECONDS).stderr
+    assert "runs twice" in said and "runs twice" in str(first.rest.get("/1.0/warnings?recursion=1")), said
+    first.covey("stop", "db", "--force")
+
+
+@test(300, cost="long")
+def lost_host_copy_starts_after_its_old_run():
+    """The record of the old run is hidden during the member's return, so that the start comes before the reconciler."""
+    first, _, home = start(NO_HEALING)
+    launch(home, "web")
+    process = pathlib.Path("/proc", str(first.rest.get("/1.0/instances/web/state")["pid"]))
+    home.kill()
+    wait_until(lambda: first.members()[home.name]["status"] != "Online", SECONDS, "an offline member")
+    first.covey("cluster", "give-up", home.name, "web", "--host-is-off", "--yes")
+    first.admin("sql", "global", "DELETE FROM nodes_stale_runs")
+    bring_back(first, home)
+    wait_for_background(first)
+    assert process.exists()
+    first.admin("sql", "global", "INSERT INTO nodes_stale_runs (node_id, project, name)"
+                " SELECT node_id, 'default', 'web' FROM instances")
+    first.covey("start", "web-lost")
+    assert not process.exists()
+    first.covey("stop", "web-lost", "--force")
 
 
 @test(120, cost="long")
