@@ -108,7 +108,7 @@ class Lab:
             return found if found["status_code"] >= 200 else None
         return wait_until(ended, seconds, "the end of the operation")
 
-    def _sent_bytes(self):
+    def sent_to_target(self):
         return json.loads(self.source.shell("tc", "-s", "-j", "qdisc", "show", "dev", "eth0"))[-1]["bytes"]
 
     @contextlib.contextmanager
@@ -134,8 +134,8 @@ class Lab:
         def send():
             return self.rest.call(hold.method, fill(hold.path, name), fill(hold.body, name), wait=False)["id"]
         if hold.where == SLOW_LINK:
-            before, operation = self._sent_bytes(), send()
-            self._await(operation, hold, lambda: self._sent_bytes() > before + 150000)
+            before, operation = self.sent_to_target(), send()
+            self._await(operation, hold, lambda: self.sent_to_target() > before + 150000)
         elif hold.where == GUEST:
             pathlib.Path(self.share, f"{name}.asked").unlink(missing_ok=True)
             operation = send()
