@@ -10,6 +10,7 @@ from harness import ROOT, needs_covey, wait_until
 from hosts import GROUPS, NETWORK, Hosts
 
 SECONDS = 300
+APT_INSTALL = "apt-get install -o Dpkg::Options::=--force-unsafe-io,confnew --no-install-recommends"
 RUN_PACKAGES = '''eval "$(sed -n "/^run_.*=(/,/)/p" "$0")"; echo "${run_packages[@]}"'''
 # Instances start at a boot before Hosts.prepare() could run. cloud-init would only slow each boot down.
 INSTALL = f"""tar -x --keep-directory-symlink -C /usr
@@ -49,8 +50,7 @@ class Site(Hosts):
         tree = os.path.join(self.folder, "tree.tar")
         subprocess.run(["tar", "-C", os.environ["COVEY_PREFIX"], "-cf", tree, "bin", "lib", "libexec", "share"],
                        check=True)
-        command = f"apt-get install -o Dpkg::Options::=--force-unsafe-io --no-install-recommends {needed}"
-        self.on_all(lambda number: self.run(number, command, seconds=3 * SECONDS))
+        self.on_all(lambda number: self.run(number, f"{APT_INSTALL} {needed}", seconds=3 * SECONDS))
         self.on_all(lambda number: self.send(number, tree, INSTALL))
 
     def initialize(self, number, preseed):

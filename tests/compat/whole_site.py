@@ -4,8 +4,9 @@ import re
 import time
 
 import guide_blocks
+from ceph_hosts import ARGUMENTS, NO_MODULES, Disk
 from harness import main, test, wait_until
-from site_hosts import SECONDS, Site
+from site_hosts import APT_INSTALL, SECONDS, Site
 
 HEALING_S = 20
 CONFIG = {"cluster.offline_threshold": "15", "cluster.healing_threshold": str(HEALING_S),
@@ -146,6 +147,36 @@ def cluster_shutdown_of_a_host_that_boots_alone():
     # BusyBox also shuts down at systemd's last signal to all processes, which other guests ignore.
     stops = site.output(2, "journalctl -u covey -o cat | grep daemon.stopping")
     assert stops.count("instances=stop") == 4, stops
+
+
+@nested
+def cluster_shutdown_with_ceph():
+    """Nested hosts cannot map volumes, so an object that is written during the shutdown stands in for a disk."""
+    packages = ["ceph-common", "ceph-mon", "ceph-mgr", "ceph-osd"]
+    site = Site(3, packages=packages)
+    for number in site.numbers:
+        site.outer.covey("config", "device", "add", f"host{number}", "osd", "unix-block", "path=/dev/sdb",
+                         f"source={Disk(f'osd{number}').loop}")
+    site.on_all(lambda number: site.run(number, f"""{APT_INSTALL} {" ".join(packages)}
+echo 'CEPH_ARGS="{ARGUMENTS} {NO_MODULES}"' >/etc/default/ceph
+ln -s /bin/true /usr/local/sbin/modprobe""", seconds=3 * SECONDS))
+    site.run(1, "covey ceph add host1=/dev/sdb host2=/dev/sdb host3=/dev/sdb --yes", seconds=3 * SECONDS)
+    launch(site, "slow", "--target host2 -c boot.host_shutdown_timeout=900", stop="until [ -e /go ]; do sleep 1; done")
+    pool = site.run(1, "ceph osd pool ls").stdout.split()[-1]
+    site.run(1, "covey cluster shutdown --yes")
+    for number in (1, 3):
+        site.await_output(number, "journalctl -u covey", 'member=host2 text="waiting for that host"')
+    assert site.run(2, "ceph osd dump -f json-pretty").stdout.count('"noout"') == 2
+    site.run(2, f"echo last | rados -p {pool} put probe -; touch /proc/$(pgrep -of 'until .* /g[o] ')/root/go")
+    site.await_off(1, 2, 3)
+    site.power_on(3, 2, 1)
+    site.await_output(1, LIST, "slow,RUNNING")
+    site.run(1, SETTLE)
+    assert site.run(1, f"rados -p {pool} get probe -").stdout == "last\n"
+    site.await_output(1, "ceph osd dump -f json", '"crush_node_flags":{}')
+    for journal in site.on_all(lambda number: site.output(number, "journalctl -o cat")):
+        print(*re.findall(r".*(?:ceph.shutdown|Stopped ceph|daemon.stop).*", journal), sep="\n")
+        assert "Stopped ceph-osd@" in journal[journal.index("daemon.stopped"):] and "WARN ceph.shutdown" not in journal
 
 
 NUT = """apt-get install --no-install-recommends nut-server nut-client
