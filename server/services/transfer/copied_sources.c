@@ -5,6 +5,7 @@
 #include "server/core/base/features.h"
 #include "server/core/operations/jobs.h"
 #include "server/core/operations/operations.h"
+#include "source_claim.h"
 
 enum {
     POLL_MS = 100,
@@ -35,10 +36,42 @@ int copied_source_add(struct sql *sql, const char *operation, enum job_kind kind
                     last);
 }
 
-int copied_source_find(struct sql *sql, const char *operation, int64_t *id, struct error *err)
+int copied_source_find(struct sql *sql, const char *operation, struct copied_source *out, struct error *err)
 {
-    return sql_get_int(sql, id, err, "SELECT coalesce(max(object_id), 0) FROM copied_sources WHERE operation = ?1", "s",
-                       operation);
+    struct sql_stmt *row = sql_query(
+        sql, "SELECT is_volume, object_id, first_snapshot FROM copied_sources WHERE operation = ?1", "s", operation);
+    *out = (struct copied_source){0};
+    if (sql_next(row)) {
+        *out = (struct copied_source){sql_int(row, 0) != 0 ? JOB_ON_VOLUME : JOB_ON_INSTANCE, sql_int(row, 1),
+                                      sql_int(row, 2)};
+    }
+    return sql_done(row, err);
+}
+
+#define COUNT_RUNNING_COPIES                                                                                           \
+    "SELECT count(*) FROM copied_sources c CROSS JOIN operations o ON o.uuid = c.operation"                            \
+    " WHERE c.is_volume = 0 AND c.object_id = ?1 AND o.status < ?2"
+
+int copied_source_is_needed(struct sql *sql, int64_t instance, bool *is_needed, struct error *err)
+{
+    int64_t count = 0;
+    const int status =
+        sql_get_int(sql, &count, err,
+                    COUNT_RUNNING_COPIES " AND c.action <> ?3 AND (c.first_snapshot <> 0 OR EXISTS"
+                                         " (SELECT 1 FROM volume_copies v WHERE v.uuid = o.uuid AND v.name = ?4))",
+                    "iiss", instance, (int64_t)OP_SUCCESS, job_kind_info(JOB_SEND)->action, SOURCE_SNAPSHOT_NAME);
+    *is_needed = count > 0;
+    return status;
+}
+
+int copied_source_is_exported(struct sql *sql, int64_t instance, bool *is_exported, struct error *err)
+{
+    int64_t count = 0;
+    const int status =
+        sql_get_int(sql, &count, err, COUNT_RUNNING_COPIES " AND c.first_snapshot = 0 AND c.action IN (?3, ?4)", "iiss",
+                    instance, (int64_t)OP_SUCCESS, job_kind_info(JOB_SEND)->action, job_kind_info(JOB_PUBLISH)->action);
+    *is_exported = count > 0;
+    return status;
 }
 
 struct reader_search {

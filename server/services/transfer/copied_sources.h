@@ -19,8 +19,12 @@ struct copied_source {
  * object has now. Does nothing before FEATURE_COPIED_SOURCES. */
 int copied_source_add(struct sql *sql, const char *operation, enum job_kind kind, struct copied_source source,
                       bool with_snapshots, struct error *err);
-/* Sets *id to the instance or volume that the operation reads, or to 0 if it has no record. */
-int copied_source_find(struct sql *sql, const char *operation, int64_t *id, struct error *err);
+/* Finds what the operation reads. The ID is 0 if it has no record. */
+int copied_source_find(struct sql *sql, const char *operation, struct copied_source *out, struct error *err);
+/* Whether a copy that a new leader would resume reads snapshots of the instance, and so needs its rows. */
+int copied_source_is_needed(struct sql *sql, int64_t instance, bool *is_needed, struct error *err);
+/* Whether the instance itself is being published, or sent to another server. */
+int copied_source_is_exported(struct sql *sql, int64_t instance, bool *is_exported, struct error *err);
 /* For the write that begins a deletion: fails with CAUSE_BUSY while an operation reads the source. The error names that
  * operation if `caller`, which may be NULL, can see it. */
 int copied_source_check_unread(struct sql *sql, struct copied_source source, const struct caller *caller,

@@ -154,9 +154,9 @@ static struct copies_pin *pin_snapshots(const struct transfer *transfer)
 static int read_is_kept(struct sql *sql, void *ud, struct error *err)
 {
     struct source_claim *claim = ud;
-    int64_t id = 0;
-    const int status = copied_source_find(sql, op_uuid(claim->transfer->op), &id, err);
-    claim->is_kept = id == claim->id;
+    struct copied_source kept;
+    const int status = copied_source_find(sql, op_uuid(claim->transfer->op), &kept, err);
+    claim->is_kept = kept.id == claim->id;
     return status;
 }
 

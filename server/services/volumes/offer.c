@@ -11,6 +11,7 @@
 #include "server/core/base/project.h"
 #include "server/core/operations/jobs.h"
 #include "server/core/operations/tokens.h"
+#include "server/services/transfer/copied_sources.h"
 #include "server/services/transfer/migration.h"
 #include <stdlib.h>
 #include <string.h>
@@ -25,7 +26,8 @@ struct sending {
     struct transfer transfer;
     const Request *request;
     struct volume *volume;
-    bool taken; /* the offer was used within this cluster */
+    int64_t snapshot; /* that is offered instead of the volume, or 0 */
+    bool taken;       /* the offer was used within this cluster */
 };
 
 /* Finds what is offered. The filter's name is "VOLUME" or "VOLUME/SNAPSHOT"; *snapshot is NULL for the former. */
@@ -66,6 +68,7 @@ static int read_offered(struct sql *sql, void *ud, struct error *err)
     transfer->snapshots = NULL;
     transfer->snapshot_count = 0;
     if (snapshot != NULL) {
+        in->snapshot = snapshot->id;
         transfer->volume = volume_task_snapshot(snapshot, spec, arena);
         return STATUS_OK;
     }
@@ -73,6 +76,13 @@ static int read_offered(struct sql *sql, void *ud, struct error *err)
     transfer->volume.description = in->volume->description;
     const struct volume_snapshot_filter all = {.volume = in->volume->id, .operation = ""};
     return in->request->volume_only ? STATUS_OK : volume_task_add_snapshots(sql, transfer, &all, err);
+}
+
+static int write_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct sending *in = ud;
+    const struct copied_source source = {JOB_ON_VOLUME, in->volume->id, in->snapshot};
+    return copied_source_add(sql, op_uuid(in->transfer.op), JOB_VOLUME_COPY, source, !in->request->volume_only, err);
 }
 
 /* The volume is claimed only once the receiver has connected: a client that copies it within the cluster may delete it
@@ -90,7 +100,8 @@ static int send_volume(struct sending *in, struct error *err)
     AUTO(job_end) struct job *job = NULL;
     /* The job before may have changed the volume. */
     if (job_begin_one(JOB_VOLUME_COPY, in->volume->id, JOB_WAIT_USER, &job, err) != STATUS_OK ||
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_offered, in, NULL, err) != STATUS_OK) {
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_offered, in, NULL, err) != STATUS_OK ||
+        op_write(in->transfer.op, "keep", write_kept, in, NULL, err) != STATUS_OK) {
         migration_cancel(connected, op_uuid(in->transfer.op));
         return (int)err->code;
     }

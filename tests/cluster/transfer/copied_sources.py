@@ -2,7 +2,7 @@
 import concurrent.futures
 
 from crashes import allow_crashes, waiting_at
-from harness import PASSWORD, Cluster, main, needs_covey, refused, test
+from harness import PASSWORD, Cluster, main, needs_covey, refused, test, wait_until
 from held_jobs import INSTANCES, SECONDS, SELF, VOLUMES, Hold, Lab
 from replicated import fails
 
@@ -61,6 +61,38 @@ def source_outlasts_its_refresh_and_the_leader():
 def source_outlasts_its_publication_and_the_leader():
     body = {"source": {"type": "snapshot", "name": "{}/first"}, "aliases": [{"name": "published"}]}
     check_renamed_source(create_source(), ("POST", "/1.0/images", body), None)
+
+
+@test(300, cost="long")
+def resumed_copy_follows_its_renamed_snapshot():
+    lab = create_source()
+    data = lab.digest("c1")
+    body = {"name": "twin", "source": {"type": "copy", "source": "{}/first"}}
+    with lab.holding(Hold("copy", "transfer", *COPY[:2], body, RELEASED), "c1") as operation:
+        lab.leader.covey("rename", "c1/first", "c1/former")
+        lab.write("c1")
+        lab.leader.covey("snapshot", "c1", "first")
+        lab.leader.kill()
+    resume(lab, operation)
+    lab.power("twin", "start")
+    assert lab.digest("twin") == data
+
+
+@test(300, cost="long")
+def ephemeral_source_outlasts_its_copy_and_the_leader():
+    lab = Lab("dir")
+    lab.launch("c1", ephemeral=True)
+    lab.leader.covey("snapshot", "c1", "first")
+    data = lab.digest("c1")
+    with lab.holding(Hold("copy", "transfer", *COPY, RELEASED), "c1") as operation:
+        assert "when its copy has ended" in lab.leader.covey("stop", "--force", "c1").stderr
+        fails(lab.leader, "when its copy has ended", "init", "--empty", "c1", stdin="")
+        lab.leader.kill()
+    resume(lab, operation)
+    lab.power("twin", "start")
+    assert lab.digest("twin") == data and len(lab.rest.get(f"{INSTANCES}/twin/snapshots")) == 1
+    wait_until(lambda: all(".covey-" in one for one in lab.stored()["node2"]), SECONDS, "the removal of the source")
+    wait_until(lambda: lab.rest.get(INSTANCES) == [f"{INSTANCES}/twin"], SECONDS, "the removal of its record")
 
 
 @test(300, cost="long")

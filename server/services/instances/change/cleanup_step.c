@@ -6,6 +6,7 @@
 #include "server/model/sql_values.h"
 #include "server/services/instances/read/pass_instance.h"
 #include "server/services/instances/run/lifecycle.h"
+#include "server/services/transfer/copied_sources.h"
 
 #define IS_ABANDONED                                                                                                   \
     " phase <> " SQL_PHASE_CREATED " AND (phase = " SQL_PHASE_DELETING " OR operation <> '')"                          \
@@ -15,6 +16,7 @@ struct cleanup {
     struct pass *pass;
     struct pass_instance found;
     int64_t is_abandoned;
+    bool is_needed; /* by a copy; the next sweep finds it again */
 };
 
 static int find_abandoned(struct sql *sql, struct reconcile_list *owed, struct error *err)
@@ -31,6 +33,9 @@ static int read_cleanup(struct sql *sql, void *ud, struct error *err)
                     in->pass->item.id);
     if (status != STATUS_OK || in->is_abandoned == 0) {
         return status;
+    }
+    if (copied_source_is_needed(sql, in->pass->item.id, &in->is_needed, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return pass_instance_load(sql, in->pass, &in->found, err);
 }
@@ -75,7 +80,7 @@ static int run_cleanup(struct pass *pass, struct error *err)
 {
     struct cleanup in = {.pass = pass};
     const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_cleanup, &in, NULL, err);
-    if (status != STATUS_OK || in.is_abandoned == 0) {
+    if (status != STATUS_OK || in.is_abandoned == 0 || in.is_needed) {
         return status;
     }
     struct instance *instance = in.found.instance;

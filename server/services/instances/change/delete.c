@@ -207,9 +207,15 @@ int instance_hint_leftover(struct sql *sql, int64_t id, struct error *err)
                      "SELECT n.name FROM instances i JOIN nodes n ON n.id = i.node_id"
                      " WHERE i.id = ?1 AND i.operation = '' AND i.phase = " SQL_PHASE_DELETING,
                      "i", id) == STATUS_OK) {
-        error_hint(err,
-                   "it is only the leftover of a failed creation or deletion on %s, and is being removed automatically",
-                   member);
+        bool is_needed = false;
+        if (copied_source_is_needed(sql, id, &is_needed, ERROR_IGNORED) == STATUS_OK && is_needed) {
+            error_hint(err, "it is an ephemeral instance that has stopped, and is deleted when its copy has ended");
+        } else {
+            error_hint(
+                err,
+                "it is only the leftover of a failed creation or deletion on %s, and is being removed automatically",
+                member);
+        }
     }
     free(member);
     return (int)err->code;

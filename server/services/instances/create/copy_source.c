@@ -14,6 +14,22 @@
 #include "server/services/transfer/source_claim.h"
 #include <string.h>
 
+static int refuse_unfinished(struct error *err)
+{
+    return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
+                         "The source instance is being created or deleted");
+}
+
+static int load_others(struct sql *sql, const Covey__V1__InstanceSource *source, struct arena *arena,
+                       struct copy_source *out, struct error *err)
+{
+    if (!source_has_snapshots(source)) {
+        return STATUS_OK;
+    }
+    const struct snapshot_filter filter = {.instance = out->instance->id, .operation = ""};
+    return snapshots_load(sql, &filter, arena, &out->others, &out->other_count, err);
+}
+
 int copy_source_load(struct sql *sql, const char *project, const Covey__V1__InstanceSource *source, struct arena *arena,
                      struct copy_source *out, struct error *err)
 {
@@ -28,17 +44,12 @@ int copy_source_load(struct sql *sql, const char *project, const Covey__V1__Inst
         return (int)err->code;
     }
     if (out->instance->phase != PHASE_CREATED) {
-        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
-                             "The source instance is being created or deleted");
+        return refuse_unfinished(err);
     }
     if (slash != NULL) {
         return snapshot_load(sql, out->instance->id, slash + 1, arena, &out->snapshot, err);
     }
-    if (!source_has_snapshots(source)) {
-        return STATUS_OK;
-    }
-    const struct snapshot_filter filter = {.instance = out->instance->id, .operation = ""};
-    return snapshots_load(sql, &filter, arena, &out->others, &out->other_count, err);
+    return load_others(sql, source, arena, out, err);
 }
 
 int copy_source_keep(struct sql *sql, const char *operation, enum job_kind kind, const struct copy_source *from,
@@ -49,41 +60,39 @@ int copy_source_keep(struct sql *sql, const char *operation, enum job_kind kind,
     return copied_source_add(sql, operation, kind, source, from->other_count > 0, err);
 }
 
-struct renamed_source {
-    struct op *op;
-    Covey__V1__InstanceSource *source;
-};
-
-static int read_present_name(struct sql *sql, void *ud, struct error *err)
+int copy_source_load_kept(struct sql *sql, struct op *op, const char *project, const Covey__V1__InstanceSource *source,
+                          struct copy_source *out, struct error *err)
 {
-    const struct renamed_source *in = ud;
-    struct arena *arena = op_arena(in->op);
-    struct instance *instance = NULL;
-    int64_t id = 0;
-    const int status = copied_source_find(sql, op_uuid(in->op), &id, err);
-    if (status != STATUS_OK || id == 0) {
-        return status;
-    }
-    if (instance_load_id(sql, id, arena, &instance, err) != STATUS_OK) {
+    struct arena *arena = op_arena(op);
+    struct copied_source kept;
+    *out = (struct copy_source){0};
+    if (copied_source_find(sql, op_uuid(op), &kept, err) != STATUS_OK) {
         return (int)err->code;
     }
-    in->source->project = (char *)instance->project;
-    in->source->source = arena_printf(arena, "%s%s", instance->name, strchrnul(in->source->source, '/'));
-    return STATUS_OK;
-}
-
-int copy_source_follow(struct op *op, const Covey__V1__InstanceSource **source, struct error *err)
-{
-    if (!op_taken_up(op)) {
-        return STATUS_OK;
+    if (kept.id == 0) {
+        return copy_source_load(sql, project, source, arena, out, err);
     }
-    struct renamed_source in = {op, arena_memdup(op_arena(op), *source, sizeof **source)};
-    *source = in.source;
-    return daemon_read(the_daemon, DB_LINEARIZABLE, read_present_name, &in, NULL, err);
+    bool is_needed = false; /* an ephemeral instance that has stopped is not removed in that case */
+    if (instance_load_id(sql, kept.id, arena, &out->instance, err) != STATUS_OK ||
+        copied_source_is_needed(sql, kept.id, &is_needed, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (out->instance->phase != PHASE_CREATED && !is_needed) {
+        return refuse_unfinished(err);
+    }
+    if (kept.snapshot == 0) {
+        return load_others(sql, source, arena, out, err);
+    }
+    const struct snapshot_filter filter = {.id = kept.snapshot, .instance = kept.id, .operation = ""};
+    size_t count = 0;
+    if (snapshots_load(sql, &filter, arena, &out->snapshot, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return count > 0 ? STATUS_OK : error_set(err, STATUS_ABORTED, "The snapshot was deleted meanwhile");
 }
 
 struct source_lookup {
-    struct arena *arena;
+    struct op *op;
     struct transfer *transfer;
     const char *project;
     const Covey__V1__InstanceSource *source;
@@ -93,17 +102,17 @@ struct source_lookup {
 static int read_rows(struct sql *sql, void *ud, struct error *err)
 {
     const struct source_lookup *in = ud;
-    return copy_source_load(sql, in->project, in->source, in->arena, in->out, err);
+    return copy_source_load_kept(sql, in->op, in->project, in->source, in->out, err);
 }
 
 int copy_source_add_claim(struct job_request *request, enum job_kind kind, const char *project,
-                          const Covey__V1__InstanceSource *source, struct arena *arena, struct error *err)
+                          const Covey__V1__InstanceSource *source, struct op *op, struct error *err)
 {
     struct copy_source found = {0};
-    struct source_lookup in = {.arena = arena, .project = project, .source = source, .out = &found};
+    struct source_lookup in = {.op = op, .project = project, .source = source, .out = &found};
     struct error why = ERROR_INIT;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, &in, NULL, &why) == STATUS_OK) {
-        job_request_add(request, (struct job_claim){.kind = kind, .id = found.instance->id}, arena);
+        job_request_add(request, (struct job_claim){.kind = kind, .id = found.instance->id}, op_arena(op));
     } else if (why.code != STATUS_NOT_FOUND && why.code != STATUS_FAILED_PRECONDITION) {
         *err = why;
         return (int)why.code;
@@ -123,7 +132,7 @@ static int read_source(struct sql *sql, void *ud, struct error *err)
 int copy_source_open(struct transfer *transfer, const char *project, const Covey__V1__InstanceSource *source,
                      const struct job *job, struct copy_source *out, struct error *err)
 {
-    struct source_lookup in = {op_arena(transfer->op), transfer, project, source, out};
+    struct source_lookup in = {transfer->op, transfer, project, source, out};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -271,9 +280,7 @@ static int copy_volumes(struct transfer *transfer, const struct instance *instan
     /* Only now, because the creation may first have waited for MAAS. */
     struct job_request request = {.wait = JOB_WAIT_USER, .is_nested = true};
     AUTO(job_end) struct job *job = NULL;
-    if (copy_source_follow(transfer->op, &source, err) != STATUS_OK ||
-        copy_source_add_claim(&request, JOB_COPY, instance->project, source, op_arena(transfer->op), err) !=
-            STATUS_OK ||
+    if (copy_source_add_claim(&request, JOB_COPY, instance->project, source, transfer->op, err) != STATUS_OK ||
         job_begin(&request, &job, err) != STATUS_OK ||
         copy_source_open(transfer, instance->project, source, job, &from, err) != STATUS_OK) {
         return (int)err->code;

@@ -20,12 +20,14 @@ int copy_source_load(struct sql *sql, const char *project, const Covey__V1__Inst
 /* Inside a write: keeps the source from being deleted while the operation runs. `kind` is that of its claim. */
 int copy_source_keep(struct sql *sql, const char *operation, enum job_kind kind, const struct copy_source *from,
                      struct error *err);
-/* For a resumed operation: replaces *source with one that has the instance's present project and name. Blocks. */
-int copy_source_follow(struct op *op, const Covey__V1__InstanceSource **source, struct error *err);
+/* Inside a transaction: loads the instance and snapshot that the operation keeps, whatever their names are by now. If
+ * it keeps none, this is copy_source_load(). */
+int copy_source_load_kept(struct sql *sql, struct op *op, const char *project, const Covey__V1__InstanceSource *source,
+                          struct copy_source *out, struct error *err);
 /* Adds a claim on the source's instance, so that it is neither moved nor restored. Leaves a source that cannot be
  * copied to copy_source_open(), whose callers clean up after a failure. Blocks. */
 int copy_source_add_claim(struct job_request *request, enum job_kind kind, const char *project,
-                          const Covey__V1__InstanceSource *source, struct arena *arena, struct error *err);
+                          const Covey__V1__InstanceSource *source, struct op *op, struct error *err);
 /* When `job` has begun with that claim: loads the source, and makes it the source of the transfer. Blocks. */
 int copy_source_open(struct transfer *transfer, const char *project, const Covey__V1__InstanceSource *source,
                      const struct job *job, struct copy_source *out, struct error *err);

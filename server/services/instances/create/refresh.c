@@ -29,7 +29,6 @@ struct refresh {
     struct transfer transfer;
     struct arena *arena;
     const Covey__V1__CreateInstanceRequest *request;
-    const Covey__V1__InstanceSource *source; /* the request's, under its present name */
     struct instance *now;
     InstanceSpec *spec;
     struct snapshot *present;
@@ -161,7 +160,7 @@ static int refresh_from_server(struct refresh *in, struct error *err)
 
 static int refresh_from_cluster(struct refresh *in, struct job *job, struct error *err)
 {
-    if (copy_source_open(&in->transfer, in->request->project, in->source, job, &in->from, err) != STATUS_OK) {
+    if (copy_source_open(&in->transfer, in->request->project, in->request->source, job, &in->from, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < in->from.other_count; i++) {
@@ -228,10 +227,8 @@ static int refresh_run(struct op *op, struct error *err)
     struct job_request claims = {.wait = JOB_WAIT_USER};
     AUTO(job_end) struct job *job = NULL;
     job_request_add(&claims, (struct job_claim){.kind = JOB_REFRESH, .id = id}, in.arena);
-    in.source = in.request->source;
-    if (copy_source_follow(op, &in.source, err) != STATUS_OK ||
-        (!source_is_migration(in.source) &&
-         copy_source_add_claim(&claims, JOB_COPY, in.request->project, in.source, in.arena, err) != STATUS_OK) ||
+    if ((!source_is_migration(in.request->source) &&
+         copy_source_add_claim(&claims, JOB_COPY, in.request->project, in.request->source, op, err) != STATUS_OK) ||
         job_begin(&claims, &job, err) != STATUS_OK) {
         return (int)err->code;
     }

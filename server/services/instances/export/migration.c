@@ -37,22 +37,20 @@ static int write_kept(struct sql *sql, void *ud, struct buf *result, struct erro
     return copy_source_keep(sql, op_uuid(in->transfer.op), JOB_SEND, &in->from, err);
 }
 
-/* If the client may delete the instance afterwards, a running container stays frozen instead of being read from a
- * hidden snapshot: its writes would be lost. */
+/* If the client may delete the instance afterwards, later changes would be lost. A running container therefore stays
+ * frozen instead of being read from a hidden snapshot, and a stopped instance admits no change. */
 static int shorten_claim(struct sending *in, struct source_claim *claim, struct error *err)
 {
+    if (op_write(in->transfer.op, "keep", write_kept, in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (in->from.snapshot != NULL || (in->keeps_source && in->from.instance->type != INSTANCE_TYPE_MACHINE)) {
-        if (op_write(in->transfer.op, "keep", write_kept, in, NULL, err) != STATUS_OK) {
-            return (int)err->code;
-        }
         return source_claim_shorten(claim, err);
     }
     in->transfer.freezes_source = true;
-    if (!source_claim_admits_changes(claim) &&
-        code_alive(instance_live_status(in->from.instance, in->from.spec, op_arena(in->transfer.op)))) {
-        return STATUS_OK;
-    }
-    return job_enter_phase(claim->job, JOB_PHASE_COPY, claim->id, err);
+    const bool runs = code_alive(instance_live_status(in->from.instance, in->from.spec, op_arena(in->transfer.op)));
+    const bool admits_changes = runs ? source_claim_admits_changes(claim) : in->keeps_source;
+    return admits_changes ? job_enter_phase(claim->job, JOB_PHASE_COPY, claim->id, err) : STATUS_OK;
 }
 
 static int claim_and_send(struct sending *in, const Covey__V1__RenameInstanceRequest *request, struct error *err)
@@ -64,7 +62,7 @@ static int claim_and_send(struct sending *in, const Covey__V1__RenameInstanceReq
     source.instance_only = request->instance_only || request->container_only;
     struct job_request claims = {.wait = JOB_WAIT_USER};
     AUTO(job_end) struct job *job = NULL;
-    if (copy_source_add_claim(&claims, JOB_SEND, request->project, &source, arena, err) != STATUS_OK ||
+    if (copy_source_add_claim(&claims, JOB_SEND, request->project, &source, in->transfer.op, err) != STATUS_OK ||
         job_begin(&claims, &job, err) != STATUS_OK ||
         copy_source_open(&in->transfer, request->project, &source, job, &in->from, err) != STATUS_OK) {
         return (int)err->code;

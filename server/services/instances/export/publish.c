@@ -53,8 +53,7 @@ static int check_source(struct sql *sql, const Covey__V1__CreateImageRequest *re
 static int read_source(struct sql *sql, void *ud, struct error *err)
 {
     struct publishing *in = ud;
-    in->from = (struct copy_source){0};
-    if (copy_source_load(sql, in->request->project, in->source, in->arena, &in->from, err) != STATUS_OK) {
+    if (copy_source_load_kept(sql, in->transfer.op, in->request->project, in->source, &in->from, err) != STATUS_OK) {
         return (int)err->code;
     }
     return root_transfer_from(sql, &in->transfer, in->from.instance, in->from.snapshot, &in->spec, err);
@@ -141,8 +140,7 @@ static int publish(struct op *op, const Covey__V1__CreateImageRequest *request, 
     struct publishing in = {.arena = op_arena(op), .request = request, .source = &source};
     AUTO(job_end) struct job *job = NULL;
     transfer_init(&in.transfer, op);
-    if (copy_source_follow(op, &in.source, err) != STATUS_OK ||
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err) != STATUS_OK ||
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err) != STATUS_OK ||
         job_begin_one(JOB_PUBLISH, in.from.instance->id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -29,6 +29,7 @@
 #include "server/services/instances/move/shared_root.h"
 #include "server/services/instances/move/started_keys.h"
 #include "server/services/instances/policy/start_protection.h"
+#include "server/services/transfer/copied_sources.h"
 #include "server/services/volumes/attach.h"
 #include <inttypes.h>
 #include <string.h>
@@ -129,9 +130,30 @@ int instance_record_stop(struct op *op, const struct instance *instance, struct 
     return STATUS_OK;
 }
 
+struct copied_instance {
+    int64_t id;
+    bool is_needed;
+};
+
+static int read_is_needed(struct sql *sql, void *ud, struct error *err)
+{
+    struct copied_instance *in = ud;
+    return copied_source_is_needed(sql, in->id, &in->is_needed, err);
+}
+
 int instance_remove_ephemeral(struct op *op, const struct instance *instance,
                               const Covey__Internal__V1__InstanceSpec *spec, struct error *err)
 {
+    struct copied_instance copied = {.id = instance->id};
+    if (daemon_read(the_daemon, DB_LOCAL, read_is_needed, &copied, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (copied.is_needed) { /* the row is marked, so the reconciler removes it */
+        if (op != NULL) {
+            op_warn(op, "The ephemeral instance %s is deleted when its copy has ended.", instance->name);
+        }
+        return STATUS_OK;
+    }
     if (instance_remove(instance, spec, op, err) != STATUS_OK) {
         return (int)err->code;
     }
