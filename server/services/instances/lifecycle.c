@@ -27,6 +27,7 @@
 #include "server/core/operations/job_report.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/unhealthy.h"
+#include "server/services/transfer/copied_sources.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -223,6 +224,7 @@ static void kill_ahead(const struct change *change, const struct instance *insta
     ProtobufCMessage *answer = NULL;
     request.spec = spec;
     request.force = true;
+    request.final_stop = kind == JOB_FORCE_STOP_EPHEMERAL; /* on the host, only such a stop runs beside a copy */
     if (kill != NULL) { /* the stop itself follows, and reports a failure */
         power_call(instance->member, "StopInstance", &request.base, spec, &answer, arena, INSTANCE_STOP_SLACK_MS, ERROR_IGNORED);
     }
@@ -706,6 +708,19 @@ static int check_state(struct change *change, const struct instance *instance, c
     return change->stateful && !instance->stateful ? error_set(err, STATUS_FAILED_PRECONDITION, "Instance has no existing state to restore") : STATUS_OK;
 }
 
+/* A client that has stopped an instance to publish or move it starts it afterwards, and would undo a stop that was accepted. */
+static int refuse_stop_in_export(struct sql *sql, void *ud, struct error *err)
+{
+    const struct instance *instance = ud;
+    bool is_exported = false;
+    const int status = copied_source_is_exported(sql, instance->id, &is_exported, err);
+    if (status != STATUS_OK || !is_exported) {
+        return status;
+    }
+    error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "The instance is already stopped");
+    return error_hint(err, "if a client has stopped it for the running move or publication, that client will start it again");
+}
+
 static int accept_change(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     const struct change *change = ud;
@@ -744,6 +759,9 @@ int update_instance_state(struct rpc_call *call, const Covey__V1__UpdateInstance
         change.was = stops_stopped(change.action, instance, change.was) ? 0 : change.was;
         checks = refuse_in_vain(&change, err);
         job_end(&inspection);
+    } else if (checks == STATUS_OK && event_of(&change) == POWER_STOP && !cancels_start && instance->power.state == POWER_STOPPED &&
+               instance_status(the_daemon, instance->member, instance->project, instance->name, NULL) == CODE_STOPPED) {
+        checks = daemon_read(the_daemon, DB_LOCAL, refuse_stop_in_export, instance, NULL, err);
     }
     checks = checks == STATUS_OK ? check_state(&change, instance, spec, arena, err) : checks;
     if (checks == STATUS_OK) {

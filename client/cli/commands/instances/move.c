@@ -103,15 +103,11 @@ static int move_within_server(struct cli *cli, const struct move *move, const ch
 }
 
 /* Stops a running instance if --stateless allows it; *stopped tells whether it ran. */
-static int stop_for_move(struct cli *cli, const struct move *move, bool *stopped, struct error *err)
+static int stop_for_move(struct cli *cli, const struct move *move, const json_t *instance, bool *stopped,
+                         struct error *err)
 {
-    json_t *instance = NULL;
-    if (noun_get_named(cli, &noun_instances, move->from, move->name, &instance, NULL, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     const bool running = !str_eq(json_text(instance, "status"), "Stopped");
     const bool ephemeral = json_is_true(json_object_get(instance, "ephemeral"));
-    json_decref(instance);
     if (!running) {
         return STATUS_OK;
     }
@@ -125,12 +121,67 @@ static int stop_for_move(struct cli *cli, const struct move *move, bool *stopped
     return status;
 }
 
+/* Repeats in the map `copy` what has changed between the two others. Returns whether anything has. */
+static bool repeat_changes(const json_t *before, const json_t *after, json_t *copy)
+{
+    json_auto_t *keys = json_object();
+    const char *key = NULL;
+    json_t *value = NULL;
+    bool has_changed = false;
+    json_object_update(keys, (json_t *)before);
+    json_object_update(keys, (json_t *)after);
+    json_object_foreach(keys, key, value)
+    {
+        if (str_prefix(key, "volatile.") || json_equal(json_object_get(before, key), json_object_get(after, key))) {
+            continue;
+        }
+        has_changed = true;
+        if (json_object_get(after, key) != NULL) {
+            json_object_set(copy, key, value);
+        } else {
+            json_object_del(copy, key);
+        }
+    }
+    return has_changed;
+}
+
+/* The source accepts changes just before and after the transfer, also from requests that have waited for it. */
+static int carry_changes(struct cli *cli, const struct move *move, const json_t *before, const char *new_name,
+                         struct error *err)
+{
+    static const char *const fields[] = {"config", "devices", "profiles", "description", "ephemeral", "architecture"};
+    json_auto_t *copy = NULL;
+    json_auto_t *after = NULL;
+    if (noun_get_named(cli, &noun_instances, move->to, new_name, &copy, NULL, err) != STATUS_OK ||
+        noun_get_named(cli, &noun_instances, move->from, move->name, &after, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_auto_t *request = json_pack("{s:s}", "name", new_name);
+    bool has_changed = false;
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+        const json_t *was = json_object_get(before, fields[i]);
+        json_t *now = json_object_get(after, fields[i]), *wanted = json_object_get(copy, fields[i]);
+        if (json_is_object(wanted)) {
+            has_changed |= repeat_changes(was, now, wanted);
+        } else if (was != now && !json_equal(was, now)) {
+            has_changed = true;
+            wanted = now;
+        }
+        json_object_set(request, fields[i], wanted);
+    }
+    return has_changed ? cli_call_wait(cli, move->to, "Instances/UpdateInstance", json_incref(request), NULL, err)
+                       : STATUS_OK;
+}
+
 /* Copies the instance and deletes the original. A running instance is started again, at the source if the copy fails.
  */
 static int move_to_server(struct cli *cli, const struct move *move, const char *new_name, struct error *err)
 {
     bool stopped = false;
-    if (strchr(move->name, '/') == NULL && stop_for_move(cli, move, &stopped, err) != STATUS_OK) {
+    json_auto_t *instance = NULL; /* stays NULL for a snapshot */
+    if (strchr(move->name, '/') == NULL &&
+        (noun_get_named(cli, &noun_instances, move->from, move->name, &instance, NULL, err) != STATUS_OK ||
+         stop_for_move(cli, move, instance, &stopped, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (copy_instance(cli, move->from, move->name, move->to, new_name, err) != STATUS_OK) {
@@ -138,6 +189,10 @@ static int move_to_server(struct cli *cli, const struct move *move, const char *
             (void)cli_change_and_wait(cli, move->from, move->name, "start", -1, false, ERROR_IGNORED);
         }
         return (int)err->code;
+    }
+    if (instance != NULL && carry_changes(cli, move, instance, new_name, err) != STATUS_OK) {
+        return error_prefix(
+            err, "The instance is stopped on both servers, because its copy may lack changes from during the move");
     }
     if (cli_delete_instance(cli, cli->argv[0], false, err) != STATUS_OK) {
         return error_prefix(err, "Failed to delete original instance after copying it");
