@@ -7,6 +7,7 @@
 #include "request_spelling.h"
 #include "proto/rpc/bytes.h"
 #include "proto/rpc/call_request.h"
+#include "server/core/base/bulk_channel.h"
 #include "server/cluster/cluster.h"
 #include "server/core/listener/gateway_socket.h"
 #include "server/core/operations/operations.h"
@@ -231,7 +232,8 @@ int route_call(void *ud, struct rpc_call *call, const ProtobufCMessage *request,
     if (request_level_check(call, request, member, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *channel = member_channel(daemon, member, err);
+    const bool carries_archive = method->server_streaming ? str_prefix(method->name, "Export") : method->client_streaming && str_prefix(method->name, "Import");
+    *channel = carries_archive ? member_bulk_channel(daemon, member, err) : member_channel(daemon, member, err);
     const char *passage = method->route == RPC_ROUTE_HOLDER && rpc_call_forwarded(call) == 0 ? rpc_metadata(call, PASSAGE_KEY) : NULL;
     if (passage != NULL && *channel != NULL) {
         tell_gateway(call, passage);

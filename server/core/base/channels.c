@@ -4,6 +4,7 @@
 #include "keys.h"
 #include "proto/rpc/backoff.h"
 #include "proto/rpc/targets.h"
+#include "bulk_channel.h"
 #include "server/model/known_hosts.h"
 #include "state.h"
 #include "identity.h"
@@ -118,6 +119,11 @@ static struct rpc_channel *find_channel(struct daemon *daemon, uint64_t id, bool
 struct rpc_channel *member_channel(struct daemon *daemon, uint64_t id, struct error *err)
 {
     return find_channel(daemon, id, false, err);
+}
+
+struct rpc_channel *member_bulk_channel(struct daemon *daemon, uint64_t id, struct error *err)
+{
+    return find_channel(daemon, id, true, err);
 }
 
 static void locate(uint64_t id, const char *address)

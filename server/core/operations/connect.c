@@ -7,6 +7,8 @@
 
 #include "covey/internal/v1/control.pb-c.h"
 #include "proto/rpc/open_calls.h"
+#include "connect.h"
+#include "server/core/base/bulk_channel.h"
 #include "server/core/base/cluster_calls.h"
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -70,12 +72,22 @@ static void fail(struct connect *connect, int status, const char *text)
 
 /* ---- opening ---- */
 
-static int locate(struct connect *connect, uint64_t *member, char **project, struct error *err)
+bool op_has_bulk_streams(const char *uuid)
+{
+    pthread_mutex_lock(&ops.lock);
+    const struct op *op = op__find_locked(uuid);
+    const bool is_bulk = op != NULL && op->kind != NULL && !op->kind->session;
+    pthread_mutex_unlock(&ops.lock);
+    return is_bulk;
+}
+
+static int locate(struct connect *connect, uint64_t *member, char **project, bool *is_bulk, struct error *err)
 {
     char *id = connect->first->id;
     if (op_is_local(id) || daemon_leads(ops.daemon)) {
         int status = op_locate(id, member, project, &connect->arena, err);
         if (status == STATUS_OK || !err->not_leader) {
+            *is_bulk = op_has_bulk_streams(id);
             return status;
         }
     }
@@ -86,6 +98,7 @@ static int locate(struct connect *connect, uint64_t *member, char **project, str
     if (status == STATUS_OK) {
         *member = ((Covey__Internal__V1__LocateOperationResponse *)response)->member;
         *project = ((Covey__Internal__V1__LocateOperationResponse *)response)->project;
+        *is_bulk = ((Covey__Internal__V1__LocateOperationResponse *)response)->is_bulk;
     }
     return status;
 }
@@ -94,11 +107,12 @@ static int open_stream(struct connect *connect, struct rpc_call **out, struct er
 {
     uint64_t member = 0;
     char *project = NULL;
-    if (locate(connect, &member, &project, err) != STATUS_OK) {
+    bool is_bulk = false;
+    if (locate(connect, &member, &project, &is_bulk, err) != STATUS_OK) {
         return err->code;
     }
     rpc_call_needs_project(connect->call, project);
-    struct rpc_channel *channel = member_channel(ops.daemon, member, err);
+    struct rpc_channel *channel = is_bulk ? member_bulk_channel(ops.daemon, member, err) : member_channel(ops.daemon, member, err);
     if (channel == NULL) {
         return err->code;
     }

@@ -1,4 +1,5 @@
 /* covey.internal.v1.Control on the leader: writes the global keys, tells all members, then the event. Also finds operations for the others. */
+#include "server/core/operations/connect.h"
 #include "server/core/base/change.h"
 #include "server/core/base/features.h"
 #include "server/core/base/keys.h"
@@ -197,6 +198,7 @@ static int locate_operation(struct rpc_call *call, const Covey__Internal__V1__Lo
     Covey__Internal__V1__LocateOperationResponse *out = arena_alloc(rpc_arena(call), sizeof *out);
     covey__internal__v1__locate_operation_response__init(out);
     int status = op_locate(request->id, &out->member, &out->project, rpc_arena(call), err);
+    out->is_bulk = op_has_bulk_streams(request->id);
     *response = status == STATUS_OK ? out : NULL;
     return status;
 }

@@ -3,6 +3,7 @@
 #include "admission.h"
 #include "proto/rpc/roles.h"
 #include "proto/rpc/input_end.h"
+#include "server/core/base/bulk_channel.h"
 #include "server/agent/images/image_files.h"
 #include "server/core/base/project.h"
 
@@ -361,7 +362,7 @@ static int forward(struct rpc_call *call, const char *fingerprint, struct error 
     int status = locate(fingerprint, &known, rpc_arena(call), err);
     for (size_t i = 0; status == STATUS_OK && i < known->n_members; i++) {
         struct rpc_channel *channel =
-            known->members[i] != daemon_id(the_daemon) ? member_channel(the_daemon, known->members[i], err) : NULL;
+            known->members[i] != daemon_id(the_daemon) ? member_bulk_channel(the_daemon, known->members[i], err) : NULL;
         if (channel != NULL) {
             status = rpc_forward(call, channel, err);
             rpc_channel_unref(channel);

@@ -1,9 +1,14 @@
 """Moves that a client composes of a copy and a deletion. The remote "far" is node3, which stands for another server."""
 import concurrent.futures
 import contextlib
+import os
+import pathlib
+import re
+import signal
 
 from harness import main, program, test, wait_until
-from held_jobs import INSTANCES, SECONDS, VOLUMES, Lab
+from held_jobs import DATA_MIB, INSTANCES, SECONDS, VOLUMES, Lab
+from replicated import fails
 
 
 def run(lab, client, *arguments, check=True):
@@ -23,7 +28,8 @@ def prepare(*clients):
 
 
 def running(lab):
-    return lab.rest.get("/1.0/operations?recursion=1").get("running", [])
+    groups = lab.rest.get("/1.0/operations?recursion=1")
+    return groups.get("running", []) + groups.get("cancelling", [])
 
 
 @contextlib.contextmanager
@@ -77,6 +83,84 @@ def cancelled_move_of_a_volume_keeps_its_source():
     listed = lab.rest.get(VOLUMES)
     cancel(lab, "lxc", "storage volume move pool/data pool/moved --target node2 --destination-target node3", "node3")
     assert lab.rest.get(VOLUMES) == listed
+
+
+@test(300, cost="long")
+def forced_requests_during_a_copy_of_lxc():
+    """The container is frozen for that copy, so a forced stop makes it fail."""
+    lab = prepare("lxc")
+    lab.launch("c1")
+    with transferring(lab, "lxc", "copy c1 far:twin --stateless --mode push") as command:
+        fails(lab.leader, 'busy running a "migrate"', "delete", "--force", "c1")
+    assert command.result().returncode == 1
+    lab.launch("brief", ephemeral=True)
+    with transferring(lab, "lxc", "copy brief far:twin --stateless --mode push") as command:
+        lab.power("brief", "stop", force=True)
+    assert command.result().returncode == 1
+    assert lab.rest.get(INSTANCES) == [f"{INSTANCES}/c1"]
+
+
+@test(300, cost="long")
+def move_to_another_server_undoes_no_accepted_request():
+    lab = prepare("covey")
+    lab.launch("c1", **{"user.removed": "1", "user.kept": "1"})
+    lab.set_running("c1", True)
+    pid_file = pathlib.Path(lab.source.test.dir, "client.pid")
+    script = f"echo $$ >{pid_file}; exec {program('covey')} move c1 far:moved --stateless --mode push"
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        with lab.slow_link():
+            before, command = lab.sent_to_target(), pool.submit(run, lab, "sh", "-c", script)
+            wait_until(lambda: command.done() or lab.sent_to_target() > before + 150000, SECONDS, "the transfer")
+            fails(lab.leader, "already stopped", "stop", "--force", "c1")
+            fails(lab.leader, 'busy running a "migrate"', "config", "set", "c1", "limits.processes=99")
+            client = pid_file.read_text(encoding="ascii").strip()
+            run(lab, "sh", "-c", f"kill -STOP {client}")
+        wait_until(lambda: not running(lab), SECONDS, "the end of the transfer")
+        lab.leader.covey("config", "set", "c1", "limits.processes=77")
+        lab.leader.covey("config", "unset", "c1", "user.removed")
+        run(lab, "sh", "-c", f"kill -CONT {client}")
+        command.result()
+    moved, = lab.rest.get(f"{INSTANCES}?recursion=1")
+    assert [moved["config"].get(key) for key in ("limits.processes", "user.removed", "user.kept")] == ["77", None, "1"]
+    assert moved["status"] == "Running"
+
+
+@test(300, cost="long")
+def publication_undoes_no_accepted_stop():
+    """A stopped helper stands for a publication that would take hours."""
+    lab = prepare()
+    lab.launch("c1")
+    lab.shell("c1", "yes | dd of=/large bs=1M count=100 iflag=fullblock")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        command = pool.submit(run, lab, "covey", "publish", "c1", "--force")
+        helper = wait_until(lambda: lab.source.children("covey-archive"), SECONDS, "the helper", every=0.005)[0]
+        os.kill(helper, signal.SIGSTOP)
+        try:
+            fails(lab.leader, "will start it again", "stop", "--force", "c1")
+        finally:
+            os.kill(helper, signal.SIGCONT)
+        command.result()
+    assert lab.record("c1")["status"] == "Running"
+
+
+def connections_to_source(lab, counter):
+    """Returns a counter of each connection that the leader has opened to node2."""
+    lines = lab.leader.shell("ss", "-tinHO", "state", "established", "dst", lab.source.address).splitlines()
+    return {line.split()[2]: int(found[1]) for line in lines if (found := re.search(rf"\b{counter}:(\d+)", line))}
+
+
+@test(300, cost="long")
+def relayed_transfers_avoid_the_connection_for_requests():
+    lab = prepare("covey")
+    lab.launch("c1")
+    sent = connections_to_source(lab, "data_segs_out")
+    usual = max(sent, key=sent.get)
+    for line in "copy c1 far:twin --mode relay", f"export c1 {lab.leader.dir}.tar --compression none":
+        before = connections_to_source(lab, "bytes_received")
+        lab.leader.covey(*line.split())
+        after = connections_to_source(lab, "bytes_received")
+        assert sum(after.values()) - sum(before.values()) > DATA_MIB << 20, (line, before, after)
+        assert after[usual] - before[usual] < DATA_MIB << 19, (line, before, after)
 
 
 main()
