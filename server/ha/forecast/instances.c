@@ -89,7 +89,7 @@ static const char *find_obstacle(const struct forecast *forecast, const struct s
         str_eq(settings_get(&instance->own.config, EVACUATION_ORIGIN), instance->member_name)) {
         return "An evacuation has left it on this member, where it stays until the member is restored.";
     }
-    if (subject->lease_ms == 0 || (subject->lease_ms < 0 && !subject->shared)) {
+    if (subject->lease_ms == 0) {
         return "Its member does not hold a limited lease yet, so the cluster could not be sure that it has stopped.";
     }
     return NULL;
@@ -267,6 +267,10 @@ static int load_subject(struct sql *sql, struct subject *subject, struct arena *
         return (int)err->code;
     }
     if (subject->lease_ms > 0 && lease_covers(sql, instance, &subject->leased, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (subject->lease_ms < 0 && !subject->shared && replicas_wanted(instance) > 0 &&
+        lease_read_longest(sql, instance->member, &subject->lease_ms, err) != STATUS_OK) {
         return (int)err->code;
     }
     return replicas_load(sql, &(struct replica_filter){.instance = instance->id}, arena, &subject->replicas,

@@ -86,7 +86,7 @@ static const char *without_missed_changes(bool known)
 static int check_failover(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     const Covey__Internal__V1__TakeOverRequest *request = ud;
-    int64_t due = 0, shared = 0, longest_ms = 0;
+    int64_t due = 0, shared = 0, longest_ms = 0, lease_ms = 0;
     struct planned_shutdown shutdown = {0};
     bool knows_stops = false, knows_changes = false;
     if (!request->gone && member_check_not_suspended(sql, request->member, err) != STATUS_OK) {
@@ -100,6 +100,7 @@ static int check_failover(struct sql *sql, void *ud, const char *uuid, struct er
                     "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1), 1)", "i",
                     (int64_t)request->member) != STATUS_OK ||
         (!request->gone && planned_shutdown_load(sql, request->member, &shutdown, err) != STATUS_OK) ||
+        lease_read_longest(sql, request->member, &lease_ms, err) != STATUS_OK ||
         feature_check(sql, FEATURE_REPLICA_EVIDENCE, &knows_stops, err) != STATUS_OK ||
         feature_check(sql, FEATURE_CONTENT_CHANGES, &knows_changes, err) != STATUS_OK ||
         shared_count(sql, request->member, request->gone, &shared, err) != STATUS_OK) {
@@ -108,11 +109,12 @@ static int check_failover(struct sql *sql, void *ud, const char *uuid, struct er
     /* failover_switch_write() decides on a suspension. This only avoids failovers that could do nothing. */
     char *query = xasprintf(
         "SELECT count(*) FROM instances i LEFT JOIN nodes_leases l ON l.node_id = i.node_id"
-        " WHERE (?2 OR l.longest_ms > 0) AND (NOT ?3 OR (?4 > 0 AND NOT i.stateful AND EXISTS"
+        " WHERE (?2 OR coalesce(l.longest_ms, ?5) <> 0)"
+        " AND (NOT ?3 OR (?4 > 0 AND NOT i.stateful AND EXISTS"
         " (SELECT 1 FROM instances_replicas WHERE instance_id = i.id AND taken_date > ?4))) AND" TO_BE_TAKEN "%s%s",
         without_missed_stops(knows_stops), without_missed_changes(knows_changes));
-    const int status = sql_get_int(sql, &due, err, query, "iiii", (int64_t)request->member, (int64_t)request->gone,
-                                   (int64_t)shutdown.planned, shutdown.stopped_ns);
+    const int status = sql_get_int(sql, &due, err, query, "iiiii", (int64_t)request->member, (int64_t)request->gone,
+                                   (int64_t)shutdown.planned, shutdown.stopped_ns, lease_ms);
     free(query);
     if (status != STATUS_OK || due != 0 || (shared != 0 && (longest_ms != 0 || request->gone))) {
         return status;

@@ -276,10 +276,14 @@ int lease_read_longest(struct sql *sql, uint64_t member, int64_t *ms, struct err
     if (status != STATUS_OK || shutdown.stopped_ns != 0) {
         return status;
     }
+    /* A member without a row has never had a lease. An instance with replicas has then arrived from another member, and
+     * has not started since: both a start and a replica's update store the lease first. Any other may be running. */
     return sql_get_int(sql, ms, err,
                        "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1),"
-                       " (SELECT count(*) > 0 FROM (" REPLICATED " AND i.last_use_date > 0)) - 1)",
-                       "i", (int64_t)member);
+                       " (SELECT 0 FROM (" REPLICATED " AND i.last_use_date > 0"
+                       " AND i.id NOT IN (SELECT instance_id FROM instances_replicas))),"
+                       " (SELECT ?2 FROM (" REPLICATED " AND i.last_use_date > 0)), -1)",
+                       "ii", (int64_t)member, length_now());
 }
 
 struct longest {
