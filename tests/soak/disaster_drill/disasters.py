@@ -12,8 +12,10 @@ EXTRA = "extra"  # the prefix of whatever a job creates
 
 def begin_job(world, job, one, crash_file):
     other, target = world.another(world.plan.members, one.member), world.target.name
+    # A complete copy would still be switched to a destination that has died, so the prediction would be outdated.
+    before_switch = "move:begun" if other in world.plan.victims else "move:copied"
     line, point = {
-        "move": (f"move {one.name} --stateless --target {other}", "move:copied"),
+        "move": (f"move {one.name} --stateless --target {other}", before_switch),
         "switched move": (f"move {one.name} --stateless --target {other}", "move:over"),
         "copy": (f"copy {one.name} {EXTRA}{one.name} --target {other} -c replica.members=0", "copy:released"),
         "replica update": (f"replica update {one.name} --read-all", "replica:fetched"),
