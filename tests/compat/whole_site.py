@@ -73,17 +73,22 @@ def cluster_shutdown():
 
 @nested
 def cluster_shutdown_loses_a_host():
-    """All hosts send the request at once. One never returns, and its replica has the guest's last write."""
+    """All hosts send the request at once. One never returns, and its replica has the guest's last write, although
+    a guest on another host has outlasted the time limit."""
     site = Site(3, CONFIG)
     launch(site, "db", f"--target host3 {REPLICATED}", stop="sleep 3")
     site.run(1, f"covey replica update db; {SETTLE}")
-    site.on_all(lambda number: site.run(number, "covey cluster shutdown --yes"))
+    launch(site, "deaf", "--target host2 -c boot.stop.priority=1 -c boot.host_shutdown_timeout=95", stop="sleep 900")
+    site.on_all(lambda number: site.run(number, "covey cluster shutdown --yes --timeout 90"))
     site.await_off(1, 2, 3)
     site.power_on(1, 2)
     outlast_failover(site, 1, late=3)
     site.run(1, "covey cluster resume-failover host3")
+    report = site.output(1, "covey doctor")
+    assert "Planned: host3" not in report and "Bring host3 back" in report, report
     site.await_output(1, f"{LIST} | grep -v host3", "db,RUNNING")
     assert len(stop_times(site, "db")) == 2
+    site.run(1, "covey delete --force deaf")
     assert "host3 is left out" in site.run(1, "covey cluster shutdown --yes").stdout
     site.await_off(1, 2)
 
@@ -305,20 +310,32 @@ def cluster_reboot_stops_at_a_problem():
 
 @nested
 def cluster_reboot_of_two_hosts():
-    """The only voter reboots too. A second round is ended by a shutdown, and does not continue after the boot."""
+    """The only voter reboots too. A cancellation and a shutdown end further rounds, and strand no member."""
     site = Site(2)
     operation = request_reboot(site)
     site.await_output(2, f"covey operation show {operation}", "status: Success")
     assert site.boots() == [2, 2]
-    launch(site, "slow", "--target host2", stop="sleep 20")
+    site.run(2, "systemctl disable covey")
+    operation = request_reboot(site, "host2")
+    site.await_output(2, "systemctl is-active covey", "inactive")
+    site.run(1, f"covey operation delete {operation}")
+    site.await_output(1, f"covey operation show {operation}", "status: Cancelled")
+    site.await_output(2, "systemctl enable --now covey && echo started", "started")
+    site.await_output(1, "covey cluster show host2", "status: Online")
+
+    launch(site, "slow", "--target host2 -c cluster.evacuate=stop", stop="sleep 20")
     operation = request_reboot(site)
     site.await_output(1, f"covey operation show {operation}", "Evacuating")
     site.run(1, "covey cluster shutdown --yes")
+    site.await_output(1, "covey status", "The cluster is shutting down")
+    assert "REBOOTING" not in site.output(1, "covey status")
     site.await_off(1, 2)
     site.power_on(1, 2)
     site.await_output(1, f"covey query /1.0/operations/{operation}", "A shutdown of the cluster has ended")
     site.await_output(1, LIST, "slow,RUNNING")
-    assert site.boots() == [3, 3]
+    site.run(1, SETTLE)
+    assert not re.search("shutting down|EVACUATED", site.output(1, "covey status"))
+    assert site.boots() == [3, 4] and site.run(1, LIST).stdout == "slow,RUNNING,host2\n"
 
 
 main()

@@ -77,6 +77,14 @@ int unattended_await_holders(struct transfer *transfer, struct error *err)
     }
 }
 
+int unattended_mark(struct sql *sql, uint64_t member, struct error *err)
+{
+    return sql_exec(sql, err,
+                    "INSERT INTO nodes_config (node_id, key, value) SELECT id, '" SHUTDOWN_MARK "', 'true'"
+                    " FROM nodes WHERE id = ?1 ON CONFLICT DO NOTHING",
+                    "i", (int64_t)member);
+}
+
 int unattended_unmark(struct sql *sql, uint64_t member, struct error *err)
 {
     return sql_exec(sql, err, "DELETE FROM nodes_config WHERE node_id = ?1 AND key = '" SHUTDOWN_MARK "'", "i",
@@ -127,10 +135,7 @@ static int prepare_evacuation(struct sql *sql, void *ud, const char *uuid, struc
     if (sql_changes(sql) == 0) {
         return error_set(err, STATUS_ALREADY_EXISTS, "The member is already evacuated");
     }
-    return sql_exec(sql, err,
-                    "INSERT INTO nodes_config (node_id, key, value) VALUES (?1, '" SHUTDOWN_MARK "', 'true')"
-                    " ON CONFLICT DO NOTHING",
-                    "i", (int64_t)member);
+    return unattended_mark(sql, member, err);
 }
 
 static int check_marked(struct sql *sql, void *ud, struct error *err)

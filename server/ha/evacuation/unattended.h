@@ -19,4 +19,7 @@ int unattended_await_holders(struct transfer *transfer, struct error *err);
 int unattended_unmark(struct sql *sql, uint64_t member, struct error *err);
 int unattended_finish(const struct transfer *transfer, struct error *err);
 
+/* Inside a write: has the member's next start restore it. */
+int unattended_mark(struct sql *sql, uint64_t member, struct error *err);
+
 #endif

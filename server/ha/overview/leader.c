@@ -202,6 +202,15 @@ static int add_pools(Covey__V1__ClusterStatus *status, const Covey__Internal__V1
 }
 
 /* Only the names and the states that the view lacks. */
+/* After the next boot, the announcement is older than this daemon. */
+static bool is_own_site_shutdown(const struct scene *scene, const struct scene_member *member)
+{
+    char self[256];
+    daemon_name(the_daemon, self, sizeof self);
+    return member->suspended && member->returned_ns == 0 && str_eq(member->name, self) &&
+           (scene->now_ns - member->shutdown_ns) / 1000000 < time_mono_ms() - the_daemon->started_ms;
+}
+
 static void add_members(Covey__V1__ClusterStatus *status, const struct scene *scene)
 {
     status->members = arena_alloc(scene->arena, (scene->member_count + 1) * sizeof(void *));
@@ -210,7 +219,10 @@ static void add_members(Covey__V1__ClusterStatus *status, const struct scene *sc
         Covey__V1__MemberOverview *one = status->members[status->n_members++] = arena_alloc(scene->arena, sizeof *one);
         covey__v1__member_overview__init(one);
         one->name = (char *)member->name;
-        if (scene_member_reboots(scene, member)) {
+        if (is_own_site_shutdown(scene, member)) {
+            status->incomplete = "The cluster is shutting down: its hosts are stopping their instances, and power off.";
+        }
+        if (scene_member_reboots(scene, member) && !member->suspended) {
             one->state = "rebooting";
         } else if (!member->online) {
             one->state = "offline";

@@ -411,7 +411,9 @@ static int take_status(struct rpc_call *call, const struct caller *link_creator,
     }
     if (survey != NULL) {
         count_instances(status, survey, caller, arena);
-        status->incomplete = (char *)describe_gaps(status, &glances);
+        if (str_empty(status->incomplete)) { /* the leader reports a shutdown of the cluster there */
+            status->incomplete = (char *)describe_gaps(status, &glances);
+        }
     }
     if (glances.leader == NULL) {
         complete_outage(status, &glances, caller);

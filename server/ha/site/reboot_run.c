@@ -6,6 +6,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/operations/interrupt.h"
+#include "server/ha/evacuation/unattended.h"
 
 #include <inttypes.h>
 
@@ -100,6 +101,33 @@ static int enter_phase(struct rolling_reboot *run, enum reboot_phase phase, stru
     run->transfer[0] = '\0';
     run->until_ms = time_mono_ms() + run->list->timeout_s * 1000;
     return daemon_write(the_daemon, NULL, write_progress, run, NULL, NULL, NULL, err);
+}
+
+int site__end_reboot(struct sql *sql, struct error *err)
+{
+    uint64_t member = 0;
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT o.request, r.position FROM cluster_reboots r JOIN operations o"
+                                     " ON o.uuid = r.operation WHERE r.restores AND r.phase <> ?1 AND o.status < ?2",
+                                     "ii", (int64_t)REBOOT_AWAIT_CLUSTER, (int64_t)OP_SUCCESS);
+    if (sql_next(row)) {
+        size_t size = 0;
+        const void *bytes = sql_blob(row, 0, &size);
+        const size_t position = (size_t)sql_int(row, 1);
+        HostList *list = covey__internal__v1__host_list__unpack(NULL, size, bytes);
+        member = list != NULL && position < list->n_hosts ? list->hosts[position]->member : 0;
+        covey__internal__v1__host_list__free_unpacked(list, NULL);
+    }
+    if (sql_done(row, err) != STATUS_OK || (member != 0 && unattended_mark(sql, member, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "DELETE FROM cluster_reboots WHERE true", "");
+}
+
+static int write_restore_at_start(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct rolling_reboot *run = ud;
+    return unattended_mark(sql, run->host->member, err);
 }
 
 /* ---- single polls ---- */
@@ -223,8 +251,17 @@ static int request_reboot(struct rolling_reboot *run, struct error *err)
 
 static int await_host(struct rolling_reboot *run, struct error *err)
 {
+    const bool cancelled = op_cancelled(run->op);
+    /* The mark comes first, because a member that has already started would miss it. */
+    if (cancelled && run->restores &&
+        daemon_write(the_daemon, NULL, write_restore_at_start, run, NULL, NULL, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (has_rebooted(run)) {
         return enter_phase(run, REBOOT_RESTORE, err);
+    }
+    if (cancelled) {
+        return op_check_cancelled(run->op, err);
     }
     if (time_mono_ms() >= run->until_ms) {
         return error_set(err, STATUS_ABORTED,

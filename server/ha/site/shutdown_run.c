@@ -147,13 +147,13 @@ static const struct shutdown_peer *find_slower_peer(void)
 }
 
 /* Waits until the others have come as far as this host. */
-static void await_peers(void)
+static void await_peers(int64_t until_ms)
 {
     JoinShutdownRequest request = COVEY__INTERNAL__V1__JOIN_SHUTDOWN_REQUEST__INIT;
     const struct shutdown_peer *logged = NULL;
     request.list = atomic_load(&own.list);
     request.finished_member = atomic_load(&own.finished) ? daemon_id(the_daemon) : 0;
-    while (time_mono_ms() < own.until_ms && !own.is_interrupted()) {
+    while (time_mono_ms() < until_ms && !own.is_interrupted()) {
         members_each(own.peer_count, ask_peer, &request);
         const struct shutdown_peer *slower = find_slower_peer();
         if (slower == NULL) {
@@ -168,10 +168,11 @@ static void await_peers(void)
     log_warn("site.shutdown", "text=\"no time is left to wait for other hosts\"");
 }
 
+/* Half of the time is kept for the replicas, because the last changes matter more than the order. */
 static void await_turn(int64_t priority)
 {
     atomic_store(&own.priority, priority);
-    await_peers();
+    await_peers(own.until_ms - site__shutdown_hosts()->timeout_s * 1000 / 2);
 }
 
 /* ---- the stop ---- */
@@ -201,7 +202,7 @@ bool site_shutdown_run(bool (*is_interrupted)(void))
     replicas_shutdown_end_by(own.until_ms);
     ceph_prepare_shutdown(skips_recovery);
     atomic_store(&own.finished, true);
-    await_peers(); /* they need the quorum, and this host's pools for their replicas */
+    await_peers(own.until_ms); /* they need the quorum, and this host's pools for their replicas */
     log_info("site.shutdown", "text=\"ready to power off\"");
     return true;
 }

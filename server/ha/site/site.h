@@ -57,5 +57,7 @@ void site__watch_suspensions(struct daemon *daemon, bool serves); /* the `tick` 
 Api_Site_GetRebootPlan site__get_reboot_plan;
 Api_Site_RebootCluster site__reboot_cluster;
 extern const struct op_kind site__reboot_kind;
+/* Inside a write: ends a rolling reboot. The member whose turn it is restores itself at its next start. */
+int site__end_reboot(struct sql *sql, struct error *err);
 
 #endif

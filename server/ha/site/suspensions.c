@@ -115,7 +115,7 @@ static int write_suspensions(struct sql *sql, void *ud, struct buf *result, stru
             return (int)err->code;
         }
     }
-    return sql_exec(sql, err, "DELETE FROM cluster_reboots WHERE true", "");
+    return site__end_reboot(sql, err);
 }
 
 int site__suspend_failover(struct rpc_call *call, const HostList *request, Covey__V1__Empty **response,
@@ -133,7 +133,9 @@ int site__suspend_failover(struct rpc_call *call, const HostList *request, Covey
 static int write_resumption(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const int64_t *member = ud;
-    if (sql_exec(sql, err, "DELETE FROM nodes_suspensions WHERE node_id = ?1", "i", *member) != STATUS_OK) {
+    /* The absence is no longer planned. A refusal undoes both deletions. */
+    if (sql_exec(sql, err, "DELETE FROM nodes_reboots WHERE node_id = ?1", "i", *member) != STATUS_OK ||
+        sql_exec(sql, err, "DELETE FROM nodes_suspensions WHERE node_id = ?1", "i", *member) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_changes(sql) > 0 ? STATUS_OK

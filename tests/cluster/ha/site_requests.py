@@ -14,6 +14,7 @@ def site_requests_without_confirmation():
             refused(400, '"confirm" must be', first.rest.post, f"/1.0/cluster/{action}", body)
         refused(400, "Invalid timeout", first.rest.post, f"/1.0/cluster/{action}", {"timeout": -1})
         fails(first, "only as the main process", "cluster", action, "--dry-run")
+    fails(first, "between 1 and 1200", "cluster", "shutdown", "--timeout", "1201", "--dry-run")
     fails(first, "must be a remote", "cluster", "shutdown", late.name, "--dry-run")
     for name in ("absent", ""):
         fails(first, "is not a cluster member", "cluster", "reboot", name, "--dry-run")

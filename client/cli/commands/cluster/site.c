@@ -17,15 +17,17 @@ enum {
     POLL_MS = 500,
     POLL_CALL_MS = 15000,
     SHUTDOWN_CALL_MS = 120000,
+    SHUTDOWN_S_MAX = 1200, /* the server's limits of --timeout, which a plan does not send */
+    REBOOT_S_MAX = 86400,
     SILENCE_S = 1800, /* of the member that is asked, in addition to --timeout */
 };
 
-static int read_timeout(const struct cli *cli, int64_t *seconds, struct error *err)
+static int read_timeout(const struct cli *cli, int most, int64_t *seconds, struct error *err)
 {
     const char *text = cli_flag(cli, "timeout");
-    if (text != NULL && spelling_seconds(text, 1, INT32_MAX, seconds) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "--timeout must be a positive number of seconds, not \"%.64s\"",
-                         text);
+    if (text != NULL && spelling_seconds(text, 1, most, seconds) != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--timeout must be between 1 and %d seconds, not \"%.64s\"",
+                         most, text);
     }
     return STATUS_OK;
 }
@@ -59,7 +61,7 @@ static int shut_down(struct cli *cli, struct covey_client *client, struct error 
 {
     const bool dry_run = cli_switch(cli, "dry-run"), asks = !cli_switch(cli, "yes");
     int64_t timeout_s = 0;
-    if (read_timeout(cli, &timeout_s, err) != STATUS_OK ||
+    if (read_timeout(cli, SHUTDOWN_S_MAX, &timeout_s, err) != STATUS_OK ||
         ((dry_run || asks) && call_shutdown(cli, client, "Site/GetShutdownPlan", NULL,
                                             "would stop its instances and power off", err) != STATUS_OK)) {
         return (int)err->code;
@@ -203,7 +205,8 @@ static int reboot_members(struct cli *cli, struct covey_client *client, json_t *
 {
     json_t *operation = NULL;
     int64_t timeout_s = 0;
-    if (read_timeout(cli, &timeout_s, err) != STATUS_OK || print_reboot_plan(cli, client, members, err) != STATUS_OK) {
+    if (read_timeout(cli, REBOOT_S_MAX, &timeout_s, err) != STATUS_OK ||
+        print_reboot_plan(cli, client, members, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (cli_switch(cli, "dry-run")) {
