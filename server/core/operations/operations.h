@@ -29,6 +29,7 @@ struct op_kind {
     const char *description; /* spec/api.md 4.1 */
     enum op_class class;
     bool may_cancel;
+    bool fails_if_cancelled; /* for copies: pylxd takes every status but Failure for a success, and a script then deletes the source */
     bool session;            /* runs until a user ends it */
     bool ends_at_stop;       /* a daemon that stops does not wait for it */
     int (*run)(struct op *op, struct error *err); /* NULL for tokens: they end when used, cancelled or expired */

@@ -290,6 +290,11 @@ static void run_one(struct op *op)
     review_set_for_thread(NULL);
     bool cancelled = status != STATUS_OK && op_cancelled(op);
     enum op_status final = status == STATUS_OK ? OP_SUCCESS : cancelled ? OP_CANCELLED : OP_FAILURE;
+    if (cancelled && op->kind != NULL && op->kind->fails_if_cancelled) {
+        final = OP_FAILURE;
+        err = (struct error)ERROR_INIT;
+        status = error_set(&err, STATUS_CANCELLED, "Operation cancelled");
+    }
     /* lxc and incus take an operation without this text for a success, and then delete the source of a move. */
     const char *text = final == OP_SUCCESS ? "" : cancelled ? "Operation cancelled" : str_empty(err.text) ? "Operation failed" : err.text;
     bool again = status != STATUS_OK && !cancelled && !op->local && unclear(status, &err);

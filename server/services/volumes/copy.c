@@ -220,6 +220,7 @@ static const struct op_kind copy_kind = {.type = KIND_VOLUME_COPY,
                                          .description = "Copying storage volume",
                                          .class = OP_TASK,
                                          .may_cancel = true,
+                                         .fails_if_cancelled = true,
                                          .run = copy_run};
 
 int volume_copy(struct rpc_call *call, const Request *request, Covey__V1__Operation **out, struct error *err)

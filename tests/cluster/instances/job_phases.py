@@ -139,7 +139,9 @@ def cancel(lab, hold, name):
             lab.rest.delete(f"/1.0/operations/{operation}")
         if hold.cancels and ends_while_held(hold):
             lab.outcome(operation, PROMPTLY)
-    assert (found := lab.outcome(operation))["status"] == ("Cancelled" if hold.cancels else "Success"), found
+    found = lab.outcome(operation)
+    cancelled = "Failure" if hold.kind in ("copy", "refresh") else "Cancelled", "Operation cancelled"
+    assert (found["status"], found["err"]) == (cancelled if hold.cancels else ("Success", "")), found
     return hold.cancels
 
 
@@ -405,16 +407,17 @@ def cancelling_ends_a_copy_within_a_member():
     lab.launch("c1")
     lab.shell("c1", "yes | dd of=/large bs=1M count=300 iflag=fullblock")
     before = lab.stored()
-    for ending in ("Cancelled", "Failure"):
+    for cancels in (True, False):
         body = {"name": "c2", "source": {"type": "copy", "source": "c1"}}
         operation = lab.rest.post(f"{INSTANCES}?target=node2", body, wait=False)["id"]
         helpers = wait_until(lambda: lab.source.children("covey-archive")[1:], SECONDS, "the helpers", every=0.005)
         os.kill(helpers[0], signal.SIGSTOP)
-        if ending == "Cancelled":
+        if cancels:
             lab.rest.delete(f"/1.0/operations/{operation}")
         else:
             lab.power("c1", "stop", force=True)
-        assert (found := lab.outcome(operation, PROMPTLY))["status"] == ending, found
+        assert (found := lab.outcome(operation, PROMPTLY))["status"] == "Failure", found
+        assert (found["err"] == "Operation cancelled") == cancels, found
         wait_until_nothing_is_left(lab, before)
         lab.set_running("c1", True)
 

@@ -36,7 +36,7 @@ def cancel_in_helper(lab, command, *line):
         helper = wait_until(lambda: stop_helper(lab.target, command), SECONDS, f"the helper {command}", every=0.01)
         operation, = lab.rest.get("/1.0/operations?recursion=1")["running"]
         lab.leader.covey("operation", "delete", operation["id"])
-        assert (found := lab.outcome(operation["id"], 30))["status"] == "Cancelled", found
+        assert (found := lab.outcome(operation["id"], 30))["err"] == "Operation cancelled", found
         assert client.result().returncode != 0
     wait_until(lambda: helper not in lab.target.children("covey-archive"), 30, "the end of the helper")
     wait_until(lambda: set(lab.stored()["node3"]) <= set(before), SECONDS, "the removal of the new volumes")

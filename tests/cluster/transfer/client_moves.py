@@ -66,6 +66,24 @@ def cancelled_move_of_lxc_keeps_its_source():
     cancel_instance_moves([("lxc", "pull", "node3"), ("lxc", "push", "node2")])
 
 
+@test(300, cost="long")
+def cancelled_copy_raises_in_pylxd():
+    lab = prepare()
+    lab.launch("c1")
+    lab.set_running("c1", False)
+    script = pathlib.Path(lab.source.test.dir, "copy_and_delete.py")
+    script.write_text("""import pylxd
+client = pylxd.Client()
+client.containers.create({"name": "c2", "source": {"type": "copy", "source": "c1"}}, wait=True, target="node3")
+client.containers.get("c1").delete(wait=True)
+""", encoding="utf-8")
+    with transferring(lab, "/usr/bin/python3", str(script)) as command:
+        operation, = running(lab)
+        lab.rest.delete(f"/1.0/operations/{operation['id']}")
+    assert "Operation cancelled" in command.result().stderr, command.result()
+    assert lab.rest.get(INSTANCES) == [f"{INSTANCES}/c1"]
+
+
 @test(900, cost="long")
 def cancelled_moves_of_all_clients_keep_their_source():
     cancel_instance_moves([(client, mode, member) for client in ("lxc", "incus", "covey")

@@ -246,12 +246,17 @@ static int create_run(struct op *op, struct error *err)
     return request != NULL ? creation_run(op, request, err) : (int)err->code;
 }
 
-const struct op_kind instance_create_kind = {
-    .type = KIND_CREATE, .description = "Creating instance", .class = OP_TASK, .may_cancel = true, .run = create_run};
+const struct op_kind instance_create_kind = {.type = KIND_CREATE,
+                                             .description = "Creating instance",
+                                             .class = OP_TASK,
+                                             .may_cancel = true,
+                                             .fails_if_cancelled = true,
+                                             .run = create_run};
 const struct op_kind instance_restore_kind = {.type = KIND_BACKUP_RESTORE,
                                               .description = "Restoring backup",
                                               .class = OP_TASK,
                                               .may_cancel = true,
+                                              .fails_if_cancelled = true,
                                               .run = create_run};
 const struct op_kind instance_pushed_kind = {.type = KIND_CREATE_PUSHED,
                                              .description = "Creating instance",

@@ -239,11 +239,13 @@ static const struct op_kind refresh_kind = {.type = KIND_REFRESH,
                                             .description = "Refreshing instance",
                                             .class = OP_TASK,
                                             .may_cancel = true,
+                                            .fails_if_cancelled = true,
                                             .run = refresh_run};
 static const struct op_kind pushed_kind = {.type = KIND_REFRESH_PUSHED,
                                            .description = "Refreshing instance",
                                            .class = OP_WEBSOCKET,
                                            .may_cancel = true,
+                                           .fails_if_cancelled = true,
                                            .run = refresh_run};
 
 /* ---- the request ---- */
