@@ -153,7 +153,7 @@ PROFILE = {
                  "security.syscalls.intercept.mount.shift security.syscalls.intercept.sched_setscheduler "
                  "security.syscalls.intercept.setxattr security.syscalls.intercept.sysinfo snapshots.schedule.stopped "
                  "volumes.follow backups.freeze backups.snapshots security.protection.state "
-                 "protection.keep_last_contents"),
+                 "protection.keep_last_contents boot.without_quorum"),
     **each(NUMBER, "boot.autostart.priority boot.stop.priority backups.keep replica.members"),
     **each(("7", "seven", "0", "-1"), "boot.autostart.delay"),
     **each(("30", "seven", "0", "-1"), "boot.host_shutdown_timeout"),
