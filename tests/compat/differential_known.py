@@ -56,7 +56,7 @@ DIFFERENCES = {
         r"(server backups\.(concurrency|database\.|target\.|unconfirmed_restore)|volume backups\.).*",
         r"profile (backups\.|placement\.|replica\.|volumes\.|boot\.autorestart|boot\.host_shutdown_action).*",
         r"(profile|volume) protection\.keep_last_contents=.*",
-        r"profile security\.syscalls\.intercept\.sysinfo=.*",
+        r"profile (security\.syscalls\.intercept\.sysinfo|boot\.without_quorum)=.*",
         r"server (acme\.|alerts\.|audit\.|oidc\.|images\.max_unpacked_size|vm\.).*",
         r"profile (healthcheck\.|oci\.|security\.csm|security\.protection\.state).*",
         r"project restricted\.images\.servers=.*",
