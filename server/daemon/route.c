@@ -232,8 +232,9 @@ int route_call(void *ud, struct rpc_call *call, const ProtobufCMessage *request,
     if (request_level_check(call, request, member, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool carries_archive = method->server_streaming ? str_prefix(method->name, "Export") : method->client_streaming && str_prefix(method->name, "Import");
-    *channel = carries_archive ? member_bulk_channel(daemon, member, err) : member_channel(daemon, member, err);
+    /* Every stream to a holder carries files or archives, except that of a command. */
+    const bool carries_files = (method->server_streaming || method->client_streaming) && method->route == RPC_ROUTE_HOLDER && !str_eq(method->name, "RunCommand");
+    *channel = carries_files ? member_bulk_channel(daemon, member, err) : member_channel(daemon, member, err);
     const char *passage = method->route == RPC_ROUTE_HOLDER && rpc_call_forwarded(call) == 0 ? rpc_metadata(call, PASSAGE_KEY) : NULL;
     if (passage != NULL && *channel != NULL) {
         tell_gateway(call, passage);

@@ -173,7 +173,9 @@ def relayed_transfers_avoid_the_connection_for_requests():
     lab.launch("c1")
     sent = connections_to_source(lab, "data_segs_out")
     usual = max(sent, key=sent.get)
-    for line in "copy c1 far:twin --mode relay", f"export c1 {lab.leader.dir}.tar --compression none":
+    lab.shell("c1", f"dd if=/dev/urandom of=/pulled bs=1M count={DATA_MIB + 1}")
+    for line in ("copy c1 far:twin --mode relay", f"export c1 {lab.leader.dir}.tar --compression none",
+                 f"file pull c1/pulled {lab.leader.dir}.pulled"):
         before = connections_to_source(lab, "bytes_received")
         lab.leader.covey(*line.split())
         after = connections_to_source(lab, "bytes_received")
