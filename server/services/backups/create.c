@@ -9,6 +9,7 @@
 #include "server/core/base/timestamp.h"
 #include "server/core/scheduler/run_queue.h"
 #include "server/model/storage/compression.h"
+#include "server/services/instances/read/unfinished.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/serving.h"
@@ -102,9 +103,7 @@ static int insert_backup(struct sql *sql, struct backup_request *in, const char 
     }
     const struct instance *instance = in->owner.instance;
     if (instance != NULL && instance->phase != PHASE_CREATED) {
-        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
-                             "Instance is busy running a \"%s\" operation",
-                             instance->phase == PHASE_CREATING ? "create" : "delete");
+        return unfinished_refuse(instance, err);
     }
     if (codec_get_int(in->request, "read_all") != 0 && feature_require(sql, FEATURE_RELEASE_0_5, err) != STATUS_OK) {
         return error_prefix(err, "read_all"); /* an older member would skip files */

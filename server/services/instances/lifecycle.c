@@ -27,6 +27,7 @@
 #include "server/core/operations/job_report.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/unhealthy.h"
+#include "server/services/instances/read/unfinished.h"
 #include "server/services/transfer/copied_sources.h"
 
 #include <inttypes.h>
@@ -321,8 +322,7 @@ static int refuse_phase(const struct instance *instance, struct error *err)
 {
     return instance->phase == PHASE_CREATED
                ? STATUS_OK
-               : error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
-                               instance->phase == PHASE_CREATING ? "create" : "delete");
+               : unfinished_refuse(instance, err);
 }
 
 /* Evacuated since the request, perhaps: whatever runs there would stop the maintenance. An instance that

@@ -22,6 +22,7 @@
 #include "rules.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/core/base/project.h"
+#include "server/services/instances/read/unfinished.h"
 #include "server/cluster/members.h"
 
 #include <stdlib.h>
@@ -70,8 +71,7 @@ int rename__check_name(struct sql *sql, const MoveRequest *change, struct error 
         return status == STATUS_NOT_FOUND ? error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found") : status;
     }
     if (phase != PHASE_CREATED) {
-        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
-                             phase == PHASE_CREATING ? "create" : "delete");
+        return unfinished_refuse_row(sql, change->instance, err);
     }
     status = sql_get_int(sql, &taken, err,
                          "SELECT coalesce(max(id), 0) FROM instances WHERE name = ?2 AND (?4 = 0 OR id <> ?1) AND project_id ="

@@ -15,6 +15,7 @@
 #include "server/cluster/members.h"
 #include "server/core/operations/job_interrupts.h"
 #include "server/core/warnings/warnings.h"
+#include "server/services/instances/read/unfinished.h"
 #include "server/services/transfer/copied_sources.h"
 #include "server/services/volumes/backup_rows.h"
 #include "server/services/volumes/replica_rows.h"
@@ -243,9 +244,7 @@ static int delete_prepare(struct sql *sql, void *ud, const char *uuid, struct er
         return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     if (status == STATUS_OK && phase != PHASE_CREATED) {
-        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
-                             "Instance is busy running a \"%s\" operation",
-                             phase == PHASE_CREATING ? "create" : "delete");
+        return unfinished_refuse_row(sql, in->id, err);
     }
     if (status != STATUS_OK) {
         return status;

@@ -24,6 +24,7 @@
 #include "server/services/instances/machines/new_hardware.h"
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/instances/read/snapshots.h"
+#include "server/services/instances/read/unfinished.h"
 #include "server/services/networks/read/ovn_wait.h"
 #include <string.h>
 
@@ -84,9 +85,7 @@ void instance_keep_volatile(const struct settings *old, struct settings *next, s
 static int check_preconditions(const struct instance_update *update, const struct instance *before, struct error *err)
 {
     if (before->phase != PHASE_CREATED) {
-        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
-                             "Instance is busy running a \"%s\" operation",
-                             before->phase == PHASE_CREATING ? "create" : "delete");
+        return unfinished_refuse(before, err);
     }
     if (str_empty(update->request->if_match)) {
         return STATUS_OK;

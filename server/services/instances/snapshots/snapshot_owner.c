@@ -18,6 +18,7 @@
 #include "server/core/base/restrictions.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/schedule.h"
+#include "server/services/instances/read/unfinished.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/volumes.h"
 
@@ -87,9 +88,7 @@ static int check_create(struct sql *sql, const struct snapshot_object *object, s
         return (int)err->code;
     }
     if (instance->phase != PHASE_CREATED) {
-        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
-                             "Instance is busy running a \"%s\" operation",
-                             instance->phase == PHASE_CREATING ? "create" : "delete");
+        return unfinished_refuse(instance, err);
     }
     bool blocked = false;
     if (project_blocks(sql, instance->project_id, "restricted.snapshots", &blocked, err) != STATUS_OK) {
