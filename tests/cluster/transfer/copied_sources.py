@@ -122,7 +122,7 @@ def source_outlasts_a_copy_that_fails():
     lab = create_source()
     data = lab.digest("c1")
     with lab.holding(Hold("copy", "snapshot", *COPY, (2, "quiesce:paused")), "c1") as operation:
-        for command in ("delete", "copy-of-c1"), ("rename", "copy-of-c1", "other"), ("snapshot", "copy-of-c1"):
+        for command in ("delete", "twin"), ("rename", "twin", "other"), ("snapshot", "twin"):
             fails(lab.leader, f'"covey operation delete {operation}"', *command)
         fails(lab.leader, 'busy running a "copy"', "delete", "--force", "c1")
     assert lab.outcome(operation)["status"] == "Failure"
