@@ -27,6 +27,7 @@ def drill(world):
         recovery.after_lost_hosts()
     world.wait_for_operations()
     recovery.satisfy_doctor()
+    recovery.try_stopped_sharers()
 
     checks.check_instances(world)
     checks.check_data(world, prediction)

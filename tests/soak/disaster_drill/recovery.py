@@ -171,6 +171,14 @@ class Recovery:
                     self.operator.insist(self.about(disk, manual.DETACH, web=name))
             self.operator.insist(self.about(disk, manual.DELETE_VOLUME))
 
+    def try_stopped_sharers(self):
+        """A restore may have taken their volume to another member. Their next start must then name the remedy."""
+        for one in self.plan.instances:
+            if not one.running and one.volume and len(
+                    {copy.member for disk in one.disks for copy in checks.find_copies(self.world, disk)}) > 1:
+                self.operator.insist(["start", one.name, "--project", one.project])
+                self.world.covey(f"stop --force {one.name} --project {one.project}")
+
     def satisfy_doctor(self):
         """No host is missing any more, and no instance is meant to stay down."""
         operator, incidents = self.operator, []
