@@ -10,6 +10,7 @@ struct restrictions {
     struct settings keys; /* the restricted.* keys that are set */
     /* The names of the project's own networks, separated by commas. Only restrictions_load() sets it; may be NULL. */
     const char *own_networks;
+    const char *lans; /* likewise: the physical networks on bridges, which the project may use only by name */
 };
 
 int restrictions_load(struct sql *sql, int64_t project, struct restrictions *out, struct arena *arena,
