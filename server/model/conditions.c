@@ -274,6 +274,10 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .name = "Overlay passes no packets",
          .fix = "Allow the overlay's UDP port between the members; \"covey network show {object}\" has its settings.",
          .severity = WARNING_HIGH},
+    [WARNING_LAN] = {.check = "lan",
+                     .name = "Member is not on the LAN",
+                     .fix = "Connect the bridge that \"covey network show {object} --target {member}\" names.",
+                     .severity = WARNING_HIGH},
     [WARNING_FAILOVER_ADDRESS] = {.check = "failover-address",
                                   .name = "Failover address at risk",
                                   .fix = "Connect at least two members to the address's LAN, and give each an "

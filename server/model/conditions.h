@@ -89,6 +89,7 @@ enum warning_kind {
     WARNING_JOB_BLOCKS = 101,    /* a job keeps automatic work waiting */
     WARNING_LOST_COPY = 102,     /* a `-lost` instance that no warning about its failover names */
     WARNING_DISK_LOST = 103,     /* a pool was created again without the data of its instances and volumes */
+    WARNING_LAN = 104,           /* a member is not on the segment of a physical network */
     WARNING_KIND_END
 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };

@@ -100,6 +100,7 @@ static const struct feature_row features[FEATURE_COUNT] = {
     [FEATURE_PENDING_ITEMS] = {.step = 55},
     [FEATURE_COPIED_SOURCES] = {.step = 58},
     [FEATURE_UNUSED_FAILOVERS] = {.step = 60, .level = 9},
+    [FEATURE_LANS] = {.step = 61, .level = 9},
 };
 
 static const struct feature_row *row_of(enum feature feature)

@@ -98,6 +98,7 @@ enum feature {
     FEATURE_PENDING_ITEMS,
     FEATURE_COPIED_SOURCES,
     FEATURE_UNUSED_FAILOVERS,
+    FEATURE_LANS, /* a physical network on a bridge gives bridged NICs */
     FEATURE_COUNT,
 };
 

@@ -34,6 +34,7 @@ enum absence_effect absence_effect_of(enum warning_kind kind)
     case WARNING_FAILOVER_ADDRESS:
         return EFFECT_REDUNDANCY;
     case WARNING_OVERLAY:
+    case WARNING_LAN:
     case WARNING_BACKEND:
     case WARNING_FORWARDING:
     case WARNING_CEPH:
