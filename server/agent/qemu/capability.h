@@ -6,4 +6,9 @@
 
 void qemu_find_support(struct machine_support *out);
 
+struct arena;
+struct device;
+/* hardware_pci.c: whether a start finds the hardware for this device of type pci or gpu. Searches /sys. */
+bool qemu_has_pci_device(const struct device *device, struct arena *arena);
+
 #endif
