@@ -1,5 +1,6 @@
 /* PCI devices and GPUs of the host that are passed to a virtual machine with VFIO. The host's driver lets go of them
  * for the machine's run. The file vfio/<address> in the state directory records the owner and the previous driver. */
+#include "capability.h"
 #include "hardware_parts.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/kernel_modules.h"
@@ -114,6 +115,14 @@ static int add_functions(const struct device_view *view, const struct device *de
     json_object_set_new(part, "group", json_string(group));
     json_object_set_new(part, "functions", list_functions(address, group, is_gpu, view->arena));
     return STATUS_OK;
+}
+
+bool qemu_has_pci_device(const struct device *device, struct arena *arena)
+{
+    const struct device_view view = {.arena = arena};
+    json_auto_t *part = json_object();
+    struct error err = ERROR_INIT;
+    return add_functions(&view, device, part, &err) == STATUS_OK;
 }
 
 static json_t *describe_selection(const struct device *device)
