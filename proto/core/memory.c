@@ -1,5 +1,6 @@
 /* Allocation that never fails, arenas and growing buffers. An arena or buffer belongs to one thread at a time. */
 #include "core.h"
+#include "arena_release.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -67,6 +68,7 @@ enum {
 struct arena_block {
     struct arena_block *next;
     size_t used, size;
+    void (*release)(void *memory); /* NULL for most */
     _Alignas(ARENA_ALIGN) char data[];
 };
 
@@ -90,6 +92,7 @@ static void *arena_take(struct arena *arena, size_t size)
     struct arena_block *block = xmalloc(sizeof(*block) + capacity);
     block->size = capacity;
     block->used = size;
+    block->release = NULL;
     if (own && head) { /* behind the head, whose free room stays in use */
         block->next = head->next;
         head->next = block;
@@ -113,11 +116,23 @@ void arena_clear(struct arena *arena)
     struct arena_block *block = arena->blocks;
     while (block) {
         struct arena_block *next = block->next;
+        if (block->release)
+            block->release(block->data);
         free(block);
         block = next;
     }
     arena->blocks = NULL;
     arena->bytes = 0;
+}
+
+void *arena_alloc_released(struct arena *arena, size_t size, void (*release)(void *memory))
+{
+    struct arena_block *block = xcalloc(1, sizeof(*block) + size);
+    struct arena_block **at = arena->blocks ? &arena->blocks->next : &arena->blocks; /* the head stays in use */
+    *block = (struct arena_block){.next = *at, .used = size, .size = size, .release = release};
+    *at = block;
+    arena->bytes += size;
+    return block->data;
 }
 
 void *arena_alloc(struct arena *arena, size_t size) { return memset(arena_take(arena, size), 0, size); }

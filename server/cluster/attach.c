@@ -35,6 +35,7 @@ void attach__drop(struct peer *peer)
     }
     attach__clear_instances(peer);
     view_unref(peer->view_sent);
+    host_facts_unref(peer->facts.set);
     free(peer);
 }
 
@@ -167,6 +168,7 @@ static void report_take(struct peer *peer, const Covey__Internal__V1__MemberRepo
                                                   .stamp = report->machines->stamp, .reserved_bytes = report->machines->reserved_bytes};
         snprintf(peer->machines.problem, sizeof peer->machines.problem, "%s", report->machines->problem);
     }
+    attach__take_facts(peer, report);
     if (report->instances_complete) {
         attach__clear_instances(peer);
     }
@@ -327,6 +329,9 @@ static bool feed(struct peer *peer, struct round *round)
         report.clock_question = skew_ask(&peer->skew, time_unix_ns(), time_mono_ms());
         due = true;
     }
+    if (ok && (report.facts_question = attach__next_question(peer, &arena)) != NULL) {
+        due = true;
+    }
     if (ok && range.until > range.after) {
         report.events_after = range.after;
         report.events_until = range.until;
@@ -474,6 +479,7 @@ void attach_lead(struct daemon *daemon, bool leader)
     HASH_ITER(hh, attach.peers, peer, next) {
         attach__drop(peer);
     }
+    attach__forget_sources();
     attach.leading = leader;
     attach.led_since_ms = time_mono_ms();
     if (leader) {

@@ -10,6 +10,8 @@ void attach_member__start(void);
 void attach_member__stop(void); /* waits for the thread: up to what one report or one question to a voter takes */
 /* A container of this member changed: on the leader that is known without a report. */
 void attach__own_instance(const Covey__Internal__V1__InstanceStatus *status);
+/* This member's facts, or the question that they answer, have changed. */
+void attach__own_facts_changed(void);
 /* A condition whose timed waits go by the monotonic clock. */
 void attach__cond_init(pthread_cond_t *cond);
 

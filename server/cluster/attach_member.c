@@ -9,6 +9,7 @@
 #include "server/core/base/phase.h"
 #include "server/core/base/state.h"
 #include "server/core/events/events.h"
+#include "facts.h"
 #include "join_view.h"
 #include "noun.h"
 #include "upgrade.h"
@@ -129,6 +130,9 @@ static bool on_leader_report(struct rpc_call *call, const ProtobufCMessage *mess
         rpc_cancel(call); /* of a former stream, or a change to a view that never came */
         return true;
     }
+    if (report->facts_question != NULL) {
+        own_facts__ask(facts__unpack(report->facts_question), report->facts_question->question);
+    }
     events_begin(report->event_begin);
     struct event_range range = {report->events_after, report->events_until, report->events_logged};
     bool missing = (report->n_events > 0 || range.until != 0) && !events_take(&range, report->events, report->n_events);
@@ -185,6 +189,18 @@ void attach_instance_changed(void *ud, const Covey__Internal__V1__InstanceStatus
     pthread_mutex_unlock(&own.lock);
 }
 
+/* Returns this host's facts, or NULL if the stream has carried the same. */
+static Covey__Internal__V1__HostFacts *facts_to_report(bool first, struct arena *arena)
+{
+    static struct own_facts sent; /* reporter thread */
+    own_facts_tick();
+    const struct own_facts now = own_facts__get();
+    const bool due = first || now.facts != sent.facts || now.answer != sent.answer;
+    host_facts_unref(sent.facts);
+    sent = now;
+    return due ? facts__pack(now.facts, now.answer, arena) : NULL;
+}
+
 /* Sends one report; all instances with `first`. */
 static int send_report(struct rpc_call *call, uint64_t sequence, bool first, struct error *err)
 {
@@ -218,6 +234,7 @@ static int send_report(struct rpc_call *call, uint64_t sequence, bool first, str
     machines.reserved_bytes = ceph_daemons_memory();
     machines.stamp = support.stamp;
     report.machines = &machines;
+    report.facts = facts_to_report(first, &arena);
     report.stopping = daemon_phase() == DAEMON_STOPPING; /* gets no role any more */
     pthread_mutex_lock(&own.lock);
     report.view_revision = own.acting_revision;

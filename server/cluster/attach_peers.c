@@ -235,9 +235,7 @@ void attach_address(uint64_t member, char out[ADDRESS_MAX])
     pthread_mutex_unlock(&attach.lock);
 }
 
-/* Waits for a report until `ms` after `from`, and returns false once that time has passed. The caller holds
- * attach.lock, which is released during the wait. */
-static bool wait_reported_locked(int64_t from, int64_t ms)
+bool attach__wait_reported(int64_t from, int64_t ms)
 {
     struct timespec ts;
     int64_t left = from + ms - time_mono_ms();
@@ -254,7 +252,7 @@ bool attach_wait_told(uint64_t member, int64_t ms)
     int64_t begin = time_mono_ms();
     pthread_mutex_lock(&attach.lock);
     struct peer *peer = attach__find(member);
-    while (attach.leading && (peer == NULL || !peer->told) && wait_reported_locked(begin, ms)) {
+    while (attach.leading && (peer == NULL || !peer->told) && attach__wait_reported(begin, ms)) {
         peer = attach__find(member);
     }
     bool told = peer != NULL && peer->told;
@@ -375,7 +373,7 @@ static struct peer *await_instance_report(uint64_t id)
     }
     int64_t begin = time_mono_ms();
     while ((peer == NULL || !peer->told) &&
-           wait_reported_locked(attach.leading ? attach.led_since_ms : begin, STATUS_WAIT_MS)) {
+           attach__wait_reported(attach.leading ? attach.led_since_ms : begin, STATUS_WAIT_MS)) {
         peer = attach__find(id);
     }
     return peer;
@@ -496,7 +494,7 @@ void attach__wait_view_of(const uint64_t *members, uint64_t revision, int64_t ms
         if (attach.leading) {
             deadline = view_wait_deadline(members, revision, begin, ms);
         }
-        waiting = wait_reported_locked(deadline, 0);
+        waiting = attach__wait_reported(deadline, 0);
         pthread_mutex_unlock(&attach.lock);
     }
 }

@@ -4,6 +4,7 @@
 
 #include "attach.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/devices/host_facts.h"
 #include "server/model/machines/machine_support.h"
 #include "upgrade.h"
 #include <stdatomic.h>
@@ -48,8 +49,20 @@ struct peer { /* protected by attach.lock */
          * unknown. */
         told;
     struct machine_support machines;
+    struct {
+        bool is_reported;       /* its version reports facts */
+        struct host_facts *set; /* NULL if they are not known */
+        uint64_t asked, answer; /* the last question that was sent on its stream, and that it has answered */
+    } facts;
     struct instance_entry *instances;
     UT_hash_handle hh;
+};
+
+struct named_sources {        /* see facts.h */
+    struct host_facts *set;   /* on which the members report; NULL until this leader has named them */
+    struct host_facts *added; /* those that refreshes have added since `added_ms`, or NULL */
+    int64_t added_ms, due_ms;
+    uint64_t question;
 };
 
 struct attach_state {
@@ -65,6 +78,7 @@ struct attach_state {
     atomic_bool awake;           /* the sender will check `generation` before it waits */
     bool awaited;                /* a write waits for a view that has not been sent, so the sender must not pause */
     struct peer *peers;
+    struct named_sources sources;
     pthread_t sender;
     bool started;
     struct halted_entry *halted; /* halts that have not been collected yet */
@@ -79,6 +93,13 @@ struct peer *attach__get(uint64_t id);
 void attach__drop(struct peer *peer);
 void attach__clear_instances(struct peer *peer);
 void attach__put_instance(struct peer *peer, const Covey__Internal__V1__InstanceStatus *status);
+void attach__take_facts(struct peer *peer, const Covey__Internal__V1__MemberReport *report);
+/* Returns the question about facts that is due on the member's stream, or NULL. */
+Covey__Internal__V1__HostFacts *attach__next_question(struct peer *peer, struct arena *arena);
+void attach__forget_sources(void);
+/* Waits for a report until `ms` after `from`, and returns false once that time has passed. Releases attach.lock during
+ * the wait. */
+bool attach__wait_reported(int64_t from, int64_t ms);
 
 /* Like attach_wait_view(), for the members in a list that ends with 0. NULL means all. Takes attach.lock. */
 void attach__wait_view_of(const uint64_t *members, uint64_t revision, int64_t ms);

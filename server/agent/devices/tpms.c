@@ -3,6 +3,7 @@
 #include "device_parts.h"
 #include "device_process.h"
 #include "devices.h"
+#include "host_sources.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
@@ -55,6 +56,16 @@ static int check_host(const struct device *device, struct error *err)
     return access("/dev/vtpmx", F_OK) == 0 || kernel_modules_need(MODULE, false, err) == STATUS_OK
                ? STATUS_OK
                : error_prefix(err, "Failed to start device \"%s\"", device->name);
+}
+
+uint32_t tpms__traits(void)
+{
+    struct error err = ERROR_INIT;
+    if (!host__has_tool("swtpm")) {
+        return 0;
+    }
+    return check_host(&(struct device){.name = ""}, &err) == STATUS_OK ? TRAIT_PRESENT | TRAIT_TPM_PROXY
+                                                                       : TRAIT_PRESENT;
 }
 
 static char *lock_path(const struct host *host, const char *key, const char *device)

@@ -5,6 +5,7 @@
 #include "instance.h"
 #include "server/agent/devices/device_check.h"
 #include "server/agent/devices/devices.h"
+#include "server/agent/devices/host_sources.h"
 #include "server/agent/registry/exit_reason.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/threads.h"
@@ -190,7 +191,7 @@ static void *watcher_main(void *arg)
         int fds[REGISTRY_POLL_FDS_MAX];
         const size_t count = registry__poll(host, WATCH_TICK_MS, fds);
         for (size_t i = 0; i < count; i++) {
-            if (!hotplug__event(host, fds[i])) {
+            if (!hotplug__event(host, fds[i]) && !host_sources__event(fds[i])) {
                 start_status_query(host, fds[i]);
             }
         }

@@ -1,8 +1,8 @@
 /* Tables and decisions of evacuations. Pure; thread: any. */
 #include "rules.h"
 #include "proto/core/hint.h"
-#include "server/model/device_rules.h"
 #include "server/model/keys/key_table.h"
+#include "server/services/placement/needs.h"
 
 #include <string.h>
 
@@ -42,29 +42,6 @@ int restoration_mode_check(const char *mode, struct error *err)
     return str_empty(mode) || strcmp(mode, "skip") == 0 ? STATUS_OK : error_invalid_choice(err, "mode", "skip", "Invalid restore mode \"%.64s\"", mode);
 }
 
-static bool names_remote(const struct device_settings *device, const char *remote)
-{
-    const char *pool = settings_get(&device->options, "pool"), *at = pool != NULL ? remote : NULL;
-    const size_t len = at != NULL ? strlen(pool) : 0;
-    while (at != NULL && (at = strstr(at, pool)) != NULL && (at == remote || at[-1] != ' ' || at[len] != ' ')) {
-        at += len;
-    }
-    return at != NULL;
-}
-
-bool device_movable(const struct device_settings *device, const char *remote)
-{
-    const char *type = settings_get(&device->options, "type"), *path = settings_get(&device->options, "path");
-    if (str_eq(type, "disk")) { /* the root's contents go along; any other one is of this host or of a pool that is */
-        return (str_eq(path, "/") && settings_get(&device->options, "source") == NULL) || names_remote(device, remote) ||
-               (settings_get(&device->options, "pool") == NULL && device_source_is_generated(settings_get(&device->options, "source")));
-    }
-    if (str_eq(type, "nic")) { /* a managed network is on every member, an interface of the host is not */
-        return settings_get(&device->options, "network") != NULL;
-    }
-    return str_eq(type, "none") || str_eq(type, "tpm");
-}
-
 enum evacuation_way evacuation_decide(const char *mode, bool alone, const struct spec *expanded, const char *remote, const char **blocking)
 {
     const char *wanted = decides_itself(mode) ? settings_get(&expanded->config, "cluster.evacuate") : mode;
@@ -73,13 +50,17 @@ enum evacuation_way evacuation_decide(const char *mode, bool alone, const struct
     for (size_t i = 0; i < MODE_COUNT; i++) {
         way = str_eq(modes[i].name, wanted) ? modes[i].way : way;
     }
-    for (size_t i = 0; decides_itself(wanted) && i < expanded->devices.count && *blocking == NULL; i++) {
-        if (!device_movable(&expanded->devices.items[i], remote)) {
-            *blocking = expanded->devices.items[i].name;
-            way = EVACUATION_STOP;
-        }
+    const struct device_settings *pin = decides_itself(wanted) ? devices_find_pin(&expanded->devices, remote) : NULL;
+    if (pin != NULL) {
+        *blocking = pin->name;
+        way = EVACUATION_STOP;
     }
     return alone && way == EVACUATION_MIGRATE ? EVACUATION_STOP : way;
+}
+
+bool evacuation_insists(const char *mode, const struct settings *config)
+{
+    return !decides_itself(mode) || !decides_itself(settings_get(config, "cluster.evacuate"));
 }
 
 bool evacuation_allows_live(const char *mode, const struct settings *config)

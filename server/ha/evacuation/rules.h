@@ -19,10 +19,11 @@ enum evacuation_way {
 int evacuation_mode_check(const char *mode, bool alone, struct error *err);
 int restoration_mode_check(const char *mode, struct error *err);
 
-/* Whether the device works on any member. `remote`: pools that all members see, each between blanks. */
-bool device_movable(const struct device_settings *device, const char *remote);
-/* How an instance leaves: by the request's mode, its own cluster.evacuate, or its devices. *blocking: the device that keeps it, else NULL. */
+/* How an instance leaves: by the request's mode, its own cluster.evacuate, or its devices. *blocking: the device that keeps it, else NULL.
+ * `remote`: see device_pins(). */
 enum evacuation_way evacuation_decide(const char *mode, bool alone, const struct spec *expanded, const char *remote, const char **blocking);
+/* Whether the request or cluster.evacuate has decided that, and not the devices. */
+bool evacuation_insists(const char *mode, const struct settings *config);
 /* Whether a virtual machine that moves may do so live. The mode "migrate" asks for a cold move, as in LXD. */
 bool evacuation_allows_live(const char *mode, const struct settings *config);
 /* For users: why evacuation_decide() does not move the instance. */

@@ -2,8 +2,11 @@
  * placement_consult(). */
 #include "candidates.h"
 
+#include "hosts.h"
 #include "machines.h"
+#include "proto/core/arena_release.h"
 #include "server/cluster/cluster.h"
+#include "server/cluster/facts.h"
 #include "server/cluster/members.h"
 #include "server/cluster/reachability.h"
 #include "server/core/base/features.h"
@@ -24,6 +27,19 @@ static bool is_lost(uint64_t id)
 {
     int64_t seen_ns = 0;
     return !attach_member_ready(id) && (attach_heard(id) || attach_silence_ms(id, &seen_ns) >= ATTACH_MS);
+}
+
+struct held_facts {
+    size_t count;
+    struct host_facts *items[];
+};
+
+static void release_facts(void *memory)
+{
+    struct held_facts *held = memory;
+    for (size_t i = 0; i < held->count; i++) {
+        host_facts_unref(held->items[i]);
+    }
 }
 
 void online_members(struct online_members *out, struct arena *arena)
@@ -52,8 +68,12 @@ void online_members(struct online_members *out, struct arena *arena)
     view_unref(view);
     out->host_count = out->count;
     out->hosts = arena_alloc(arena, out->count * sizeof *out->hosts);
+    struct held_facts *held = arena_alloc_released(arena, sizeof *held + out->count * sizeof(void *), release_facts);
+    held->count = out->count;
+    members_facts(out->ids, out->count, held->items);
     for (size_t i = 0; i < out->count; i++) {
         out->hosts[i].id = out->ids[i];
+        out->hosts[i].facts = held->items[i];
         attach_machine_support(out->ids[i], &out->hosts[i].support);
     }
 }
@@ -190,12 +210,7 @@ static int load_arrivals(struct sql *sql, struct placement_query *query, struct 
 
 struct placement_member *placement_member_of(const struct placement_query *query, uint64_t id)
 {
-    for (size_t i = 0; i < query->count; i++) {
-        if (query->members[i].id == id) {
-            return &query->members[i];
-        }
-    }
-    return NULL;
+    return placement_find_member(query->members, query->count, id);
 }
 
 /* ---- plans ---- */
@@ -332,6 +347,9 @@ int placement_load(struct sql *sql, struct placement_query *query, struct arena 
         return status;
     }
     assume_members(query);
+    if (placement__load_hosts(sql, query, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (query->type == INSTANCE_TYPE_MACHINE && placement__load_machines(sql, query, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -375,10 +393,13 @@ void placement_decide_in_turn(struct placement_query *query, uint64_t *turn)
     /* `last_chosen` is lost with its leader, so a failover that depended on it could not be predicted. */
     uint64_t leaves = query->leaves;
     turn = query->reason == REASON_FAILOVER ? &leaves : turn;
+    const bool is_optional = query->reason == REASON_EVACUATION || query->reason == REASON_REBALANCE;
     /* Admission refuses a new instance's taken name with a better message, and a failover must not fail for it. */
     const struct placement_wish wish = {.group = query->group != NULL,
                                         .needs_name = query->reason != REASON_NEW && query->reason != REASON_FAILOVER,
-                                        .architecture = query->architecture,
+                                        .needs_parents = is_optional && !query->insists,
+                                        .waives_sources = query->waives_sources,
+                                        .instance = {query->architecture, query->needs},
                                         .named = query->target != 0 ? query->target : query->named,
                                         .last = turn != NULL ? *turn : last_chosen};
     query->member = placement_choose(query->members, query->count, &wish);
@@ -403,10 +424,11 @@ static int check_machine_host(const struct placement_member *member, struct erro
     if (!str_eq(member->name, "none")) {
         snprintf(who, sizeof who, "Cluster member \"%.128s\"", member->name);
     }
-    if (host->problem != NULL) {
+    const enum fit_cause cause = fit_check_machine(host);
+    if (cause == FIT_NO_MACHINES) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "%s cannot run virtual machines: %s", who, host->problem);
     }
-    if (host->capacity_bytes > 0 && host->wanted_bytes > host->capacity_bytes) {
+    if (cause == FIT_TOO_SMALL) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "%s has only %lld MiB of memory, less than limits.memory",
                          who, (long long)(host->capacity_bytes >> 20));
     }
@@ -469,6 +491,14 @@ int placement_none(const struct placement_query *query, struct error *err)
     if (machine != NULL && !rules && !names) {
         return error_because(err, CAUSE_NO_PLACEMENT, STATUS_FAILED_PRECONDITION,
                              "No suitable cluster member could be found: %s", machine);
+    }
+    if (find_verdict(query, VERDICT_UNFIT) != NULL) {
+        struct arena arena;
+        arena_init(&arena);
+        error_because(err, CAUSE_NO_PLACEMENT, STATUS_FAILED_PRECONDITION,
+                      "No suitable cluster member could be found: %s", placement_list_refusals(query, &arena));
+        arena_clear(&arena);
+        return (int)err->code;
     }
     return error_because(err, CAUSE_NO_PLACEMENT, STATUS_FAILED_PRECONDITION,
                          "No suitable cluster member could be found%s",

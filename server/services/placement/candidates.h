@@ -20,7 +20,8 @@ struct online_members {
     struct machine_host {
         uint64_t id;
         struct machine_support support;
-    } * hosts; /* a caller that shortens `ids` may leave these as they are */
+        const struct host_facts *facts; /* NULL if it has reported none */
+    } * hosts;                          /* a caller that shortens `ids` may leave these as they are */
     size_t host_count;
 };
 void online_members(struct online_members *out, struct arena *arena);
@@ -67,8 +68,13 @@ struct placement_query {
     enum instance_type type;
     bool stays_stopped; /* only its data goes there, so a virtual machine needs no free memory */
     const char *architecture;
-    const struct settings *config;    /* expanded; NULL: no rules between instances */
-    const struct device_set *devices; /* expanded, or NULL; attached volumes restrict the choice */
+    const struct settings *config;        /* expanded; NULL: no rules between instances */
+    const struct device_set *devices;     /* expanded, or NULL; attached volumes restrict the choice */
+    const struct device_set *all_devices; /* set if `devices` leaves out the volumes that come along */
+    struct needs needs;  /* placement_load() sets these from the devices; without devices, the caller may */
+    bool insists;        /* the user has asked for the move, so a member need not be known to have the NICs' parents */
+    bool waives_sources; /* see struct placement_wish */
+    bool refreshed;      /* set by placement_refresh() */
     uint64_t moves_from; /* the instance's member in a move; while it is online, the volumes that follow come along */
     struct online_members online;
     uint64_t named;         /* the scriptlet's choice, or 0 */
@@ -101,6 +107,18 @@ int placement_none(const struct placement_query *query, struct error *err);
  * `ask` describes the instance; this function fills in its candidates. */
 int placement_consult(struct placement_query *query, struct placement_ask *ask, struct arena *arena, struct error *err);
 
+/* ---- refresh.c ---- */
+/* After placement_decide(): whether fresh facts could change the result. That is so if they have left no member, or
+ * refuse the target, or if the members have never been asked about a source. False after placement_refresh(). */
+bool placement_needs_refresh(const struct placement_query *query);
+/* On the leader, outside a transaction; blocks for a few seconds at most. Has the members look at their hosts again,
+ * and renews query->online. Load and decide again afterwards. */
+void placement_refresh(struct placement_query *query, struct arena *arena);
+/* The same before a report or a promise that takes many decisions. Call online_members() afterwards. */
+void placement_refresh_all(void);
+/* `recheck` tests the pools that have a condition again, and blocks until the warnings have the result. */
+void placement_on_refresh(void (*recheck)(void));
+
 /* ---- decisions.c: stored decisions, inside a transaction ---- */
 /* Stores the decision. The instance is on the chosen member, or `operation` is moving it there. */
 int placement_record(struct sql *sql, int64_t instance, const char *operation, const struct placement_query *query,
@@ -117,6 +135,8 @@ int placement_show(struct sql *sql, const struct placement_query *query, struct 
 /* After placement_decide() has found no member: the verdict on one member, and on all. They need no transaction. */
 const char *placement_refusal(const struct placement_query *query, uint64_t member, struct arena *arena);
 const char *placement_refusals(const struct placement_query *query, struct arena *arena);
+/* The same without the introduction. The members that fit_check() refuses come first. */
+const char *placement_list_refusals(const struct placement_query *query, struct arena *arena);
 /* Explains why the instance is on its member; NOT_FOUND if no decision is stored. */
 int placement_kept(struct sql *sql, int64_t instance, struct arena *arena, Covey__V1__Placement **out,
                    struct error *err);

@@ -22,6 +22,23 @@ static enum placement_decider decider_of(const struct placement_query *query)
     return query->target != 0 ? DECIDER_USER : query->named != 0 ? DECIDER_SCRIPTLET : DECIDER_RULES;
 }
 
+/* What the verdict's text needs besides its number, or NULL. */
+static const char *detail_of(const struct placement_member *member, struct arena *arena)
+{
+    switch (member->verdict) {
+    case VERDICT_NO_MACHINES:
+        return member->machines.problem;
+    case VERDICT_CHOSEN:
+        return member->fit.need != NULL && member->fit.answer == FIT_NO ? fit_explain(&member->fit, arena) : NULL;
+    case VERDICT_LESS_FIT:
+    case VERDICT_UNFIT:
+    case VERDICT_UNREPORTED:
+        return fit_explain(&member->fit, arena);
+    default:
+        return member->peer;
+    }
+}
+
 static Decision *decision_of(const struct placement_query *query, struct arena *arena)
 {
     Decision *out = arena_alloc(arena, sizeof *out);
@@ -42,7 +59,7 @@ static Decision *decision_of(const struct placement_query *query, struct arena *
         out->members[i] = member->id;
         out->verdicts[i] = member->verdict;
         out->instances[i] = (uint32_t)member->instances;
-        const char *detail = member->verdict == VERDICT_NO_MACHINES ? member->machines.problem : member->peer;
+        const char *detail = detail_of(member, arena);
         out->peers[i] = (char *)(detail != NULL ? detail : "");
         peers = peers || detail != NULL;
     }
@@ -143,7 +160,13 @@ static char *verdict_text(const Decision *decision, size_t i, struct arena *aren
     const size_t decider = decider_index(decision);
     switch ((enum placement_verdict)decision->verdicts[i]) {
     case VERDICT_CHOSEN:
-        return (char *)deciders[decider].chosen;
+        /* Earlier versions stored the name of an instance here, which has no spaces. */
+        return strchr(peer, ' ') != NULL ? arena_printf(arena, "%s, but %s", deciders[decider].chosen, peer)
+                                         : (char *)deciders[decider].chosen;
+    case VERDICT_LESS_FIT:
+    case VERDICT_UNFIT:
+    case VERDICT_UNREPORTED:
+        return arena_strdup(arena, peer);
     case VERDICT_APART:
         return "another member has more instances of its placement.together group";
     case VERDICT_CROWDED:
@@ -216,16 +239,17 @@ const char *placement_refusal(const struct placement_query *query, uint64_t memb
 }
 
 /* Members with the same reason are named together, so that the text stays short in a large cluster. */
-const char *placement_refusals(const struct placement_query *query, struct arena *arena)
+const char *placement_list_refusals(const struct placement_query *query, struct arena *arena)
 {
     const Decision *decision = decision_of(query, arena);
     const char **reasons = (const char **)arena_alloc(arena, (query->count + 1) * sizeof *reasons);
-    const char *text = "no other member can take it";
+    const char *text = "";
     for (size_t i = 0; i < query->count; i++) {
         reasons[i] = query->members[i].holds ? NULL : verdict_text(decision, i, arena);
     }
-    for (size_t i = 0; i < query->count; i++) {
-        if (reasons[i] == NULL) {
+    for (size_t turn = 0; turn < 2 * query->count; turn++) {
+        const size_t i = turn % query->count;
+        if (reasons[i] == NULL || (turn < query->count && query->members[i].verdict != VERDICT_UNFIT)) {
             continue;
         }
         size_t others = 0;
@@ -235,10 +259,17 @@ const char *placement_refusals(const struct placement_query *query, struct arena
                 others++;
             }
         }
-        text = arena_printf(arena, "%s; %s%s: %s", text, query->members[i].name,
+        text = arena_printf(arena, "%s%s%s%s: %s", text, *text != '\0' ? "; " : "", query->members[i].name,
                             others > 0 ? arena_printf(arena, " and %zu more", others) : "", reasons[i]);
+        reasons[i] = NULL;
     }
     return text;
+}
+
+const char *placement_refusals(const struct placement_query *query, struct arena *arena)
+{
+    const char *list = placement_list_refusals(query, arena);
+    return arena_printf(arena, "no other member can take it%s%s", *list != '\0' ? "; " : "", list);
 }
 
 static int explain_decision(struct sql *sql, const Decision *decision, struct arena *arena, Covey__V1__Placement **out,

@@ -4,22 +4,6 @@
 #include "server/core/base/daemon.h"
 #include <string.h>
 
-bool architecture_runs(const char *member, const char *wanted)
-{
-    static const char *const also[][2] = {{"x86_64", "i686"},    {"aarch64", "armv6l"}, {"aarch64", "armv7l"},
-                                          {"aarch64", "armv8l"}, {"armv8l", "armv6l"},  {"armv8l", "armv7l"},
-                                          {"armv7l", "armv6l"},  {"ppc64", "ppc"},      {"mips64", "mips"}};
-    if (strcmp(member, wanted) == 0) {
-        return true;
-    }
-    for (size_t i = 0; i < sizeof also / sizeof *also; i++) {
-        if (strcmp(also[i][0], member) == 0 && strcmp(also[i][1], wanted) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 int placement_mode_parse(const char *text, enum placement_mode *out)
 {
     *out = PLACEMENT_ALL;
@@ -34,19 +18,48 @@ int placement_mode_parse(const char *text, enum placement_mode *out)
     return strcmp(text, "manual") == 0 ? 0 : -1;
 }
 
-static enum placement_verdict refuse_machine(const struct placement_machines *host)
+static struct fit check_member(const struct placement_member *member, const struct placement_wish *wish)
 {
-    if (host->problem != NULL) {
+    const struct fit_host host = {.architecture = member->architecture,
+                                  .machines = &member->machines,
+                                  .missing_volume = member->lacks,
+                                  .facts = member->facts,
+                                  .states = member->states};
+    return fit_check(&wish->instance, &host);
+}
+
+/* Returns VERDICT_CHOSEN if the answer does not rule the member out. */
+static enum placement_verdict refuse_fit(const struct fit *fit, const struct placement_wish *wish)
+{
+    switch (fit->cause) {
+    case FIT_ARCHITECTURE:
+        return VERDICT_ARCHITECTURE;
+    case FIT_NO_MACHINES:
         return VERDICT_NO_MACHINES;
-    }
-    if (host->capacity_bytes == 0) {
-        return VERDICT_CHOSEN;
-    }
-    if (host->wanted_bytes > host->capacity_bytes) {
+    case FIT_TOO_SMALL:
         return VERDICT_TOO_SMALL;
+    case FIT_MEMORY_TAKEN:
+        return VERDICT_MEMORY_TAKEN;
+    case FIT_VOLUME:
+        return VERDICT_VOLUME;
+    case FIT_SOURCE:
+        return wish->waives_sources ? VERDICT_CHOSEN : VERDICT_UNFIT;
+    case FIT_UNREPORTED:
+        return wish->needs_parents && fit->need->kind == SOURCE_INTERFACE && fit->need->network == NULL
+                   ? VERDICT_UNREPORTED
+                   : VERDICT_CHOSEN;
+    default:
+        return fit->answer == FIT_NO ? VERDICT_UNFIT : VERDICT_CHOSEN;
     }
-    return host->runs_now && host->running_bytes + host->wanted_bytes > host->capacity_bytes ? VERDICT_MEMORY_TAKEN
-                                                                                             : VERDICT_CHOSEN;
+}
+
+/* Among the members that may take the instance, a lower rank is better. */
+static int rank_fit(const struct fit *fit)
+{
+    if (fit->answer != FIT_YES) {
+        return fit->answer == FIT_NO ? 3 : 2;
+    }
+    return fit->cause != FIT_NO_CAUSE;
 }
 
 /* Rounded, because hosts of one model report slightly different amounts of memory. */
@@ -85,14 +98,8 @@ static enum placement_verdict find_refusal(const struct placement_member *member
     if (!member->project_may) {
         return VERDICT_PROJECT;
     }
-    if (!str_empty(wish->architecture) && !architecture_runs(member->architecture, wish->architecture)) {
-        return VERDICT_ARCHITECTURE;
-    }
-    if (refuse_machine(&member->machines) != VERDICT_CHOSEN) {
-        return refuse_machine(&member->machines);
-    }
-    if (member->lacks != NULL) {
-        return VERDICT_VOLUME;
+    if (refuse_fit(&member->fit, wish) != VERDICT_CHOSEN) {
+        return refuse_fit(&member->fit, wish);
     }
     if (member->volume_taken != NULL) {
         return VERDICT_VOLUME_TAKEN;
@@ -127,6 +134,9 @@ static enum placement_verdict compare_members(const struct placement_member *a, 
     if (a->neighbours != b->neighbours) {
         return a->neighbours > b->neighbours ? VERDICT_CROWDED : VERDICT_CHOSEN;
     }
+    if (rank_fit(&a->fit) != rank_fit(&b->fit)) {
+        return rank_fit(&a->fit) > rank_fit(&b->fit) ? VERDICT_LESS_FIT : VERDICT_CHOSEN;
+    }
     if (a->machines.emulated != b->machines.emulated) {
         return a->machines.emulated ? VERDICT_EMULATES : VERDICT_CHOSEN;
     }
@@ -150,6 +160,7 @@ uint64_t placement_choose(struct placement_member *members, size_t count, const 
     struct placement_member *best = NULL;
     bool named = false;
     for (size_t i = 0; i < count; i++) {
+        members[i].fit = check_member(&members[i], wish);
         members[i].verdict = find_refusal(&members[i], wish);
         if (members[i].verdict != VERDICT_CHOSEN) {
             continue;

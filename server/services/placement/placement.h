@@ -3,6 +3,7 @@
 #ifndef COVEY_SERVER_PLACEMENT_PLACEMENT_H
 #define COVEY_SERVER_PLACEMENT_PLACEMENT_H
 
+#include "fit.h"
 #include "server/core/base/settings.h"
 
 enum placement_mode { PLACEMENT_ALL, PLACEMENT_GROUP, PLACEMENT_MANUAL }; /* scheduler.instance */
@@ -19,6 +20,7 @@ enum placement_verdict {
     VERDICT_NAMESAKE = 6,  /* like VERDICT_NAME_TAKEN, but the member is the last resort */
     VERDICT_EMULATES = 7,  /* another member has KVM */
     VERDICT_FULLER = 8,    /* virtual machines have a larger share of its memory */
+    VERDICT_LESS_FIT = 9,  /* its pool is almost full, or it is not known to have what the devices need */
     VERDICT_REFUSED = 20,  /* from here on, the member may not take the instance */
     VERDICT_PENDING = VERDICT_REFUSED,
     VERDICT_EVACUATED = 21,
@@ -41,16 +43,8 @@ enum placement_verdict {
     VERDICT_TOO_SMALL = 38,    /* the machine needs more memory than the host has */
     VERDICT_MEMORY_TAKEN = 39, /* or more than the running machines leave */
     VERDICT_PORT_TAKEN = 40,   /* a forward there has a port of one of the instance's proxy devices */
-};
-
-/* A member as the host of a virtual machine. All zero for a container, and if the member has not reported. */
-struct placement_machines {
-    const char *problem; /* why it cannot run them, or NULL */
-    bool emulated;
-    bool runs_now; /* the machine to be placed would run */
-    int64_t count; /* of the other machines */
-    int64_t capacity_bytes, wanted_bytes;
-    int64_t assigned_bytes, running_bytes; /* the memory of all other machines, and of those that should run */
+    VERDICT_UNFIT = 41,        /* it lacks the source of a device, or a pool or network does not work there */
+    VERDICT_UNREPORTED = 42,   /* see placement_wish.needs_parents */
 };
 
 struct placement_member {
@@ -72,6 +66,8 @@ struct placement_member {
     int64_t domain;    /* its failure domain */
     int64_t instances; /* including those being created on it or moved to it */
     struct placement_machines machines;
+    const struct host_facts *facts; /* this and the next: see struct fit_host */
+    struct need_state *states;
 
     /* set by placement_relate() */
     uint32_t companions; /* instances of the affinity group on this member */
@@ -80,8 +76,13 @@ struct placement_member {
     bool spread_forbids, together_forbids;
     const char *peer; /* an instance whose rule forbids this member */
 
-    enum placement_verdict verdict; /* set by placement_choose() */
+    /* set by placement_choose() */
+    struct fit fit; /* also for a member that another rule refuses */
+    enum placement_verdict verdict;
 };
+
+/* `members` are sorted by ID. Returns NULL for an unknown one. */
+struct placement_member *placement_find_member(struct placement_member *members, size_t count, uint64_t id);
 
 /* ---- rules between instances of a project ---- */
 
@@ -112,20 +113,20 @@ void placement_relate(struct placement_member *members, size_t count, const stru
 /* ---- the choice ---- */
 
 struct placement_wish {
-    bool group;               /* a cluster group was requested */
-    bool needs_name;          /* a member on which the name is taken is refused, instead of being chosen last */
-    const char *architecture; /* NULL or "": any */
-    uint64_t named;           /* the scriptlet's choice, or 0 */
-    uint64_t last;            /* the member chosen last, or 0; equal members take turns */
+    bool group;          /* a cluster group was requested */
+    bool needs_name;     /* a member on which the name is taken is refused, instead of being chosen last */
+    bool needs_parents;  /* a member is refused unless it has reported the host interfaces of the NICs */
+    bool waives_sources; /* a member that lacks the source of a device is chosen last, instead of being refused */
+    struct fit_instance instance;
+    uint64_t named; /* the scriptlet's choice, or 0 */
+    uint64_t last;  /* the member chosen last, or 0; equal members take turns */
 };
 
-/* Whether a member of the first architecture runs instances of the second. */
-bool architecture_runs(const char *member, const char *wanted);
 /* "" and NULL mean "all". Returns -1 for an unknown value. */
 int placement_mode_parse(const char *text, enum placement_mode *out);
 /* Chooses the named member if it may take the instance. If none is named, prefers members on which the name is free,
- * then those that answer, then the most companions, then the fewest anti-affinity conflicts. For a virtual
- * machine it then prefers KVM and the smallest share of assigned memory. Last come the fewest instances.
+ * then those that answer, then the most companions, then the fewest anti-affinity conflicts, then the best answer
+ * of fit_check(). For a virtual machine it then prefers KVM and the smallest share of assigned memory. Last come the fewest instances.
  * Gives every member a verdict. Returns 0 if there is no choice. */
 uint64_t placement_choose(struct placement_member *members, size_t count, const struct placement_wish *wish);
 

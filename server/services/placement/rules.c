@@ -36,7 +36,7 @@ bool placement_rules_any(const struct placement_rules *rules)
     return rules->spread != DISTANCE_NONE || rules->together != NULL;
 }
 
-static struct placement_member *find_member(struct placement_member *members, size_t count, uint64_t id)
+struct placement_member *placement_find_member(struct placement_member *members, size_t count, uint64_t id)
 {
     size_t low = 0;
     while (low < count) { /* the members are sorted by ID */
@@ -85,7 +85,7 @@ void placement_relate(struct placement_member *members, size_t count, const stru
     bool strict = rules->together_strict;
     for (size_t i = 0; i < peer_count; i++) {
         const struct placement_peer *peer = &peers[i];
-        struct placement_member *there = find_member(members, count, peer->member);
+        struct placement_member *there = placement_find_member(members, count, peer->member);
         if (there == NULL) {
             continue;
         }

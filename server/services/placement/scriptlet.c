@@ -5,6 +5,7 @@
 #include "covey/v1/project.pb-c.h"
 #include "covey/v1/server.pb-c.h"
 #include "records.h"
+#include "refresh.h"
 #include "scriptlet_turn.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/project.h"
@@ -588,4 +589,9 @@ static void start_check(struct daemon *daemon)
     background_start("scriptlet-check", check_stored, NULL);
 }
 
-const struct noun placement_noun = {.ready = start_check};
+static void bind_placement(struct daemon *daemon)
+{
+    placement__register_refresh();
+}
+
+const struct noun placement_noun = {.bind = bind_placement, .ready = start_check};

@@ -1,5 +1,6 @@
 /* How instances leave a member, and when a member counts as dead (spec/placement.md 7 and 9). */
 #include "server/ha/evacuation/rules.h"
+#include "server/services/placement/needs.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -31,7 +32,7 @@ static void every_device(void **state)
         {"type=disk path=/ pool=default", true}, {"type=disk path=/ pool=default size=1GiB", true}, {"type=disk path=/srv source=/srv", false},
         {"type=disk path=/ source=/srv", false}, {"type=disk path=/data pool=default source=volume", false},
         {"type=disk path=/data pool=far source=volume", true}, {"type=disk path=/data pool=fa source=volume", false},
-        {"type=nic network=lxdbr0", true}, {"type=nic nictype=bridged parent=br0", false}, {"type=nic nictype=macvlan parent=eth0", false},
+        {"type=nic network=lxdbr0", true}, {"type=nic nictype=bridged parent=br0", true}, {"type=nic nictype=macvlan parent=eth0", true},
         {"type=nic nictype=physical parent=eth1", false}, {"type=nic nictype=p2p", false}, {"type=nic nictype=routed parent=eth0", false},
         {"type=nic nictype=ipvlan parent=eth0", false}, {"type=nic nictype=sriov parent=eth0", false}, {"type=none", true}, {"type=tpm", true},
         {"type=proxy listen=tcp:0.0.0.0:80 connect=tcp:127.0.0.1:80", false}, {"type=gpu", false}, {"type=usb", false}, {"type=pci", false},
@@ -43,7 +44,7 @@ static void every_device(void **state)
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct device_settings device = {.name = "d"};
         fill(&device.options, cases[i].options, &arena);
-        if (device_movable(&device, " near far ") != cases[i].movable) {
+        if (device_pins(&device, " near far ") == cases[i].movable) {
             fail_msg("%s", cases[i].options);
         }
     }

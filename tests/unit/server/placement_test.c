@@ -20,7 +20,7 @@ static struct placement_member member(uint64_t id, int64_t instances)
 
 static uint64_t choose(struct placement_member *members, size_t count, bool group, const char *wanted, uint64_t last)
 {
-    const struct placement_wish wish = {.group = group, .architecture = wanted, .last = last};
+    const struct placement_wish wish = {.group = group, .instance.architecture = wanted, .last = last};
     return placement_choose(members, count, &wish);
 }
 
@@ -68,7 +68,7 @@ static void verdicts(void **state)
     list[6].mode = PLACEMENT_GROUP;
     list[7].architecture = "aarch64";
     list[8].holds = true;
-    struct placement_wish wish = {.architecture = "x86_64", .last = 1};
+    struct placement_wish wish = {.instance.architecture = "x86_64", .last = 1};
     assert_int_equal(placement_choose(list, 9, &wish), 2);
     static const enum placement_verdict expected[] = {VERDICT_EQUAL,      VERDICT_CHOSEN,       VERDICT_BUSIER,
                                                       VERDICT_OFFLINE,    VERDICT_EVACUATED,    VERDICT_MANUAL,

@@ -1,0 +1,152 @@
+/* See hosts.h. */
+#include "hosts.h"
+
+#include "server/core/base/features.h"
+#include "server/core/warnings/warnings.h"
+#include "server/model/network_rules.h"
+#include "server/services/networks/read/nic_networks.h"
+#include "server/services/pools/pools.h"
+#include <string.h>
+
+/* The conditions of a pool or a network that count against the member that has them. */
+static const struct fault_rule {
+    enum condition_object object;
+    enum warning_kind kind;
+    const char *part; /* NULL: any */
+    enum fit_cause cause, escalated_cause;
+    const char *text; /* see need_state */
+} fault_rules[] = {
+    {CONDITION_POOL, WARNING_POOL_UNAVAILABLE, NULL, FIT_POOL_BROKEN, FIT_POOL_BROKEN, NULL},
+    {CONDITION_POOL, WARNING_POOL_UNWRITABLE, "", FIT_POOL_BROKEN, FIT_POOL_BROKEN, NULL},
+    /* A full pool takes no writes either, and this row replaces that cause. */
+    {CONDITION_POOL, WARNING_POOL_FULL, "", FIT_POOL_ALMOST_FULL, FIT_POOL_FULL, NULL},
+};
+
+struct loading {
+    struct sql *sql;
+    struct placement_query *query;
+    struct arena *arena;
+};
+
+/* Returns NULL for an unknown member. */
+static struct need_state *state_of(const struct loading *in, int64_t id, const struct need *need)
+{
+    struct placement_member *member = placement_member_of(in->query, (uint64_t)id);
+    if (member == NULL) {
+        return NULL;
+    }
+    if (member->states == NULL) {
+        member->states = arena_alloc(in->arena, in->query->needs.count * sizeof *member->states);
+    }
+    return &member->states[need - in->query->needs.items];
+}
+
+/* ---- conditions ---- */
+
+static int apply_fault_rule(const struct loading *in, struct need *need, const struct fault_rule *rule, const char *url,
+                            struct error *err)
+{
+    struct sql_stmt *rows = sql_query(in->sql,
+                                      "SELECT node_id, part, escalation FROM warnings WHERE type_code = ?1"
+                                      " AND entity = ?2 AND status <> ?3 AND node_id IS NOT NULL",
+                                      "isi", (int64_t)rule->kind, url, (int64_t)WARNING_RESOLVED);
+    while (sql_next(rows)) {
+        const enum fit_cause cause = sql_int(rows, 2) != 0 ? rule->escalated_cause : rule->cause;
+        const bool applies = rule->part == NULL || str_eq(rule->part, sql_text(rows, 1));
+        struct need_state *state = applies ? state_of(in, sql_int(rows, 0), need) : NULL;
+        if (state != NULL && (state->fault == FIT_NO_CAUSE || cause != FIT_POOL_ALMOST_FULL)) {
+            state->fault = cause;
+            state->text = rule->text;
+        }
+    }
+    return sql_done(rows, err);
+}
+
+static int load_faults(const struct loading *in, struct need *need, const struct condition *object, struct error *err)
+{
+    bool has_columns = false;
+    if (feature_check(in->sql, FEATURE_INCIDENTS, &has_columns, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *url = condition_url(object, in->arena);
+    for (size_t i = 0; has_columns && i < sizeof fault_rules / sizeof *fault_rules; i++) {
+        if (fault_rules[i].object == object->object &&
+            apply_fault_rule(in, need, &fault_rules[i], url, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int load_pool(const struct loading *in, struct need *need, struct error *err)
+{
+    int64_t shared = 0;
+    if (sql_get_int(in->sql, &shared, err, "SELECT count(*) FROM storage_pools o WHERE o.name = ?1 AND o." POOL_REMOTE,
+                    "s", need->name) != STATUS_OK) {
+        return (int)err->code;
+    }
+    need->managed = shared > 0;
+    need->writes = need->writes || in->query->reason != REASON_NEW; /* its volumes may come along */
+    return load_faults(in, need, &(struct condition){.object = CONDITION_POOL, .name = need->name}, err);
+}
+
+/* ---- networks ---- */
+
+static int load_parents(const struct loading *in, const struct need *need, struct error *err)
+{
+    struct sql_stmt *rows =
+        sql_query(in->sql, "SELECT node_id, value FROM networks_config WHERE network_id = ?1 AND key = 'parent'", "i",
+                  need->network_id);
+    while (sql_next(rows)) {
+        struct need_state *state = state_of(in, sql_int(rows, 0), need);
+        if (state != NULL) {
+            state->parent = arena_strdup(in->arena, sql_text(rows, 1));
+        }
+    }
+    return sql_done(rows, err);
+}
+
+static int load_network(const struct loading *in, struct need *need, struct error *err)
+{
+    int64_t type = NETWORK_OVN;
+    if (networks_find_named(in->sql, in->query->project, need->network, &need->network_id, err) != STATUS_OK ||
+        (need->network_id != 0 && sql_get_int(in->sql, &type, err, "SELECT type FROM networks WHERE id = ?1", "i",
+                                              need->network_id) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (type == NETWORK_OVN) { /* it has no interface of its own */
+        need->managed = true;
+        return STATUS_OK;
+    }
+    need->managed = type != NETWORK_MACVLAN && type != NETWORK_PHYSICAL && type != NETWORK_SRIOV;
+    need->name = need->managed ? need->network : NULL;
+    if (!need->managed && load_parents(in, need, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return load_faults(in, need, &(struct condition){.object = CONDITION_NETWORK, .name = need->network}, err);
+}
+
+int placement__load_hosts(struct sql *sql, struct placement_query *query, struct arena *arena, struct error *err)
+{
+    const struct loading in = {sql, query, arena};
+    const struct device_set *devices = query->all_devices != NULL ? query->all_devices : query->devices;
+    if (devices != NULL) {
+        query->needs = needs_of_devices(devices, query->type, arena);
+    }
+    if (query->count == 1) { /* there is no choice, and the host itself says best why a start fails */
+        query->needs.count = 0;
+    }
+    for (size_t i = 0; i < query->online.host_count && query->needs.count > 0; i++) {
+        struct placement_member *member = placement_member_of(query, query->online.hosts[i].id);
+        if (member != NULL) {
+            member->facts = query->online.hosts[i].facts;
+        }
+    }
+    for (struct need *need = query->needs.items; need < query->needs.items + query->needs.count; need++) {
+        if ((need->kind == SOURCE_POOL && load_pool(&in, need, err) != STATUS_OK) ||
+            (need->network != NULL && load_network(&in, need, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
