@@ -5,6 +5,7 @@
 #include "cluster.h"
 
 #include "join_view.h"
+#include "facts.h"
 #include "noun.h"
 #include "reachability.h"
 #include "upgrade.h"
@@ -584,6 +585,7 @@ static void *controller_main(void *ud)
                 nouns()[i]->tick(daemon, controller.serving);
             }
         }
+        own_facts_tick();
         scheduler_tick(controller.led_term, controller.serving, now);
         if (controller.serving) {
             removal_round(daemon);
