@@ -207,10 +207,13 @@ static void add_direction(const struct nic_acl_target *target, enum nic_directio
         add_known_chain(way, &families[i], keys, out);
         add_lookup_chain(way, &families[i], keys, out);
     }
+    /* After a live move, QEMU tells the switches where the machine is with broadcasts of RARP. */
+    const char *announcement =
+        direction == NIC_EGRESS ? "    meta protocol 0x8035 ether daddr ff:ff:ff:ff:ff:ff accept\n" : "";
     buf_printf(out,
                "  chain %s { type filter hook %s device \"%s\" priority %d; policy drop;\n"
-               "    meta protocol vmap { ip : goto %s4, ip6 : goto %s6, arp : accept }\n  }\n",
-               way->name, way->hook, target->interface, HOOK_PRIORITY, way->name, way->name);
+               "    meta protocol vmap { ip : goto %s4, ip6 : goto %s6, arp : accept }\n%s  }\n",
+               way->name, way->hook, target->interface, HOOK_PRIORITY, way->name, way->name, announcement);
 }
 
 void nic_acl_script(const struct nic_acl_target *target, struct buf *out)
