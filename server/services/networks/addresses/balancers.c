@@ -7,6 +7,7 @@
 #include "exposures.h"
 #include "external_subnets.h"
 #include "failover_addresses.h"
+#include "listener_addresses.h"
 #include "ovn_drain.h"
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
@@ -333,6 +334,7 @@ static int check_new_probes(struct sql *sql, const struct balancer_work *work, c
 static int insert_row(struct sql *sql, const struct balancer_work *work, Balancer *balancer, struct error *err)
 {
     if (check_against(balancer, &work->network.config, work->arena, err) != STATUS_OK ||
+        listener_addresses_check_balancer(&work->network.config, NULL, balancer, err) != STATUS_OK ||
         check_listen_address(sql, work, err) != STATUS_OK || check_new_probes(sql, work, balancer, err) != STATUS_OK ||
         proxy_ports_check_balancer(sql, NULL, balancer, err) != STATUS_OK) {
         return (int)err->code;
@@ -408,6 +410,7 @@ static int update_row(struct sql *sql, const struct balancer_work *work, const B
 {
     if (settings_check_count(balancer->n_config, 0, err) != STATUS_OK ||
         check_against(balancer, &work->network.config, work->arena, err) != STATUS_OK ||
+        listener_addresses_check_balancer(&work->network.config, before, balancer, err) != STATUS_OK ||
         (!balancer_read_settings(before).checks_health && check_new_probes(sql, work, balancer, err) != STATUS_OK) ||
         proxy_ports_check_balancer(sql, before, balancer, err) != STATUS_OK) {
         return (int)err->code;

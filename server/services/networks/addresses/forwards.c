@@ -3,6 +3,7 @@
 #include "covey/v1/network_forward.rpc.h"
 #include "external_subnets.h"
 #include "failover_addresses.h"
+#include "listener_addresses.h"
 #include "proto/core/url.h"
 #include "proxy_ports.h"
 #include "server/cluster/members.h"
@@ -276,6 +277,7 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
     }
     const uint64_t member = network->driver->logical ? 0 : work->target;
     if (check_forward(&network->config, network->driver->logical, work->forward, work->arena, err) != STATUS_OK ||
+        listener_addresses_check_forward(&network->config, NULL, work->forward, err) != STATUS_OK ||
         check_listen_address(sql, work, err) != STATUS_OK ||
         check_failover(sql, work, work->forward, member, err) != STATUS_OK ||
         proxy_ports_check_forward(sql, member, NULL, work->forward, err) != STATUS_OK ||
@@ -370,6 +372,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     note_change(work, result);
     int64_t member = 0;
     if (check_forward(&work->stored.config, work->stored.driver->logical, now, work->arena, err) != STATUS_OK ||
+        listener_addresses_check_forward(&work->stored.config, &before, now, err) != STATUS_OK ||
         sql_get_int(sql, &member, err,
                     "SELECT coalesce(node_id, 0) FROM networks_forwards WHERE network_id = ?1 AND listen_address = ?2",
                     "is", work->stored.row.id, work->address) != STATUS_OK ||

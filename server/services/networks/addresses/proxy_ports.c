@@ -1,6 +1,7 @@
 /* See proxy_ports.h. */
 #include "proxy_ports.h"
 
+#include "listener_addresses.h"
 #include "proto/core/hint.h"
 #include "server/model/devices/proxy_rules.h"
 #include "server/model/networks/port_lists.h"
@@ -255,7 +256,9 @@ int proxy_ports_check_devices(struct sql *sql, uint64_t member, const struct dev
     for (size_t i = 0; i < changed.count; i++) {
         struct proxy_address listen;
         if (find_host_address(&changed.items[i], &listen) &&
-            (check_nat(sql, &changed.items[i], &listen, err) != STATUS_OK ||
+            (listener_addresses_check_proxy(sql, after, devices_find(stored, changed.items[i].name), &changed.items[i],
+                                            err) != STATUS_OK ||
+             check_nat(sql, &changed.items[i], &listen, err) != STATUS_OK ||
              check_device(sql, member, stored, &listen, arena, err) != STATUS_OK)) {
             error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", changed.items[i].name);
             return error_field(err, "devices.%s", changed.items[i].name);
