@@ -3,6 +3,7 @@
 #include "dhcp_reservations.h"
 #include "firewall.h"
 #include "server/agent/system/sysfs.h"
+#include "server/model/networks/host_addresses.h"
 
 #include <stdio.h>
 
@@ -121,6 +122,11 @@ void bridge__notice_missing_link(struct network *now, const struct network *befo
 
 static int apply_bridge(struct network *now, const struct network *before, struct error *err)
 {
+    struct subnet own;
+    now->own_ipv6[0] = '\0';
+    if (ipv6_is_bare_prefix(network__get(now, "ipv6.address")) && network__subnet(now, "ipv6", &own)) {
+        subnet_text(&own, false, now->own_ipv6); /* for the rules that read the configuration */
+    }
     bridge__notice_missing_link(now, before);
     if (bridge__apply(now, before, err) != STATUS_OK || dns__follow_mode(now, before, err) != STATUS_OK ||
         reservations__apply(now, NULL, err) != STATUS_OK) {

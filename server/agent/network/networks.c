@@ -6,6 +6,7 @@
 #include "interface_users.h"
 #include "ovn_private.h"
 #include "network_subnets.h"
+#include "server/model/networks/host_addresses.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -30,7 +31,16 @@ bool network__bool(const struct network *network, const char *key)
 bool network__subnet(const struct network *network, const char *family, struct subnet *out)
 {
     const char *value = network__get(network, str_eq(family, "ipv4") ? "ipv4.address" : "ipv6.address");
-    return value && subnet_parse(value, out) == 0;
+    if (!value || subnet_parse(value, out) != 0)
+        return false;
+    if (ipv6_is_bare_prefix(value)) {
+        const char *hwaddr = network__get(network, "bridge.hwaddr");
+        char own[SUBNET_TEXT_MAX];
+        ipv6_from_hwaddr(out, hwaddr ? hwaddr : network->hwaddr, own);
+        address_parse(own, out);
+        out->prefix = EUI64_PREFIX_MAX;
+    }
+    return true;
 }
 
 /* ---- one network in memory ---- */

@@ -1,6 +1,8 @@
 /* The types, names and keys of networks. See network_rules.h. */
 #include "bridge_ports.h"
 #include "dhcp_routes.h"
+#include "host_addresses.h"
+#include "member_keys.h"
 #include "ovn_rules.h"
 #include "proto/core/hint.h"
 #include "server/model/keys/key_hints.h"
@@ -78,13 +80,14 @@ int ovn_network_name_check(const char *name, struct error *err)
 
 /* ---- values ---- */
 
-/* A loopback, multicast or unspecified address. */
+/* No other host can reach a loopback address, and the IPv4 addresses from 240.0.0.0 on are reserved. */
 static bool is_special(const struct subnet *address)
 {
-    static const uint8_t zeros[15];
+    static const uint8_t loopback[16] = {[15] = 1};
     const uint8_t *byte = address->address;
-    return address->family == AF_INET ? byte[0] == 0 || byte[0] == 127 || byte[0] >= 224
-                                      : byte[0] == 0xff || (memcmp(byte, zeros, sizeof zeros) == 0 && byte[15] <= 1);
+    return host_address_problem(address, NULL) != NULL ||
+           (address->family == AF_INET ? byte[0] == 127 || byte[0] >= 240
+                                       : memcmp(byte, loopback, sizeof loopback) == 0);
 }
 
 /* An address that a router can forward to. BGP cannot carry an IPv6 link-local address as the only next hop. */
@@ -122,7 +125,9 @@ static bool is_cidr4(const char *value)
 
 static bool is_cidr6(const char *value)
 {
-    return is_own_cidr(value, AF_INET6);
+    struct subnet subnet;
+    return is_own_cidr(value, AF_INET6) ||
+           (ipv6_is_bare_prefix(value) && subnet_parse(value, &subnet) == 0 && !is_special(&subnet));
 }
 
 static bool is_gateway4(const char *value)
@@ -132,7 +137,7 @@ static bool is_gateway4(const char *value)
 
 static bool is_gateway6(const char *value)
 {
-    return strchr(value, '/') && is_cidr6(value);
+    return strchr(value, '/') && is_own_cidr(value, AF_INET6);
 }
 
 static bool is_network(const char *value, int family)
@@ -333,7 +338,10 @@ static const struct config_key rows[] = {
      "Further comma-separated subnets that are routed to the network. OVN networks with this uplink may use them.",
      .only = "bridge physical"},
     {"ipv6.address", &bridge_ipv6, NULL, KEY_LIVE,
-     "Address of the gateway with its prefix length, `auto` for an unused subnet, or `none`.", .only = "bridge ovn"},
+     "Address of the gateway with its prefix length, `auto` for an unused subnet, or `none`. With a bare prefix such "
+     "as "
+     "`fd42::/64`, a standard bridge derives its address on each member from its MAC address.",
+     .only = "bridge ovn"},
     {"ipv6.nat", &boolean, "false", KEY_LIVE, "Apply NAT to outgoing IPv6 traffic.", .only = "bridge ovn"},
     {"ipv6.nat.address", &ipv6_address, NULL, KEY_LIVE,
      "Source address for NAT, instead of the host's or the router's.", .only = "bridge ovn"},
@@ -367,13 +375,16 @@ static const struct config_key rows[] = {
      .only = "bridge", .local = true},
     {"tunnel.*.protocol", &tunnel_protocol, NULL, KEY_LIVE,
      "Protocol of a tunnel that connects the bridges of several hosts: `vxlan` or `gre`.", .only = "bridge"},
-    {"tunnel.*.local", &ip_address, NULL, KEY_LIVE, "Local address of the tunnel. GRE requires it.", .only = "bridge"},
+    {"tunnel.*.local", &ip_address, NULL, KEY_LIVE,
+     "Local address of the tunnel. GRE requires it. With `--target`, a member gets its own value.", .only = "bridge"},
     {"tunnel.*.remote", &ip_address, NULL, KEY_LIVE, "Remote address of the tunnel. GRE requires it.",
      .only = "bridge"},
     {"tunnel.*.group", &ip_address, "239.0.0.1", KEY_LIVE,
      "Multicast group of a VXLAN tunnel without a remote address.", .only = "bridge"},
     {"tunnel.*.interface", &interface_name, NULL, KEY_LIVE,
-     "Host interface of the tunnel. Default for multicast: that of the default route.", .only = "bridge"},
+     "Host interface of the tunnel. Default for multicast: that of the default route. With `--target`, a member "
+     "gets its own value.",
+     .only = "bridge"},
     {"tunnel.*.id", &vxlan_id, "1", KEY_LIVE, "VXLAN network identifier.", .only = "bridge"},
     {"tunnel.*.port", &udp_port, "4789", KEY_LIVE, "UDP port of a VXLAN tunnel.", .only = "bridge"},
     {"tunnel.*.ttl", &time_to_live, NULL, KEY_LIVE, "TTL of the tunnel's packets. Default for VXLAN: 1.",
@@ -462,6 +473,17 @@ const struct key_table user_only_keys = {KEY_ROWS(user_rows), .name_bytes_max = 
 bool network_key_member(const char *key)
 {
     return key_is_local(&network_keys, key);
+}
+
+bool network_key_overridable(const char *key)
+{
+    const struct config_key *row = key_find(&network_keys, NULL, key);
+    return row != NULL && (str_eq(row->name, "tunnel.*.local") || str_eq(row->name, "tunnel.*.interface"));
+}
+
+bool network_key_per_member(const char *key)
+{
+    return network_key_member(key) || network_key_overridable(key);
 }
 
 static bool is_tunnel_key(int64_t type, const char *key)

@@ -7,6 +7,7 @@
 #include "server/services/networks/delivery/rules.h"
 #include "server/core/base/settings.h"
 #include "server/cluster/members.h"
+#include "server/model/networks/member_keys.h"
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
@@ -87,7 +88,7 @@ NetworkSpec **networks_for_joiner(NetworkSpec *const *ours, size_t count, Covey_
             if (strcmp(given[k]->entity, "network") != 0 || strcmp(given[k]->name, ours[i]->name) != 0) {
                 continue;
             }
-            if (network_key_member(given[k]->key)) {
+            if (network_key_member(given[k]->key) || (network_key_overridable(given[k]->key) && !str_empty(given[k]->value))) {
                 settings_set(&config, given[k]->key, given[k]->value, arena);
             } else {
                 log_warn("join.member_config", "network=%s key=%.100s text=\"not a member-specific key: ignored\"", ours[i]->name, given[k]->key);
@@ -117,7 +118,12 @@ int networks_complete_join(struct sql *sql, int64_t member, NetworkSpec *const *
                                            "INSERT INTO networks_nodes (network_id, node_id, state) VALUES (?1, ?2, 1) ON CONFLICT DO UPDATE SET state = 1", "ii", network, member)
                                      : status;
         for (size_t k = 0; k < specs[i]->n_config && status == STATUS_OK; k++) {
-            if (network_key_member(specs[i]->config[k]->key)) {
+            int64_t inherited = 0;
+            if (network_key_overridable(specs[i]->config[k]->key)) {
+                status = sql_get_int(sql, &inherited, err, "SELECT count(*) FROM networks_config WHERE network_id = ?1 AND node_id IS NULL AND key = ?2 AND value = ?3",
+                                     "iss", network, specs[i]->config[k]->key, specs[i]->config[k]->value);
+            }
+            if (status == STATUS_OK && inherited == 0 && network_key_per_member(specs[i]->config[k]->key)) {
                 status = phased_store_key(sql, &network_kind, network, member, specs[i]->config[k]->key, specs[i]->config[k]->value, err);
             }
         }

@@ -15,6 +15,7 @@
 #include "server/core/base/mask.h"
 #include "server/core/base/rehearsal.h"
 #include "server/cluster/members.h"
+#include "server/model/networks/member_keys.h"
 #include "server/services/ovn/ovn.h"
 #include "server/services/snapshots/references.h"
 #include <string.h>
@@ -51,6 +52,15 @@ static bool same(const struct settings *a, const struct settings *b)
     return equal;
 }
 
+/* Whether the value is for one member, although the cluster can have one too. A PUT repeats what the member inherits. */
+static bool overrides(const struct update *in, const char *key, const char *value)
+{
+    if (in->member == 0 || !network_key_overridable(key)) {
+        return false;
+    }
+    return settings_get(&in->local, key) != NULL || (in->target != 0 && (in->patch || !str_eq(settings_get(&in->shared, key), value)));
+}
+
 /* What may be changed here, key by key (spec/api.md 9.3, last paragraph), and what comes out. */
 static int compose(struct update *in, struct error *err)
 {
@@ -64,7 +74,7 @@ static int compose(struct update *in, struct error *err)
     }
     for (size_t i = 0; i < in->request->n_config; i++) {
         const char *key = in->request->config[i]->key, *value = in->request->config[i]->value;
-        bool local = network_key_member(key);
+        bool local = network_key_member(key) || overrides(in, key, value);
         const bool unchanged = str_eq(settings_get(&in->shared, key), value);
         if ((unchanged ? network_stored_key_check : network_key_check)(in->row.type_id, in->row.name, key, value, err) != STATUS_OK) {
             return err->code;

@@ -2,6 +2,7 @@
 #include "addresses.h"
 
 #include "server/agent/network/ip_addresses.h"
+#include "server/model/networks/host_addresses.h"
 #include "server/services/networks/networks.h"
 #include "zones.h"
 
@@ -170,7 +171,9 @@ int named_addresses_load(struct sql *sql, const struct zoned_network *network, s
     const char *gateway = arena_printf(arena, "%s.gw", network->name);
     *out = (struct named_addresses){0};
     add_address(&listing, gateway, network->project_id, settings_get(&network->config, "ipv4.address"));
-    add_address(&listing, gateway, network->project_id, settings_get(&network->config, "ipv6.address"));
+    if (!ipv6_is_bare_prefix(settings_get(&network->config, "ipv6.address"))) { /* each member has its own gateway */
+        add_address(&listing, gateway, network->project_id, settings_get(&network->config, "ipv6.address"));
+    }
     if (add_routers(sql, &listing, err) != STATUS_OK ||
         (network->leases_on_members && add_bridged_nics(sql, &listing, err) != STATUS_OK)) {
         return (int)err->code;

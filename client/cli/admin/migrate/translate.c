@@ -2,6 +2,7 @@
 #include "client/cli/admin/migrate/migrate.h"
 #include "server/lib/migration/incus_keys.h"
 #include "server/model/network_rules.h"
+#include "server/model/networks/member_keys.h"
 
 #include <fnmatch.h>
 #include <stdlib.h>
@@ -290,7 +291,8 @@ json_t *translate_member_config(const struct migration *run, const struct item *
     }
     json_object_foreach(chosen, name, value)
     {
-        if (network_key_member(name)) {
+        if (network_key_member(name) ||
+            (network_key_overridable(name) && !str_eq(item_setting(network, name), json_string_value(value)))) {
             json_object_set(out, name, value);
         }
     }

@@ -2,6 +2,8 @@
  * ovn_service.c. Runs on the leader, on worker threads. */
 #include "covey/internal/v1/interfaces.call.h"
 #include "names.h"
+#include "proto/core/hint.h"
+#include "server/model/networks/member_keys.h"
 #include "server/services/networks/delivery/catch_up.h"
 #include "server/services/networks/delivery/overlay.h"
 #include "server/services/networks/delivery/rules.h"
@@ -62,7 +64,7 @@ const struct phased_kind network_kind = {
     .max = NETWORKS_MAX,
     .keys_max = NETWORK_KEYS_MAX,
     .type_name = network_type_name,
-    .key_member = network_key_member,
+    .key_member = network_key_per_member,
     .spec = build_spec,
     .make = create_on_member,
     .unmake = network_remove_or_defer,
@@ -77,6 +79,15 @@ struct new_network {
     struct network_auto free_subnets;
 };
 
+static int hint_own_networks(const char *project, struct error *err)
+{
+    return error_hint(
+        err,
+        "project \"%s\" has features.networks=true, so its networks have the type ovn; for a bridge, create "
+        "it in the project default, and set features.networks=false while this project is empty",
+        project);
+}
+
 static int check_project(struct sql *sql, void *ud, struct error *err)
 {
     const struct new_network *network = ud;
@@ -86,7 +97,8 @@ static int check_project(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     if (own && !network->driver->logical) {
-        return error_invalid(err, "type", "Network type does not support non-default projects");
+        error_invalid(err, "type", "Network type does not support non-default projects");
+        return hint_own_networks(network->project, err);
     }
     return network->driver->logical ? STATUS_OK : network_check_host_name(sql, network->name, err);
 }
@@ -165,7 +177,8 @@ static int parse_request(const Covey__V1__CreateNetworkRequest *request, int64_t
         if (network_key_check(*type, request->name, key, value, err) != STATUS_OK) {
             return (int)err->code;
         }
-        settings_set(network_key_member(key) ? &in->local : &in->shared, key, value, arena);
+        const bool is_local = in->target != 0 ? network_key_per_member(key) : network_key_member(key);
+        settings_set(is_local ? &in->local : &in->shared, key, value, arena);
     }
     return STATUS_OK;
 }
@@ -204,7 +217,10 @@ int network_create(struct rpc_call *call, const Covey__V1__CreateNetworkRequest 
         return (int)err->code;
     }
     if (network->driver->logical) {
-        return ovn_network_create(call, request, &in.shared, err);
+        const int status = ovn_network_create(call, request, &in.shared, err);
+        const bool is_surprising = str_empty(request->type) && status != STATUS_OK && status != STATUS_ALREADY_EXISTS &&
+                                   status != STATUS_PERMISSION_DENIED && !err->not_leader;
+        return is_surprising ? hint_own_networks(request->project, err) : status;
     }
     in.type = arena_printf(arena, "%lld", (long long)type);
     in.members_catch_up = network->driver->spans_cluster;

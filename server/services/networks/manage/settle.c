@@ -1,5 +1,6 @@
 /* The checks and allocations that follow every creation and update of a network, in its transaction. */
 #include "server/core/base/features.h"
+#include "server/model/networks/host_addresses.h"
 #include "server/services/networks/addresses/address_users.h"
 #include "server/services/networks/delivery/overlay.h"
 #include "server/services/networks/delivery/rules.h"
@@ -85,6 +86,23 @@ static int check_members_know_0_4(struct sql *sql, const struct network_change *
     return sql_done(row, err);
 }
 
+/* An older member refuses a bare prefix, and as the leader would drop the tunnel keys of a joining member. */
+static int check_members_know_0_5(struct sql *sql, const struct network_change *change, struct error *err)
+{
+    int64_t own_keys = 0;
+    if (sql_get_int(sql, &own_keys, err,
+                    "SELECT count(*) FROM networks_config WHERE network_id = ?1 AND node_id IS NOT NULL"
+                    " AND key GLOB 'tunnel.*'",
+                    "i", change->id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if ((own_keys > 0 || ipv6_is_bare_prefix(settings_get(change->after, "ipv6.address"))) &&
+        feature_require(sql, FEATURE_RELEASE_0_5, err) != STATUS_OK) {
+        return error_prefix(err, "Cannot set %s yet", own_keys > 0 ? "tunnel keys of a member" : "a bare IPv6 prefix");
+    }
+    return STATUS_OK;
+}
+
 static int settle_by_type(struct sql *sql, const struct network_change *change, struct arena *arena, struct error *err)
 {
     if (change->type == NETWORK_OVN) {
@@ -111,6 +129,7 @@ int network_settle(struct sql *sql, int64_t id, const struct settings *before, s
                                           .after = &network.config};
     if (acls_check(sql, &network, settings_get(&network.config, "security.acls"), arena, err) != STATUS_OK ||
         check_members_know_0_4(sql, &change, err) != STATUS_OK ||
+        check_members_know_0_5(sql, &change, err) != STATUS_OK ||
         address_check_subnets(sql, &change, err) != STATUS_OK ||
         settle_by_type(sql, &change, arena, err) != STATUS_OK) {
         return (int)err->code;

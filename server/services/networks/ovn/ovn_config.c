@@ -2,9 +2,11 @@
  * ovn_networks.h. */
 #include "server/services/networks/read/ovn_networks.h"
 
+#include "proto/core/hint.h"
 #include "server/agent/network/ip_addresses.h"
 #include "server/core/base/features.h"
 #include "server/core/base/restrictions.h"
+#include "server/model/networks/host_addresses.h"
 #include "server/model/networks/ovn_names.h"
 #include "server/services/chassis/chassis.h"
 #include "server/services/networks/addresses/address_users.h"
@@ -56,8 +58,13 @@ static int choose_uplink(struct sql *sql, int64_t project, const char *wanted, s
                              "Option \"network\" value \"%s\" is not one of the allowed uplink networks in project",
                              wanted);
     }
-    return error_set(err, STATUS_INVALID_ARGUMENT, "%s",
-                     count == 0 ? "No allowed uplink networks in project" : "Option \"network\" is required");
+    error_invalid(err, "config.network", "%s",
+                  count == 0 ? "No allowed uplink networks in project" : "Option \"network\" is required");
+    if (count > 0) {
+        return error_hint(err, "name the OVN network's uplink, such as network=%s, or set network=none", *out);
+    }
+    return error_hint(err, "an OVN network needs network=none, or as its uplink a bridge or physical network %s",
+                      restrictions.on ? "in restricted.networks.uplinks" : "of the project default");
 }
 
 /* With these keys, a router could take the place of another host on the uplink. */
@@ -168,6 +175,11 @@ static int allocate_address(struct sql *sql, struct external_subnets *all, struc
 /* Gives the router an address in each family that the uplink has, and stores what differs. */
 static int settle_router(struct sql *sql, struct external_subnets *all, struct ovn_network *network, struct error *err)
 {
+    if (ipv6_is_bare_prefix(settings_get(&network->uplink.config, "ipv6.address"))) {
+        return error_invalid(err, "config",
+                             "Uplink \"%s\" needs its gateway's address in ipv6.address, not a bare prefix",
+                             network->uplink.name);
+    }
     for (size_t family = 0; family < FAMILY_COUNT; family++) {
         const struct family_keys *keys = &family_keys[family];
         const struct subnet *gateway = &network->uplink.gateway[family];

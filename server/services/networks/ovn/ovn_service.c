@@ -1,5 +1,6 @@
 /* Creates and deletes OVN networks, and reports their state. They have no part on the members, so each change is one
  * write, after which the handler waits for server/services/ovn. Runs on the leader, on worker threads. */
+#include "proto/core/hint.h"
 #include "server/core/base/features.h"
 #include "server/services/networks/read/ovn_networks.h"
 #include "server/services/networks/read/ovn_wait.h"
@@ -20,6 +21,7 @@ struct creation {
     struct settings config; /* with the subnets and the MTU that the server has chosen */
     int64_t id;
     struct stored_network network; /* for the event */
+    bool lacks_ovn;
 };
 
 static int check_limits(struct sql *sql, int64_t project, struct error *err)
@@ -155,7 +157,8 @@ static void undo_creation(struct creation *in, const struct error *reason)
 static int prepare_creation(struct creation *in, struct error *err)
 {
     struct network_auto free_subnets = {0};
-    if (ovn_check_available(err) != STATUS_OK || ovn_complete_mtu(&in->config, in->arena, err) != STATUS_OK ||
+    in->lacks_ovn = ovn_check_available(err) != STATUS_OK;
+    if (in->lacks_ovn || ovn_complete_mtu(&in->config, in->arena, err) != STATUS_OK ||
         (network_auto_needed(&in->config, true) &&
          network_auto_pick(&ovn_driver, in->request->project, &free_subnets, in->arena, err) != STATUS_OK)) {
         return (int)err->code;
@@ -177,6 +180,8 @@ static int refuse_write(struct sql *sql, void *ud, struct buf *result, struct er
     int64_t project = 0;
     if (admit(sql, refusal->creation, &project, &config, err) == STATUS_OK) {
         *err = *refusal->reason;
+    } else if (err->code == STATUS_INVALID_ARGUMENT && refusal->creation->lacks_ovn) {
+        error_hint(err, "OVN is not set up either: its northbound database is not available");
     }
     return (int)err->code;
 }
