@@ -109,16 +109,17 @@ static int check_nic_options(const struct device *device, struct error *err)
         return device__invalid(device, err, "The \"vlan\" option needs \"parent\"%s", "");
     if (str_eq(vlan, "none") && nictype && !str_eq(nictype, "bridged"))
         return device__invalid(device, err, "Invalid value for device option \"vlan\": %s", "only a bridged NIC can have the value none");
+    const bool on_link = !nictype || str_eq(nictype, "bridged") || str_eq(device_get(device, "mode"), "l2");
     static const char *const lists[] = {"ipv4.address", "ipv6.address"}, *const gateways[] = {"ipv4.gateway", "ipv6.gateway"};
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         const char *value = device_get(device, lists[i]);
         if (value && strchr(value, ',') && !str_eq(nictype, "routed") && !str_eq(nictype, "ipvlan"))
             return device__invalid(device, err, "Invalid value for device option \"%s\": only one address is possible", lists[i]);
-        if (value && strchr(value, '/') && !str_eq(device_get(device, "mode"), "l2"))
-            return device__invalid(device, err, "Invalid value for device option \"%s\": a prefix length needs nictype \"ipvlan\" with mode \"l2\"", lists[i]);
+        if (value && strchr(value, '/') && !on_link)
+            return device__invalid(device, err, "Invalid value for device option \"%s\": a prefix length needs nictype \"ipvlan\" with mode \"l2\", or an application's bridged NIC", lists[i]);
         const char *gateway = device_get(device, gateways[i]);
-        if (gateway && strpbrk(gateway, ".:") && !str_eq(device_get(device, "mode"), "l2"))
-            return device__invalid(device, err, "Invalid value for device option \"%s\": an address needs nictype \"ipvlan\" with mode \"l2\"", gateways[i]);
+        if (gateway && strpbrk(gateway, ".:") && !on_link)
+            return device__invalid(device, err, "Invalid value for device option \"%s\": an address needs nictype \"ipvlan\" with mode \"l2\", or an application's bridged NIC", gateways[i]);
     }
     return STATUS_OK;
 }

@@ -1,6 +1,7 @@
 /* See nic_addresses.h. */
 #include "nic_addresses.h"
 
+#include "proto/core/hint.h"
 #include "proto/core/program.h"
 #include "server/agent/network/network_subnets.h"
 #include "server/agent/runtime/runtime.h"
@@ -113,6 +114,82 @@ static int describe_managed(const struct device_view *view, const struct device 
     return STATUS_OK;
 }
 
+static const struct family {
+    const char *address, *gateway, *filter, *everything;
+} families[] = {{"ipv4.address", "ipv4.gateway", "security.ipv4_filtering", "0.0.0.0/0"},
+                {"ipv6.address", "ipv6.gateway", "security.ipv6_filtering", "::/0"}};
+
+static bool has_prefix_length(const struct device *device, const struct family *family)
+{
+    const char *address = device_get(device, family->address);
+    return address != NULL && strchr(address, '/') != NULL;
+}
+
+/* Removes the family's default route from the part, whether it is a gateway or one of the network's routes. */
+static void remove_default_route(json_t *part, const struct family *family)
+{
+    json_t *gateways = json_object_get(part, "gateways"), *routes = json_object_get(part, "routes");
+    for (size_t i = json_array_size(gateways); i > 0; i--) {
+        if ((strchr(json_string_value(json_array_get(gateways, i - 1)), ':') != NULL) == (family != families)) {
+            json_array_remove(gateways, i - 1);
+        }
+    }
+    for (size_t i = json_array_size(routes); i > 0; i--) {
+        if (str_prefix(json_string_value(json_array_get(routes, i - 1)), family->everything)) {
+            json_array_remove(routes, i - 1);
+        }
+    }
+}
+
+/* The NIC's own addresses and gateways replace those of its network, of a DHCP server and of routers. */
+static void add_own_settings(const struct device *device, json_t *part, bool has_lease)
+{
+    for (const struct family *family = families; family < families + 2; family++) {
+        const char *gateway = device_get(device, family->gateway);
+        if (has_prefix_length(device, family)) {
+            add_text(part, "addresses", device_get(device, family->address));
+        }
+        if (gateway == NULL || str_eq(gateway, "auto")) {
+            continue;
+        }
+        remove_default_route(part, family);
+        if (family != families) {
+            add_text(part, "gateways", IGNORE_ROUTERS);
+        }
+        if (family == families && has_lease) {
+            json_object_set_new(part, "lease_gateway", json_string(gateway));
+        } else if (!str_eq(gateway, "none")) {
+            add_text(part, "gateways", gateway);
+        }
+    }
+}
+
+int nic_addresses__check_fixed(const struct device_view *view, const struct device *device, const json_t *nic,
+                               struct error *err)
+{
+    const json_t *now = devices__now(view, device->name, nic_part.name);
+    const char *name = part_text(nic, "network");
+    struct network_subnets network;
+    if (device_get(device, "vlan") != NULL || !networks__subnets(view->host, name, view->arena, &network)) {
+        return STATUS_OK;
+    }
+    for (size_t i = 0; i < 2; i++) {
+        const char *text = device_get(device, families[i].address);
+        struct subnet address;
+        /* On a bridge that is named as `parent`, the address may only be meant for the filter. */
+        if (text == NULL || address_parse(text, &address) != 0 || network.subnets[i].family == 0 ||
+            subnet_contains(&network.subnets[i], &address) || str_eq(part_text(now, i == 0 ? "ipv4" : "ipv6"), text) ||
+            (device_get(device, "network") == NULL && devices__flag(device, families[i].filter, false))) {
+            continue;
+        }
+        error_set(err, STATUS_FAILED_PRECONDITION,
+                  "Failed to start device \"%s\": Address %s is not within the subnet of network \"%s\"", device->name,
+                  text, name);
+        return error_hint(err, "change or unset %s of this NIC", families[i].address);
+    }
+    return STATUS_OK;
+}
+
 static bool is_application(const struct device_view *view)
 {
     char *path = runtime_file(view->host, view->key, APPLICATION_DIRECTORY);
@@ -137,7 +214,10 @@ int nic_addresses__describe(struct device_view *view, const struct device *devic
         return (int)err->code;
     }
     json_object_set_new(part, "of", json_copy(nic)); /* so that it is replaced whenever the NIC is */
-    if (found || str_eq(device_get(device, "ipv4.address"), "none")) {
+    const bool has_lease =
+        !found && !str_eq(device_get(device, "ipv4.address"), "none") && !has_prefix_length(device, &families[0]);
+    add_own_settings(device, part, has_lease);
+    if (!has_lease) {
         return STATUS_OK;
     }
     json_object_set_new(part, "hostname", json_string(view->spec->name));
@@ -193,7 +273,8 @@ static int start_client(const struct part_owner *owner, const json_t *part, stru
 {
     char *path = pid_file(owner, part), *option = xasprintf(PID_FILE_OPTION "%s", path);
     char *resolver = runtime_file(owner->host, owner->key, APPLICATION_DIRECTORY "/" APPLICATION_LEASED_RESOLVER);
-    json_t *arguments = json_pack("[s, s]", part_text(part, "hostname"), resolver);
+    json_t *arguments =
+        json_pack("[s, s, O*]", part_text(part, "hostname"), resolver, json_object_get(part, "lease_gateway"));
     stop_client(owner, part);
     const int status = run_helper(owner, part, option, arguments, err);
     json_decref(arguments);
@@ -205,21 +286,25 @@ static int start_client(const struct part_owner *owner, const json_t *part, stru
 
 static int attach_addresses(const struct part_owner *owner, const json_t *part, struct error *err)
 {
-    if (*part_text(part, "hostname") != '\0') {
-        return start_client(owner, part, err);
-    }
-    json_t *arguments = json_copy(json_object_get(part, "addresses"));
+    const bool has_lease = *part_text(part, "hostname") != '\0';
+    json_auto_t *arguments = json_copy(json_object_get(part, "addresses"));
     json_array_extend(arguments, json_object_get(part, "routes")); /* A default route among them wins. */
     json_array_extend(arguments, json_object_get(part, "gateways"));
-    const int status = run_helper(owner, part, "set", arguments, err);
-    json_decref(arguments);
-    return status;
+    if (!has_lease) {
+        return run_helper(owner, part, "set", arguments, err);
+    }
+    if (json_array_size(arguments) > 0 && run_helper(owner, part, "add", arguments, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return start_client(owner, part, err);
 }
 
 static int detach_addresses(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     stop_client(owner, part);
-    return run_helper(owner, part, "clear", json_object_get(part, "addresses"), err);
+    json_auto_t *arguments = json_copy(json_object_get(part, "addresses"));
+    json_array_extend(arguments, json_object_get(part, "gateways"));
+    return run_helper(owner, part, "clear", arguments, err);
 }
 
 const struct part_kind address_part = {

@@ -5,10 +5,15 @@
 
 #include "devices.h"
 
-/* Has "interface", and either "addresses", "gateways", "nameservers" and "domains", or "hostname" for DHCP. */
+/* Has "interface", "addresses" and "gateways", and either "nameservers" and "domains", or for DHCP "hostname" and
+ * perhaps "lease_gateway". */
 extern const struct part_kind address_part;
 
 /* Adds that part for a NIC, and reserves its addresses. Does nothing for other instances than applications. */
 int nic_addresses__describe(struct device_view *view, const struct device *device, json_t *nic, struct error *err);
+/* For any instance: refuses a fixed address that its managed network cannot provide, as after a change of the subnet. A
+ * running NIC keeps the one that it has. */
+int nic_addresses__check_fixed(const struct device_view *view, const struct device *device, const json_t *nic,
+                               struct error *err);
 
 #endif

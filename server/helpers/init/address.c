@@ -2,9 +2,12 @@
  * namespace of the process PID.
  *
  *   covey-address set PID INTERFACE ADDRESS/LENGTH… SUBNET,GATEWAY… GATEWAY…
- *   covey-address clear PID INTERFACE ADDRESS/LENGTH…
- *   covey-address --pid-file=FILE PID INTERFACE HOSTNAME RESOLV_CONF    runs udhcpc in the background
- *   covey-address EVENT                                                 is that client's script
+ *   covey-address add PID INTERFACE …       the same, but the interface is not ready until it has a lease
+ *   covey-address clear PID INTERFACE ADDRESS/LENGTH… GATEWAY…
+ *   covey-address --pid-file=FILE PID INTERFACE HOSTNAME RESOLV_CONF [GATEWAY|none]    runs udhcpc in the background
+ *   covey-address EVENT                     is that client's script
+ *
+ * IGNORE_ROUTERS may stand among the gateways.
  */
 #include "plan.h"
 
@@ -30,10 +33,11 @@
 
 #define PID_FILE_OPTION "--pid-file="
 #define RESOLVER_VARIABLE "COVEY_RESOLV_CONF"
+#define GATEWAY_VARIABLE "COVEY_GATEWAY" /* replaces the router of a lease */
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_ "
 
 enum { MESSAGE_BYTES = 1024, IPV4_BITS = 32, RESTART_PAUSE_MS = 5000, MTU_MIN = 576 };
-enum { ARG_MODE = 1, ARG_PID, ARG_INTERFACE, ARG_REST, ARG_RESOLVER, DHCP_ARGC };
+enum { ARG_MODE = 1, ARG_PID, ARG_INTERFACE, ARG_REST, ARG_RESOLVER, ARG_GATEWAY };
 
 /* ---- netlink ---- */
 
@@ -141,6 +145,16 @@ static int add_default_route(unsigned link, const struct address *gateway)
     return add_route(link, &(struct address){0}, gateway);
 }
 
+static void delete_ipv6_default_routes(unsigned link, uint8_t protocol)
+{
+    union message message;
+    const struct rtmsg body = {.rtm_family = AF_INET6, .rtm_table = RT_TABLE_MAIN, .rtm_protocol = protocol};
+    do {
+        begin(&message, RTM_DELROUTE, 0, &body, sizeof body);
+        add(&message, RTA_OIF, &link, sizeof link);
+    } while (send_message(&message) == 0);
+}
+
 static int change_link(unsigned link, int attribute, const void *value, size_t size)
 {
     union message message;
@@ -199,23 +213,47 @@ static bool has_ipv6(const char *interface)
     return enabled;
 }
 
-static void set_all(const char *interface, unsigned link, char **addresses)
+/* Returns false with errno. */
+static bool accept_routers(const char *interface, bool accepts)
 {
-    set_ready(link, false); /* routes need the link to be up */
-    for (; *addresses != NULL; addresses++) {
-        if (strchr(*addresses, ':') == NULL || has_ipv6(interface)) {
-            set_one(link, *addresses);
-        }
-    }
-    set_ready(link, true);
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "/proc/sys/net/ipv6/conf/%s/accept_ra_defrtr", interface);
+    FILE *file = fopen(path, "we");
+    const bool written = file != NULL && fputc(accepts ? '1' : '0', file) != EOF;
+    return file != NULL && fclose(file) == 0 && written;
 }
 
-/* The routes go with the addresses. */
-static void clear_all(unsigned link, char **addresses)
+static void add_all(const char *interface, unsigned link, char **items)
 {
-    for (; link != 0 && *addresses != NULL; addresses++) {
-        const struct address address = parse_address(*addresses);
-        change_address(RTM_DELADDR, link, &address);
+    set_ready(link, false); /* routes need the link to be up */
+    for (; *items != NULL; items++) {
+        const bool ignores_routers = strcmp(*items, IGNORE_ROUTERS) == 0;
+        if ((ignores_routers || strchr(*items, ':') != NULL) && !has_ipv6(interface)) {
+            continue;
+        }
+        if (!ignores_routers) {
+            set_one(link, *items);
+            continue;
+        }
+        require(accept_routers(interface, false) ? 0 : errno, "accept_ra_defrtr");
+        delete_ipv6_default_routes(link, RTPROT_RA);
+    }
+}
+
+/* IPv4 routes go with the addresses. */
+static void clear_all(const char *interface, unsigned link, char **items)
+{
+    for (; link != 0 && *items != NULL; items++) {
+        if (strcmp(*items, IGNORE_ROUTERS) == 0) {
+            accept_routers(interface, true); /* the interface may lack IPv6 */
+            continue;
+        }
+        const struct address address = parse_address(*items);
+        if (address.length > 0) {
+            change_address(RTM_DELADDR, link, &address);
+        } else if (address.family == AF_INET6) {
+            delete_ipv6_default_routes(link, RTPROT_STATIC);
+        }
     }
 }
 
@@ -276,8 +314,9 @@ static void handle_event(const char *event)
     snprintf(address, sizeof address, "%.15s/%.2s", lease_value("ip"),
              *lease_value("mask") != '\0' ? lease_value("mask") : "32");
     set_one(link, address);
-    if (*lease_value("router") != '\0') {
-        const struct address gateway = parse_address(lease_value("router"));
+    const char *router = lease_value(getenv(GATEWAY_VARIABLE) != NULL ? GATEWAY_VARIABLE : "router");
+    if (*router != '\0' && strcmp(router, "none") != 0) {
+        const struct address gateway = parse_address(router);
         add_default_route(link, &gateway);
     }
     write_resolver(getenv(RESOLVER_VARIABLE));
@@ -302,7 +341,8 @@ static pid_t start_client(char **argv)
 /* Keeps a client running in the background until the container's init has exited. */
 static void run_client(char **argv, int init)
 {
-    if (setenv(RESOLVER_VARIABLE, argv[ARG_RESOLVER], 1) != 0) {
+    if (setenv(RESOLVER_VARIABLE, argv[ARG_RESOLVER], 1) != 0 ||
+        (argv[ARG_GATEWAY] != NULL && setenv(GATEWAY_VARIABLE, argv[ARG_GATEWAY], 1) != 0)) {
         err(1, "setenv");
     }
     FILE *file = fopen(argv[ARG_MODE] + strlen(PID_FILE_OPTION), "we");
@@ -340,12 +380,15 @@ int main(int argc, char **argv)
     }
     const unsigned link = if_nametoindex(argv[ARG_INTERFACE]);
     if (strcmp(argv[ARG_MODE], "clear") == 0) {
-        clear_all(link, argv + ARG_REST);
+        clear_all(argv[ARG_INTERFACE], link, argv + ARG_REST);
     } else if (link == 0) {
         errx(1, "the container has no interface %s", argv[ARG_INTERFACE]);
     } else if (strcmp(argv[ARG_MODE], "set") == 0) {
-        set_all(argv[ARG_INTERFACE], link, argv + ARG_REST);
-    } else if (argc == DHCP_ARGC && strncmp(argv[ARG_MODE], PID_FILE_OPTION, strlen(PID_FILE_OPTION)) == 0) {
+        add_all(argv[ARG_INTERFACE], link, argv + ARG_REST);
+        set_ready(link, true);
+    } else if (strcmp(argv[ARG_MODE], "add") == 0) {
+        add_all(argv[ARG_INTERFACE], link, argv + ARG_REST);
+    } else if (argc > ARG_RESOLVER && strncmp(argv[ARG_MODE], PID_FILE_OPTION, strlen(PID_FILE_OPTION)) == 0) {
         run_client(argv, init);
     } else {
         errx(2, "unknown command %s", argv[ARG_MODE]);

@@ -30,5 +30,7 @@
 
 /* covey-address gives an interface this alias when its addresses and routes are set. */
 #define INTERFACE_READY "configured by covey"
+/* An argument of covey-address: the interface takes no default route from IPv6 router advertisements. */
+#define IGNORE_ROUTERS "ignore-routers"
 
 #endif

@@ -1,8 +1,11 @@
 /* Rules that apply only to new or changed devices, because released versions stored devices that break them. Pure. */
 #include "server/model/device_rules.h"
 
+#include "application_nics.h"
 #include "proto/core/core.h"
+#include "proxy_rules.h"
 #include "server/model/network_rules.h"
+#include "server/model/networks/host_addresses.h"
 #include "server/model/syntax.h"
 #include <arpa/inet.h>
 #include <stdio.h>
@@ -108,6 +111,59 @@ static int check_new_gateways(const struct device *device, struct error *err)
                                  "Invalid value for device option \"%s\": the address is of the other family", wrong);
 }
 
+static int check_host_address(const struct device *device, const char *key, const char *address, const char *network,
+                              struct error *err)
+{
+    if (host_address_check(address, network, err) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    error_field(err, "devices.%s", device->name);
+    return error_prefix(err, "Device validation failed for \"%.64s\": Invalid value for device option \"%s\"",
+                        device->name, key);
+}
+
+static int check_new_nat(const struct device *device, struct error *err)
+{
+    static const char *const keys[] = {"listen", "connect"};
+    const char *nat = device_get(device, "nat");
+    bool on = false;
+    if (nat == NULL || parse_bool(nat, &on) != 0 || !on) {
+        return STATUS_OK;
+    }
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        const char *value = device_get(device, keys[i]);
+        struct proxy_address address;
+        if (value != NULL && proxy_address_parse(value, &address, ERROR_IGNORED) == STATUS_OK &&
+            !proxy_address_any(&address) && check_host_address(device, keys[i], address.host, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int check_new_static_settings(const struct device *device, struct error *err)
+{
+    static const char *const keys[][2] = {{"ipv4.address", "ipv4.gateway"}, {"ipv6.address", "ipv6.gateway"}};
+    for (size_t i = 0; i < sizeof keys / sizeof *keys && nic_application_option(device) != NULL; i++) {
+        const char *value = device_get(device, keys[i][0]);
+        const char *gateway = device_get(device, keys[i][1]);
+        struct subnet subnet;
+        char address[SUBNET_TEXT_MAX] = "";
+        if (value != NULL && subnet_parse(value, &subnet) == 0) {
+            subnet_text(&subnet, false, address);
+            if (subnet.prefix == 0) {
+                return device__invalid(device, err, "Invalid value for device option \"%s\": the prefix length is 0",
+                                       keys[i][0]);
+            }
+        }
+        if (check_host_address(device, keys[i][0], address, value, err) != STATUS_OK ||
+            (gateway != NULL && check_host_address(device, keys[i][1], gateway, value, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 /* A larger number would wrap around, for a UID to that of root. */
 static int check_new_numbers(const struct device *device, struct error *err)
 {
@@ -137,7 +193,8 @@ int device_check_new(const struct device *device, struct error *err)
 {
     if (check_new_name(device, err) || check_new_hwaddr(device, err) || check_new_vlans(device, err) ||
         check_new_routes(device, err) || check_new_gateways(device, err) || check_new_numbers(device, err) ||
-        check_new_volume(device, err) || check_new_addresses(device, "ipv4.address", AF_INET, err)) {
+        check_new_nat(device, err) || check_new_static_settings(device, err) || check_new_volume(device, err) ||
+        check_new_addresses(device, "ipv4.address", AF_INET, err)) {
         return (int)err->code;
     }
     return check_new_addresses(device, "ipv6.address", AF_INET6, err);

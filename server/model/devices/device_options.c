@@ -214,6 +214,11 @@ static const struct value_type acceleration = {VALUE_STRING, "none, because hard
     {                                                                                                                  \
         "attached", &boolean, "true", KEY_LIVE, "With `false`, the device stays configured but the instance lacks it." \
     }
+#define TAKE_OPTION                                                                                                    \
+    {                                                                                                                  \
+        "take_from_host", &boolean, "false", KEY_LIVE,                                                                 \
+            "Move the interface or hardware into the instance even if the host uses it. This can cut the member off."  \
+    }
 #define OPTION_ROWS(rows) KEY_ROWS(rows), .value_bytes_max = DEVICE_VALUE_MAX, .empty_wildcard = true
 
 static const struct config_key none_rows[] = {TYPE_OPTION, USER_KEYS};
@@ -289,18 +294,20 @@ static const struct config_key nic_rows[] = {
     {"queue.tx.length", &number, NULL, KEY_LIVE, "Length of the transmit queue.", .only = "bridged p2p routed"},
     {"ipv4.address", &ipv4_addresses, NULL, KEY_LIVE,
      "Static IPv4 lease (bridged, ovn), or comma-separated addresses (routed, ipvlan). With ipvlan mode `l2`, each may "
-     "have "
-     "a prefix length.",
+     "have a prefix length. With one, an application on a bridge of the host gets the address without DHCP.",
      .only = "bridged routed ipvlan ovn"},
     {"ipv6.address", &ipv6_addresses, NULL, KEY_LIVE,
      "Static IPv6 lease (bridged, ovn), or comma-separated addresses (routed, ipvlan). With ipvlan mode `l2`, each may "
-     "have "
-     "a prefix length.",
+     "have a prefix length. With one, an application on a bridge of the host gets the address without DHCP.",
      .only = "bridged routed ipvlan ovn"},
     {"ipv4.gateway", &nic_gateway, NULL, KEY_LIVE,
-     "Default IPv4 gateway: `auto`, `none`, or with ipvlan mode `l2` an address.", .only = "routed ipvlan"},
+     "Default IPv4 gateway: `auto`, `none`, or an address. An address needs ipvlan mode `l2`, or a bridged or OVN NIC, "
+     "on which only applications use this option.",
+     .only = "bridged routed ipvlan ovn"},
     {"ipv6.gateway", &nic_gateway, NULL, KEY_LIVE,
-     "Default IPv6 gateway: `auto`, `none`, or with ipvlan mode `l2` an address.", .only = "routed ipvlan"},
+     "Default IPv6 gateway: `auto`, `none`, or an address. An address needs ipvlan mode `l2`, or a bridged or OVN NIC, "
+     "on which only applications use this option.",
+     .only = "bridged routed ipvlan ovn"},
     {"ipv4.routes", &ipv4_routes, NULL, KEY_LIVE,
      "Comma-separated IPv4 subnets that the host or the OVN router routes to the NIC.",
      .only = "bridged p2p routed ovn"},
@@ -360,6 +367,7 @@ static const struct config_key nic_rows[] = {
     {"acceleration", &acceleration, "none", KEY_LIVE, "Hardware offloading. Only `none` is implemented.",
      .only = "ovn"},
     {"security.trusted", &boolean, NULL, KEY_REFUSED, "Trusted SR-IOV functions."},
+    TAKE_OPTION,
     TYPE_OPTION,
     USER_KEYS,
 };
@@ -406,6 +414,7 @@ static const struct config_key hotplug_rows[] = {
     {"mode", &file_mode, "0660", KEY_LIVE, "Permissions in the instance."},
     {"required", &boolean, "false", KEY_LIVE, "Refuse to start if no device matches."},
     ATTACHED_OPTION,
+    TAKE_OPTION,
     TYPE_OPTION,
     USER_KEYS,
 };
@@ -435,6 +444,7 @@ static const struct config_key infiniband_rows[] = {
     {"name", &interface_name, NULL, KEY_LIVE, "Interface name in the instance."},
     {"mtu", &mtu, NULL, KEY_LIVE, "MTU of the interface."},
     {"hwaddr", &any_string, NULL, KEY_REFUSED, "A fixed hardware address."},
+    TAKE_OPTION,
     TYPE_OPTION,
     USER_KEYS,
 };
@@ -451,6 +461,7 @@ const struct key_table tpm_options = {OPTION_ROWS(tpm_rows)};
 static const struct config_key pci_rows[] = {
     {"address", &pci_address, NULL, KEY_NEXT_START, "PCI address of the host's device that a virtual machine gets.",
      .required = true},
+    TAKE_OPTION,
     TYPE_OPTION,
     USER_KEYS,
 };

@@ -1,6 +1,8 @@
 /* See by_type.h. */
 #include "by_type.h"
 
+#include "server/model/devices/application_nics.h"
+#include "server/model/instances/oci_rules.h"
 #include "server/model/instances/type_rules.h"
 #include "server/model/machines/machine_hardware.h"
 
@@ -58,6 +60,21 @@ static int check_counts(const struct device_set *changed, const struct device_se
     return STATUS_OK;
 }
 
+/* Whether a new container is an application is known only when its image has been unpacked. */
+static int check_application_options(const struct instance *next, const struct device *device, bool is_new,
+                                     struct error *err)
+{
+    const char *option = nic_application_option(device);
+    if (option == NULL || devices_find(&next->own.devices, device->name) == NULL ||
+        settings_get(&next->own.config, OCI_INSTANCE_KEY) != NULL || (is_new && next->type != INSTANCE_TYPE_MACHINE)) {
+        return STATUS_OK;
+    }
+    return device__invalid(device, err,
+                           "This value of option \"%s\" needs an application; other instances configure their "
+                           "interfaces themselves",
+                           option);
+}
+
 static int check_devices(const struct instance *next, const struct device_set *accepted, struct arena *arena,
                          struct error *err)
 {
@@ -67,7 +84,8 @@ static int check_devices(const struct instance *next, const struct device_set *a
         const struct device device = {one->name, (const struct device_option *)one->options.items, one->options.count};
         const bool ignored = devices_find(&next->own.devices, one->name) == NULL &&
                              !device_type_applies(device_get(&device, "type"), next->type);
-        if (!ignored && device_check_type(&device, next->type, err) != STATUS_OK) {
+        if ((!ignored && device_check_type(&device, next->type, err) != STATUS_OK) ||
+            check_application_options(next, &device, accepted->count == 0, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -4,8 +4,10 @@
 #include "address_users.h"
 #include "external_subnets.h"
 #include "server/core/base/features.h"
+#include "server/model/devices/application_nics.h"
 #include "server/model/devices/device_options.h"
 #include "server/model/keys/peer_keys.h"
+#include "server/model/networks/host_addresses.h"
 #include "server/model/networks/interface_names.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/volumes/admission.h"
@@ -39,7 +41,7 @@ static int check_address(const struct device_settings *was, const struct device_
          *filter = arena_printf(arena, "security.%s_filtering", family);
     const char *address = settings_get(&device->options, key), *own = network_setting(config, key);
     struct subnet subnet, fixed;
-    if (address == NULL) {
+    if (address == NULL || strchr(address, '/') != NULL) { /* see check_static_settings() */
         return STATUS_OK;
     }
     const bool filtered = is_on(device, filter), v4 = str_eq(family, "ipv4"),
@@ -67,14 +69,10 @@ static int check_address(const struct device_settings *was, const struct device_
         return error_set(err, STATUS_INVALID_ARGUMENT, "IP address \"%s\" is the address of network \"%s\" itself",
                          address, row->name);
     }
-    if (served && !subnet_usable(&subnet, &fixed) &&
-        /* Older versions stored such addresses. */
-        (was == NULL || !str_eq(settings_get(&was->options, key), address))) {
-        return error_set(
-            err, STATUS_INVALID_ARGUMENT,
-            "Invalid value for device option \"%s\": \"%s\" is the first%s address of network \"%s\", which "
-            "no interface can have",
-            key, address, v4 ? " or last" : "", row->name);
+    /* Older versions stored such addresses. */
+    if (served && (was == NULL || !str_eq(settings_get(&was->options, key), address)) &&
+        host_address_check(address, own, err) != STATUS_OK) {
+        return error_prefix(err, "Invalid value for device option \"%s\"", key);
     }
     return STATUS_OK;
 }
@@ -238,6 +236,33 @@ static int check_claims(struct sql *sql, const struct device_settings *was, cons
     return STATUS_OK;
 }
 
+/* Checks the options with which covey configures an application's interface itself. `driver` may be NULL. */
+static int check_static_settings(struct sql *sql, const struct device_settings *device,
+                                 const struct network_driver *driver, struct error *err)
+{
+    const struct device options = {device->name, network_options(&device->options), device->options.count};
+    const char *option = nic_application_option(&options);
+    if (option == NULL) {
+        return STATUS_OK;
+    }
+    for (size_t family = 0; family < FAMILY_COUNT; family++) {
+        const char *key = family_keys[family].address;
+        const char *address = settings_get(&device->options, key);
+        const bool is_filtered =
+            is_on(device, family == FAMILY_IPV4 ? "security.ipv4_filtering" : "security.ipv6_filtering");
+        if (address != NULL && strchr(address, '/') != NULL &&
+            (is_filtered || (driver != NULL && driver->manages_addresses))) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "Invalid value for device option \"%s\": %s, so leave out the prefix length", key,
+                             is_filtered ? "a filter takes a single address" : "the network provides the subnet");
+        }
+    }
+    if (feature_require(sql, FEATURE_RELEASE_0_5, err) != STATUS_OK) {
+        return error_prefix(err, "Cannot set this value of %s yet", option);
+    }
+    return STATUS_OK;
+}
+
 static int refuse_missing(const char *name, struct error *err)
 {
     return error_because(err, CAUSE_NO_NETWORK, STATUS_INVALID_ARGUMENT,
@@ -264,6 +289,7 @@ static int check_nic(struct sql *sql, int64_t project, const struct device_setti
         return (int)err->code;
     }
     if (check_driver_options(device, network.driver, err) != STATUS_OK ||
+        check_static_settings(sql, device, network.driver, err) != STATUS_OK ||
         check_claims(sql, was, device, &network, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
