@@ -7,7 +7,7 @@
 
 /* An interface_nics_fn. It reads the records of all containers. */
 void nic_claims__list(const struct host *host, const char *except, struct interface_claims *out);
-/* Refuses a NIC whose parent has another user, unless the container has that NIC already. */
+/* Refuses a NIC whose parent has another user or is vital to the host, unless the container has that NIC already. */
 int nic_claims__check(const struct device_view *view, const struct device *device, const struct network_nic *at,
                       struct error *err);
 

@@ -3,6 +3,7 @@
 #include "nat_targets.h"
 #include "nic_addresses.h"
 #include "nic_claims.h"
+#include "nic_parents.h"
 #include "nic_script.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/network/nic_acls.h"
@@ -34,27 +35,11 @@ static int check_vlans(const struct device_view *view, const struct device *devi
                           device->name, bridge);
 }
 
-/* Finds where a NIC attaches, from its own options or from the managed network that it names. */
 static int find_parent(const struct device_view *view, const struct device *device, struct network_nic *out,
                        struct error *err)
 {
-    const char *network = device_get(device, "network"), *nictype = device_get(device, "nictype"),
-               *parent = device_get(device, "parent"), *mtu = device_get(device, "mtu");
-    if (nic_ovn__find_network(view, device, out)) { /* The host may have a network of the same name. */
-        return STATUS_OK;
-    }
-    if (network != NULL && networks__nic(view->host, network, out, err) != STATUS_OK) {
-        return error_prefix(err, "Failed to start device \"%s\"", device->name);
-    }
-    if (network == NULL) {
-        *out = (struct network_nic){.kind = nictype};
-        snprintf(out->parent, sizeof out->parent, "%s", parent != NULL && !str_eq(nictype, "p2p") ? parent : "");
-        snprintf(out->mtu, sizeof out->mtu, "%s", mtu != NULL ? mtu : "");
-    }
-    const char *vlan = device_get(device, "vlan");
-    if (vlan != NULL && !str_eq(out->kind, "bridged")) { /* On a bridge, the VLAN is set on the port. */
-        snprintf(out->vlan, sizeof out->vlan, "%s", vlan);
-        out->gvrp = devices__flag(device, "gvrp", false);
+    if (nic_parents__find(view, device, out, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (out->parent[0] == '\0') {
         return STATUS_OK;
@@ -471,8 +456,10 @@ int nics__describe(struct device_view *view, const struct device *device, struct
     if (mtu_inherited) {
         json_object_set_new(part, "mtu_inherited", json_true());
     }
+    nic_parents__add_altnames(view, part);
     mark_nat_targets(view, configured, part);
-    if (add_acls(view, device, part, err) != STATUS_OK ||
+    if (nic_addresses__check_fixed(view, configured, part, err) != STATUS_OK ||
+        add_acls(view, device, part, err) != STATUS_OK ||
         complete_for_type(view, device, &at, part, err) != STATUS_OK) {
         return (int)err->code;
     }

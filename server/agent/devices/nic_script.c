@@ -189,6 +189,11 @@ static void add_vlans(const struct nic_setup *setup, struct buf *up, struct buf 
     free(usual);
 }
 
+bool nic_script_sets_vlan(const char *up)
+{
+    return strstr(up, "bridge vlan del ") != NULL;
+}
+
 static void add_routes(const struct nic_setup *setup, const char *family, const char *option, struct buf *up,
                        struct buf *down)
 {

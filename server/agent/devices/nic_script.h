@@ -17,5 +17,7 @@ struct nic_setup {
 bool nic_name_plain(const char *name);
 /* `up` may be repeated, and `down` tolerates what is already gone. Both stay empty if there is nothing to do. */
 void nic_script(const struct nic_setup *setup, struct buf *up, struct buf *down);
+/* Whether this `up` script takes the port out of its bridge's default VLAN. */
+bool nic_script_sets_vlan(const char *up);
 
 #endif

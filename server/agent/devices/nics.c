@@ -24,7 +24,6 @@
 enum {
     LATE_METRIC = 2048,   /* of a hot-plugged NIC's default route, so that existing routes win */
     RETURN_MS_MAX = 3000, /* for a physical interface to return after its container has exited */
-    PROBE_MS_MAX = 500,   /* for another host to answer for an address */
     POLL_MS = 20,
     LINK_BYTES_MAX = 256,
 };
@@ -53,24 +52,6 @@ const char *nics__random_address(struct arena *arena, const char *head)
 
 /* ---- addresses that somebody may have already ---- */
 
-/* Whether ARP or neighbour discovery finds a host with this address. */
-static bool has_neighbor(const char *interface, const char *address)
-{
-    bool found = false;
-    TOOL(ERROR_IGNORED, "ip", "neigh", "del", address, "dev",
-         interface); /* The cached owner may be this instance before a move. */
-    if (TOOL(ERROR_IGNORED, "ip", "neigh", "replace", address, "dev", interface, "use") != STATUS_OK) {
-        return false;
-    }
-    for (int64_t until = time_mono_ms() + PROBE_MS_MAX; !found && time_mono_ms() < until; poll(NULL, 0, POLL_MS)) {
-        json_t *entries = tool__json(
-            (const char *const[]){"ip", "-j", "neigh", "show", address, "dev", interface, NULL}, ERROR_IGNORED);
-        found = json_object_get(json_array_get(entries, 0), "lladdr") != NULL;
-        json_decref(entries);
-    }
-    return found;
-}
-
 static int check_unused(const json_t *nic, struct error *err)
 {
     const char *parent = part_text(nic, "parent"), *host_name = part_text(nic, "host_name");
@@ -82,7 +63,8 @@ static int check_unused(const json_t *nic, struct error *err)
     }
     json_array_foreach(json_object_get(nic, "probed"), i, address)
     {
-        if (*parent != '\0' && has_neighbor(parent, json_string_value(address))) {
+        char hwaddr[LINK_HWADDR_BYTES];
+        if (*parent != '\0' && link__find_neighbor(parent, json_string_value(address), hwaddr)) {
             return error_set(err, STATUS_FAILED_PRECONDITION, "IP address \"%s\" in use on parent network \"%s\"",
                              json_string_value(address), parent);
         }
@@ -486,6 +468,20 @@ static bool is_running(const struct host *host, const char *key)
     return recorded;
 }
 
+static bool is_attached(const struct host *host, const char *key, const char *device, const char *network)
+{
+    json_auto_t *parts = devices__recorded(host, key, "now");
+    bool found = false;
+    for (size_t i = 0; i < json_array_size(parts) && !found; i++) {
+        const json_t *part = json_array_get(parts, i);
+        char *name = device_file_name(part_text(part, "device"), ".");
+        found = parts__kind(part) == &nic_part && str_eq(name, device) && str_eq(part_text(part, "network"), network) &&
+                !nic_script_sets_vlan(part_text(part, "up"));
+        free(name);
+    }
+    return found;
+}
+
 static int register_with_dhcp(const struct part_owner *owner, const json_t *nic, struct error *err)
 {
     const struct dhcp_nic entry = {.network = part_text(nic, "network"),
@@ -495,7 +491,9 @@ static int register_with_dhcp(const struct part_owner *owner, const json_t *nic,
                                    .ipv4 = part_text(nic, "ipv4"),
                                    .ipv6 = part_text(nic, "ipv6"),
                                    .announced = json_is_true(json_object_get(nic, "announced")),
-                                   .is_running = is_running};
+                                   .has_vlan = nic_script_sets_vlan(part_text(nic, "up")),
+                                   .is_running = is_running,
+                                   .is_attached = is_attached};
     return networks__remember_nic(owner->host, owner->key, &entry, err);
 }
 
@@ -601,9 +599,9 @@ static int detach_nic(const struct part_owner *owner, const json_t *nic, struct 
 
 json_t *nics__identity(const json_t *nic)
 {
-    static const char *const free_keys[] = {"up",           "down",          "ipv4",       "ipv6",
-                                            "probed",       "mtu_inherited", "first_name", "released",
-                                            "disconnected", "acls",          "nat_ipv4",   "nat_ipv6"};
+    static const char *const free_keys[] = {
+        "up",       "down",         "ipv4", "ipv6",     "probed",   "mtu_inherited", "first_name",
+        "released", "disconnected", "acls", "nat_ipv4", "nat_ipv6", "altnames"};
     json_t *copy = json_copy((json_t *)nic);
     for (size_t i = 0; i < sizeof free_keys / sizeof *free_keys; i++) {
         json_object_del(copy, free_keys[i]);

@@ -196,3 +196,8 @@ struct node *node_search_infiniband(const char *root, const char *interface, str
     json_decref(cards);
     return sorted_nodes(&search, count);
 }
+
+bool node_is_root_hub(const struct node *node)
+{
+    return str_eq(strrchr(node->path, '/'), "/001");
+}

@@ -15,6 +15,8 @@ struct node {
 
 /* Returns the nodes for a device of type usb, unix-hotplug or gpu, sorted by path and allocated in `arena`. */
 struct node *node_search(const char *root, const struct device *device, struct arena *arena, size_t *count);
+/* Whether the node of a USB device stands for the host's controller. */
+bool node_is_root_hub(const struct node *node);
 /* Returns the subnet manager, management and verbs nodes of the InfiniBand port that has this interface. */
 struct node *node_search_infiniband(const char *root, const char *interface, struct arena *arena, size_t *count);
 

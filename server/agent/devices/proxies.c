@@ -12,8 +12,10 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/link.h"
 #include "server/model/device_rules.h"
+#include "server/model/devices/application_nics.h"
 #include "server/model/devices/proxy_rules.h"
 #include "server/model/syntax.h"
+#include <net/if.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -43,7 +45,8 @@ static bool has_static_target(const struct device *nic, const struct proxy_addre
     const char *at = device_get(nic, connect->v6 ? "ipv6.address" : "ipv4.address");
     struct subnet address;
     while (str_eq(device_get(nic, "type"), "nic") && config__next_item(&at, out, SUBNET_TEXT_MAX) &&
-           address_parse(out, &address) == 0) {
+           (address_parse(out, &address) == 0 ||
+            (nic_application_option(nic) != NULL && subnet_parse(out, &address) == 0))) {
         subnet_text(&address, false, out);
         if (proxy_address_any(connect) || str_eq(out, connect->host)) {
             return true;
@@ -83,7 +86,10 @@ static const char *parent_of(const struct device_view *view, const struct device
     const char *network = device_get(nic, "network");
     const char *parent =
         network != NULL ? host_network_interface(view->host, network, view->arena) : device_get(nic, "parent");
-    return plain_interface_name_valid(parent) ? parent : "";
+    char name[IF_NAMESIZE];
+    snprintf(name, sizeof name, "%s", plain_interface_name_valid(parent) ? parent : "");
+    link__resolve_name(name, sizeof name);
+    return arena_strdup(view->arena, name);
 }
 
 static int describe_process(struct device_view *view, const struct device *device, const char *connect,

@@ -5,6 +5,7 @@
 #include "instance.h"
 #include "server/agent/devices/device_change.h"
 #include "server/agent/devices/devices.h"
+#include "server/agent/devices/takeover.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/root_check.h"
@@ -42,7 +43,8 @@ static int check_change(struct host *host, const Covey__Internal__V1__CheckedCha
         return (int)err->code;
     }
     const bool runs = instances__alive(instances__status(host, spec, NULL));
-    if (instances__check_change(host, spec, change->changed, runs, err) != STATUS_OK) {
+    if (instances__check_change(host, spec, change->changed, runs, err) != STATUS_OK ||
+        takeover__check_new(host, spec, err) != STATUS_OK) {
         return (int)err->code;
     }
     return change->resizes && spec->pool != NULL

@@ -9,7 +9,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-/* network_nics.c takes the file for that of a stopped instance, which yields to a NIC with the same fixed address. */
+/* fixed_leases.c takes the file for that of a stopped instance, which yields to a NIC with the same fixed address. */
 #define PREFIX "@forward-"
 #define SUFFIX ".listen"
 

@@ -38,8 +38,7 @@ static void add_link(struct host_links *links, const struct nlmsghdr *message)
     }
 }
 
-/* On a point-to-point link, IFA_ADDRESS is the peer's. */
-static const struct nlattr *local_address(const struct nlmsghdr *message)
+const struct nlattr *host_links_local_address(const struct nlmsghdr *message)
 {
     const struct netlink_attributes list = netlink__attributes(message, sizeof(struct ifaddrmsg));
     const struct nlattr *local = netlink__find(list, IFA_LOCAL);
@@ -49,12 +48,20 @@ static const struct nlattr *local_address(const struct nlmsghdr *message)
 static void add_address(struct host_links *links, const struct nlmsghdr *message)
 {
     const struct ifaddrmsg *address = NLMSG_DATA(message);
-    const struct nlattr *value = local_address(message);
+    const struct nlattr *value = host_links_local_address(message);
     char key[ADDRESS_KEY_BYTES];
     if (value != NULL && netlink__bytes(value) <= 16) {
         address_key(address->ifa_index, netlink__data(value), netlink__bytes(value), key);
         json_object_set_new(links->addresses, key, json_true());
     }
+}
+
+static size_t header_bytes(int type)
+{
+    if (type == RTM_GETLINK) {
+        return sizeof(struct ifinfomsg);
+    }
+    return type == RTM_GETADDR ? sizeof(struct ifaddrmsg) : sizeof(struct rtmsg);
 }
 
 static int dump(int type, struct buf *answers, struct error *err)
@@ -65,8 +72,7 @@ static int dump(int type, struct buf *answers, struct error *err)
     if (netlink__open(NETLINK_ROUTE, 0, &fd, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const size_t start = netlink__begin_message(&request, type, NLM_F_DUMP, &any,
-                                                type == RTM_GETLINK ? sizeof any : sizeof(struct ifaddrmsg));
+    const size_t start = netlink__begin_message(&request, type, NLM_F_DUMP, &any, header_bytes(type));
     if (type == RTM_GETLINK) {
         netlink__put(&request, IFLA_EXT_MASK, &(const uint32_t){RTEXT_FILTER_SKIP_STATS}, sizeof(uint32_t));
     }
@@ -75,6 +81,43 @@ static int dump(int type, struct buf *answers, struct error *err)
     buf_free(&request);
     close(fd);
     return status;
+}
+
+int host_links_dump(int type, struct buf *answers, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    int status = STATUS_ABORTED;
+    for (int i = 0; i < DUMPS_MAX && status == STATUS_ABORTED; i++) {
+        answers->len = 0;
+        status = dump(type, answers, &why);
+    }
+    if (status != STATUS_OK) {
+        *err = why;
+    }
+    return status;
+}
+
+json_t *host_links_altnames(const char *name)
+{
+    const int index = (int)if_nametoindex(name);
+    json_t *names = json_array();
+    struct buf answers = {0};
+    if (index != 0) {
+        host_links_dump(RTM_GETLINK, &answers, ERROR_IGNORED); /* An altname then counts as a missing interface. */
+    }
+    for (const struct nlmsghdr *one = NULL; (one = netlink__next_message(&answers, one)) != NULL;) {
+        const struct ifinfomsg *link = NLMSG_DATA(one);
+        struct netlink_attributes list =
+            netlink__nested(netlink__find(netlink__attributes(one, sizeof *link), IFLA_PROP_LIST));
+        for (const struct nlattr *item; link->ifi_index == index && (item = netlink__next(&list)) != NULL;) {
+            if (netlink__type(item) == IFLA_ALT_IFNAME) {
+                const char *text = netlink__data(item);
+                json_array_append_new(names, json_stringn(text, strnlen(text, netlink__bytes(item))));
+            }
+        }
+    }
+    buf_free(&answers);
+    return names;
 }
 
 static int read_all(int type, struct host_links *links, struct error *err)
@@ -108,7 +151,7 @@ unsigned host_links_find_owner(const struct subnet *address)
         struct buf answers = {0};
         status = dump(RTM_GETADDR, &answers, ERROR_IGNORED);
         for (const struct nlmsghdr *one = NULL; (one = netlink__next_message(&answers, one)) != NULL;) {
-            const struct nlattr *value = local_address(one);
+            const struct nlattr *value = host_links_local_address(one);
             if (value != NULL && netlink__bytes(value) == bytes &&
                 memcmp(netlink__data(value), address->address, bytes) == 0) {
                 index = ((const struct ifaddrmsg *)NLMSG_DATA(one))->ifa_index;

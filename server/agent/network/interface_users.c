@@ -2,11 +2,13 @@
 #include "interface_users.h"
 
 #include "ovn_private.h"
+#include "server/agent/system/link.h"
 #include "server/agent/system/sysfs.h"
 #include "server/model/networks/bridge_ports.h"
 #include "server/model/networks/interface_names.h"
 
 #include <stdatomic.h>
+#include <stdio.h>
 #include <string.h>
 
 #define USE(name) (1U << INTERFACE_##name)
@@ -35,12 +37,22 @@ void interfaces__register_nics(interface_nics_fn list)
     list_nics = list;
 }
 
+static const char *own_name(const char *interface, struct arena *arena)
+{
+    char name[sizeof((struct network_nic){0}).parent];
+    snprintf(name, sizeof name, "%s", interface);
+    link__resolve_name(name, sizeof name);
+    return arena_strdup(arena, name);
+}
+
 void interface_claims_add(struct interface_claims *claims, const char *interface, enum interface_use use,
                           const char *network)
 {
     if (!str_empty(interface)) {
+        const char *name =
+            use == INTERFACE_CREATED ? arena_strdup(claims->arena, interface) : own_name(interface, claims->arena);
         claims->items = arena_grow(claims->arena, claims->items, claims->count, sizeof *claims->items);
-        claims->items[claims->count++] = (struct interface_claim){arena_strdup(claims->arena, interface), use, network};
+        claims->items[claims->count++] = (struct interface_claim){name, use, network};
     }
 }
 
@@ -61,7 +73,8 @@ static bool is_linux_bridge(const char *name)
 
 static const char *link_name(const struct network_nic *at, struct arena *arena)
 {
-    return at->vlan[0] != '\0' ? arena_printf(arena, "%s.%s", at->parent, at->vlan) : at->parent;
+    const char *parent = own_name(at->parent, arena);
+    return at->vlan[0] != '\0' ? arena_printf(arena, "%s.%s", parent, at->vlan) : parent;
 }
 
 /* A VLAN in use also needs its parent. */

@@ -29,7 +29,7 @@ struct interface_claims {
     struct interface_claim *items;
     size_t count;
 };
-/* Copies the name of the interface, and ignores an empty one. */
+/* Copies the interface's own name, also for an altname, and ignores an empty one. */
 void interface_claims_add(struct interface_claims *claims, const char *interface, enum interface_use use,
                           const char *network);
 /* How a NIC of this nictype uses its parent. */

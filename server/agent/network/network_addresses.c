@@ -1,5 +1,6 @@
 /* Finds the addresses of a filtered NIC that names none. A standard bridge chooses one that is not in use, and keeps
  * it in the NIC's file for the DHCP server (network_nics.c) while the instance is on this member. Any thread. */
+#include "fixed_leases.h"
 #include "network_private.h"
 #include "server/model/device_rules.h"
 #include <dirent.h>
@@ -174,6 +175,11 @@ int networks__find_address(struct host *host, const struct nic_wish *wish, bool 
                            "%s filtering requires a manually specified %s when using an unmanaged parent bridge",
                            ipv6 ? "IPv6" : "IPv4", ipv6 ? "ipv6.address" : "ipv4.address");
     } else {
+        if (wish->keep) { /* A lease of the NIC's former MAC address would make its address look taken. */
+            char *file = network__nic_file(network, wish->key, wish->device);
+            fixed_leases__end_former(network, file, wish->hwaddr);
+            free(file);
+        }
         status = network->driver->find_address(network, wish, ipv6, arena, out, err);
     }
     pthread_mutex_unlock(&host->networks->lock);

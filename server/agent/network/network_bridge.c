@@ -1,6 +1,7 @@
 /* The Linux bridge of a network: link, addresses, routes, ports, packet filter. Every step looks at what is there and changes the difference, so that
  * it may be repeated at any time (a daemon's start, a new configuration). Blocks on ip and nft. Under networks->lock. */
 #include "firewall.h"
+#include "host_use.h"
 #include "server/agent/system/link.h"
 #include "vlan_ports.h"
 #include <dirent.h>
@@ -208,17 +209,6 @@ static void master_of(const char *name, char out[64])
     json_decref(links);
 }
 
-static bool has_address(const char *name)
-{
-    json_t *there = tool__json((const char *const[]){"ip", "-j", "addr", "show", "dev", name, "scope", "global", NULL}, ERROR_IGNORED), *item;
-    bool any = false;
-    size_t index;
-    json_array_foreach(json_object_get(json_array_get(there, 0), "addr_info"), index, item)
-        any = true;
-    json_decref(there);
-    return any;
-}
-
 static int attach(const struct network *now, const char *name, struct error *err)
 {
     char master[64];
@@ -229,10 +219,11 @@ static int attach(const struct network *now, const char *name, struct error *err
     master_of(name, master);
     if (str_eq(master, now->name))
         return STATUS_OK;
-    if (master[0])
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Interface \"%s\" is already a port of \"%s\"", name, master);
-    if (has_address(name))
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Only unconfigured network interfaces can be bridged: \"%s\" has an address", name);
+    struct host_use use;
+    if (host_use_of_interface(name, HOST_TAKING_UNTAGGED, &use, err))
+        return err->code;
+    if (use.need != HOST_NEED_NONE)
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Only unconfigured network interfaces can be bridged: \"%s\" %s", name, use.why);
     int rc = TOOL(err, "ip", "link", "set", "dev", name, "master", now->name);
     return rc ? rc : TOOL(err, "ip", "link", "set", "dev", name, "up");
 }

@@ -1,7 +1,7 @@
 /* What the DHCP servers of managed bridges know of instances: a file for each NIC in <network>/dnsmasq.hosts, written when the instance starts and removed with
  * it. The servers read them on SIGHUP. Any thread. */
 #include "server/model/device_rules.h"
-#include "network_private.h"
+#include "fixed_leases.h"
 #include "network_subnets.h"
 #include <dirent.h>
 #include <stdio.h>
@@ -12,74 +12,6 @@
 #include <unistd.h>
 
 enum { HOST_LINE_BYTES_MAX = 1024 };
-
-/* The file of a NIC begins with its hardware address. */
-static void release_leases(const struct network *network, const char *hosts, const char *name)
-{
-    char *path = xasprintf("%s/%s", hosts, name);
-    struct buf line = {0};
-    if (file_read(path, HOST_LINE_BYTES_MAX, &line, ERROR_IGNORED) == STATUS_OK && line.data) {
-        line.data[strcspn(line.data, ",\n")] = 0;
-        dns__release(network, line.data);
-    }
-    buf_free(&line);
-    free(path);
-}
-
-/* The fixed addresses in a NIC's file, each between commas: ",10.0.0.2,[fd42::2],"; "," without any. Caller frees. */
-static char *fixed_addresses(const char *hosts, const char *name)
-{
-    char *path = xasprintf("%s/%s", hosts, name), item[SUBNET_TEXT_MAX];
-    struct buf line = {0}, found = {0};
-    struct subnet address;
-    buf_puts(&found, ",");
-    if (file_read(path, HOST_LINE_BYTES_MAX, &line, ERROR_IGNORED) == STATUS_OK && line.data) {
-        line.data[strcspn(line.data, "\n")] = 0;
-        for (const char *at = line.data; config__next_item(&at, item, sizeof(item));)
-            if (item[0] == '[' || address_parse(item, &address) == 0)
-                buf_printf(&found, "%s,", item);
-    }
-    buf_free(&line);
-    free(path);
-    return buf_take(&found);
-}
-
-/* dnsmasq gives no client an address that is leased to another one, so the lease ends when the NIC loses a fixed
- * address. `kept`: those that it has from now on, as fixed_addresses() lists them. */
-static void release_fixed(const struct network *network, const char *hosts, const char *name, const char *kept)
-{
-    char *had = fixed_addresses(hosts, name);
-    if (!strstr(kept, had))
-        release_leases(network, hosts, name);
-    free(had);
-}
-
-/* The file of a stopped instance still names the addresses of its last start, and dnsmasq ignores a second file with
- * one of them. That instance's next start writes its file again. */
-static void evict_stopped(const struct host *host, const struct network *network, const struct dhcp_nic *nic, const char *hosts, const char *own, const char *wanted)
-{
-    DIR *dir = opendir(hosts);
-    for (struct dirent *entry; dir && (entry = readdir(dir));) {
-        const char *dot = strrchr(entry->d_name, '.');
-        if (!dot || entry->d_name[0] == '.' || str_eq(entry->d_name, own))
-            continue;
-        char *theirs = fixed_addresses(hosts, entry->d_name), item[SUBNET_TEXT_MAX], field[SUBNET_TEXT_MAX + 2];
-        bool shared = false;
-        for (const char *at = wanted; !shared && config__next_item(&at, item, sizeof(item));) {
-            snprintf(field, sizeof(field), ",%s,", item);
-            shared = strcasestr(theirs, field) != NULL;
-        }
-        char *key = xasprintf("%.*s", (int)(dot - entry->d_name), entry->d_name);
-        if (shared && !nic->is_running(host, key)) {
-            release_leases(network, hosts, entry->d_name);
-            unlinkat(dirfd(dir), entry->d_name, 0);
-        }
-        free(key);
-        free(theirs);
-    }
-    if (dir)
-        closedir(dir);
-}
 
 /* Takes the name out of a NIC's file. Returns false if the file does not end in that name. */
 static bool cut_name(const char *path, const char *name, struct buf *line)
@@ -152,7 +84,7 @@ static void pass_name_on(const char *hosts, const char *own, const char *own_key
 }
 
 /* Files are <instance key>.<device>; a key may hold dots, the escaped name of a device none. */
-static bool forget_in(const struct network *network, const char *key, const char *device)
+static bool forget_in(struct network *network, const char *key, const char *device)
 {
     char *hosts = xasprintf("%s/dnsmasq.hosts", network->dir), *prefix = xasprintf("%s.", key);
     char *own = device != NULL ? device_file_name(device, ".") : NULL;
@@ -162,7 +94,9 @@ static bool forget_in(const struct network *network, const char *key, const char
         const char *rest = str_prefix(entry->d_name, prefix) ? entry->d_name + strlen(prefix) : NULL;
         if (!rest || strchr(rest, '.') || (device && !str_eq(rest, own)))
             continue;
-        release_leases(network, hosts, entry->d_name); /* nothing else records the NIC's hardware address */
+        char *path = xasprintf("%s/%s", hosts, entry->d_name);
+        fixed_leases__end_former(network, path, NULL); /* nothing else records the NIC's hardware address */
+        free(path);
         pass_name_on(hosts, entry->d_name, key);
         any = unlinkat(dirfd(dir), entry->d_name, 0) == 0 || any;
     }
@@ -219,11 +153,6 @@ static int remember(const struct host *host, const struct network *network, cons
         buf_printf(&line, ",%s", ipv4);
     if (*ipv6)
         buf_printf(&line, ",[%s]", ipv6);
-    char *fixed = xasprintf("%s,", line.data + strcspn(line.data, ","));
-    release_fixed(network, hosts, strrchr(path, '/') + 1, fixed);
-    if (*ipv4 || *ipv6)
-        evict_stopped(host, network, nic, hosts, strrchr(path, '/') + 1, fixed);
-    free(fixed);
     if (network__names_instances(network) && claim_name(host, nic, hosts, key))
         buf_printf(&line, ",%s", nic->instance);
     buf_puts(&line, "\n");
@@ -247,7 +176,9 @@ int networks__remember_nic(struct host *host, const char *key, const struct dhcp
     pthread_mutex_lock(&host->networks->lock);
     HASH_FIND_STR(host->networks->all, nic->network, network);
     forget_but(host, network, key, nic->device); /* it may have been in another one */
-    if (network && network->driver->manages_addresses && !network->driver->spans_cluster) /* the leader names the NICs of an overlay */
+    if (network && network->driver->manages_addresses)
+        rc = fixed_leases__claim(host, network, key, nic, err);
+    if (!rc && network && network->driver->manages_addresses && !network->driver->spans_cluster) /* the leader names the NICs of an overlay */
         rc = remember(host, network, key, nic, err);
     pthread_mutex_unlock(&host->networks->lock);
     return rc;

@@ -190,8 +190,13 @@ void dns_probe__close(struct dns_probe *probe);
 /* ---- network_release.c ---- */
 /* Makes a running dnsmasq lease this IPv4 address to the MAC address, if it is free. */
 void dns__renew(const struct network *network, const char *hwaddr, const char *address);
-/* Ends the DHCP leases of this MAC address. */
+/* Asks dnsmasq to end the DHCP leases of this MAC address, which it may ignore. */
 void dns__release(const struct network *network, const char *hwaddr);
+struct lease_selection {
+    const char *hwaddr, *address; /* one of them is NULL; the address is in its canonical form */
+};
+/* Ends these leases for certain, if necessary by restarting dnsmasq. */
+int dns__end_leases(struct network *network, struct lease_selection selection, struct error *err);
 
 /* ---- overlay_service.c ---- */
 void overlay__bind(struct host *host);

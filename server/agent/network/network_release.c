@@ -1,6 +1,6 @@
 /* Releases the DHCP leases of a NIC that is gone, or renews that of one that arrives, by sending the messages that the
- * NIC would have sent, because nothing else may write the lease file of a running dnsmasq. If a message is lost, the
- * lease simply expires, or the NIC renews it later. */
+ * NIC would have sent, because nothing else may write the lease file of a running dnsmasq. dnsmasq ignores a message about
+ * an address outside its present subnet, so a lease that must end is then deleted from the file while dnsmasq is stopped. */
 #include "network_private.h"
 #include <arpa/inet.h>
 #include <errno.h>
@@ -19,6 +19,7 @@ enum {
     SERVER_V6 = 547,
     DHCP_REQUEST = 3,
     DHCP_RELEASE = 7,
+    RELEASE_ROUNDS = 3, /* each reads what the one before has left */
 };
 
 struct lease {                             /* a line of the server's file */
@@ -130,9 +131,9 @@ static bool read_leases_once(const char *path, struct buf *text)
 
 /* dnsmasq truncates its lease file and writes it again after each change, and may not have handled the NIC's request
  * yet. A file without the NIC is therefore read again when dnsmasq is idle. */
-static bool read_leases(int pid, const char *path, const char *hwaddr, struct buf *text)
+static bool read_leases(int pid, const char *path, const char *mark, struct buf *text)
 {
-    if (read_leases_once(path, text) && text->data[text->len - 1] == '\n' && strcasestr(text->data, hwaddr) != NULL) {
+    if (read_leases_once(path, text) && text->data[text->len - 1] == '\n' && strcasestr(text->data, mark) != NULL) {
         return true;
     }
     dns__await_idle(pid);
@@ -153,14 +154,22 @@ static bool belongs_to(const struct lease *lease, const char *hwaddr)
     return client > own && strcasecmp(lease->client + client - own, hwaddr) == 0; /* Most DUIDs end with the MAC. */
 }
 
-void dns__release(const struct network *network, const char *hwaddr)
+static bool is_selected(const struct lease *lease, struct lease_selection selection)
+{
+    return selection.hwaddr != NULL ? belongs_to(lease, selection.hwaddr) : str_eq(lease->address, selection.address);
+}
+
+/* Sends a release for each selected lease, and counts them in *sent. If no dnsmasq runs, deletes them from the file,
+ * from which the next one starts. */
+static int release_leases(const struct network *network, struct lease_selection selection, size_t *sent,
+                          struct error *err)
 {
     char *path = xasprintf("%s/dnsmasq.leases", network->dir), *save = NULL, server[3 * ID_BYTES + 1] = "";
     struct buf text = {0}, kept = {0};
-    struct error err = ERROR_INIT;
     const int pid = dns__pid(network);
-    const bool known = read_leases(pid, path, hwaddr, &text);
+    const bool known = read_leases(pid, path, selection.hwaddr != NULL ? selection.hwaddr : selection.address, &text);
     bool edited = false;
+    *sent = 0;
     for (char *line = known ? strtok_r(text.data, "\n", &save) : NULL; line != NULL;
          line = strtok_r(NULL, "\n", &save)) {
         char field[4][3 * ID_BYTES + 1];
@@ -169,22 +178,54 @@ void dns__release(const struct network *network, const char *hwaddr)
             snprintf(server, sizeof server, "%s", line + strlen("duid "));
         }
         if (sscanf(line, "%*s %765s %765s %765s %765s", field[0], field[1], field[2], field[3]) != 4 ||
-            !belongs_to(&lease, hwaddr)) {
+            !is_selected(&lease, selection)) {
             buf_printf(&kept, "%s\n", line);
         } else if (pid == 0) {
-            edited = true; /* No dnsmasq would receive a message, and the next one starts from the file. */
+            edited = true;
         } else if (is_ipv6(&lease)) {
             release_v6(network, &lease);
+            (*sent)++;
         } else {
             send_v4(network, &lease, DHCP_RELEASE);
+            (*sent)++;
         }
     }
-    if (edited && file_write_atomic(path, kept.len > 0 ? kept.data : "", kept.len, 0644, &err) != STATUS_OK) {
-        log_warn("network.release", "network=%s text=\"%s\"", network->name, err.text);
-    }
+    const int status = edited ? file_write_atomic(path, kept.len > 0 ? kept.data : "", kept.len, 0644, err) : STATUS_OK;
     buf_free(&kept);
     buf_free(&text);
     free(path);
+    return status;
+}
+
+void dns__release(const struct network *network, const char *hwaddr)
+{
+    struct error err = ERROR_INIT;
+    size_t sent = 0;
+    if (release_leases(network, (struct lease_selection){.hwaddr = hwaddr}, &sent, &err) != STATUS_OK) {
+        log_warn("network.release", "network=%s text=\"%s\"", network->name, err.text);
+    }
+}
+
+int dns__end_leases(struct network *network, struct lease_selection selection, struct error *err)
+{
+    size_t sent = 0;
+    for (int round = 0; round < RELEASE_ROUNDS; round++) {
+        const int status = release_leases(network, selection, &sent, err);
+        if (status != STATUS_OK || sent == 0) {
+            return status;
+        }
+        dns__await_idle(dns__pid(network));
+    }
+    log_info("network.release", "network=%s text=\"restarting dnsmasq, which has ignored a release\"", network->name);
+    dns__stop(network);
+    const bool edited = release_leases(network, selection, &sent, err) == STATUS_OK;
+    const bool restarted = dns__apply(network, edited ? err : ERROR_IGNORED) == STATUS_OK;
+    networks__wake_watcher((struct networks *)network->all); /* it watches the new process, or tries again */
+    if (!edited || !restarted) {
+        return (int)err->code;
+    }
+    return sent == 0 ? STATUS_OK
+                     : error_set(err, STATUS_UNAVAILABLE, "dnsmasq of network \"%s\" does not stop", network->name);
 }
 
 void dns__renew(const struct network *network, const char *hwaddr, const char *address)

@@ -186,6 +186,7 @@ int host_interface_state(const char *name, struct arena *arena, Covey__V1__Netwo
     if (!list)
         return err->code;
     const json_t *link = json_array_get(list, 0);
+    name = text_of(arena, link, "ifname"); /* /sys knows no altnames */
     const char *kind = kind_of(name);
     Covey__V1__NetworkInterfaceState *state = *out = arena_alloc(arena, sizeof(*state));
     covey__v1__network_interface_state__init(state);

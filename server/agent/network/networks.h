@@ -54,10 +54,13 @@ struct dhcp_nic {
     const char *network, *instance, *device, *hwaddr;
     const char *ipv4, *ipv6; /* "" unless the NIC has a static address */
     bool announced;          /* it takes no lease, but its name must resolve */
-    /* Tells whether another instance that had one of these addresses still runs. */
-    bool (*is_running)(const struct host *host, const char *key);
+    bool has_vlan;           /* the DHCP server does not hear it, and other VLANs may have its addresses */
+    bool (*is_running)(const struct host *host, const char *key); /* for another instance of this name */
+    /* Whether an instance runs with a NIC in this network, without a VLAN. `device` is escaped as in the name of the NIC's file. */
+    bool (*is_attached)(const struct host *host, const char *key, const char *device, const char *network);
 };
-/* Gives the DHCP server of a managed bridge the name and the static addresses of a NIC. */
+/* Gives the DHCP server of a managed bridge the name and the static addresses of a NIC. FAILED_PRECONDITION if the
+ * NIC would not get one of them; see fixed_leases.h. */
 int networks__remember_nic(struct host *host, const char *key, const struct dhcp_nic *nic, struct error *err);
 void networks__forget_nic(struct host *host, const char *key, const char *device);
 /* Forgets all NICs of the instance. Both functions also release the DHCP leases. */

@@ -1,5 +1,6 @@
 /* The nftables rules that an overlay needs in addition to those of a bridge; see overlay.h. */
 #include "overlay.h"
+#include "server/agent/system/link.h"
 
 #include <string.h>
 
@@ -20,6 +21,7 @@ static void add_peer_chain(const struct network *network, struct buf *out)
     char name[64];
     buf_puts(out, "  chain tunnel_peers {\n    fib saddr . iif oif exists accept\n");
     for (const char *at = network__get(network, "overlay.interfaces"); config__next_item(&at, name, sizeof name);) {
+        link__resolve_name(name, sizeof name);
         buf_printf(out, "    iifname \"%s\" accept\n", name);
     }
     buf_puts(out, "    counter drop\n  }\n");

@@ -5,7 +5,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <ifaddrs.h>
 #include <linux/ethtool.h>
 #include <linux/sockios.h>
 #include <net/if.h>
@@ -111,54 +110,11 @@ int ovn__disable_peer_offload(const char *name, int64_t pid, struct error *err)
 
 /* ---- addresses ---- */
 
-static bool read_address(const struct ifaddrs *entry, struct subnet *out)
-{
-    *out = (struct subnet){.family = entry->ifa_addr != NULL ? entry->ifa_addr->sa_family : AF_UNSPEC};
-    if (out->family == AF_INET) {
-        memcpy(out->address, &((const struct sockaddr_in *)entry->ifa_addr)->sin_addr, sizeof(struct in_addr));
-        out->prefix = 32;
-    } else if (out->family == AF_INET6) {
-        memcpy(out->address, &((const struct sockaddr_in6 *)entry->ifa_addr)->sin6_addr, sizeof(struct in6_addr));
-        out->prefix = 128;
-    }
-    return out->prefix != 0;
-}
-
-static bool is_link_local(const struct subnet *address)
-{
-    const struct subnet ipv4 = {AF_INET, {169, 254}, 16};
-    const struct subnet ipv6 = {AF_INET6, {0xfe, 0x80}, 10};
-    return subnet_contains(address->family == AF_INET ? &ipv4 : &ipv6, address);
-}
-
-/* Finds the first address that is `wanted`, or else that is a global address of the interface `name`. An IPv4 alias is
- * listed as "INTERFACE:LABEL". */
-static bool find_address(const struct subnet *wanted, const char *name, char out[IF_NAMESIZE])
-{
-    struct ifaddrs *all = NULL;
-    bool found = false;
-    if (getifaddrs(&all) < 0) {
-        log_warn("network.ovn", "call=getifaddrs errno=%d", errno);
-        return false;
-    }
-    for (const struct ifaddrs *one = all; one != NULL && !found; one = one->ifa_next) {
-        struct subnet address;
-        snprintf(out, IF_NAMESIZE, "%.*s", (int)strcspn(one->ifa_name, ":"), one->ifa_name);
-        found = read_address(one, &address) &&
-                (wanted != NULL ? subnet_contains(wanted, &address) : str_eq(out, name) && !is_link_local(&address));
-    }
-    freeifaddrs(all);
-    return found;
-}
-
-bool ovn__link_has_address(const char *name)
-{
-    char interface[IF_NAMESIZE];
-    return find_address(NULL, name, interface);
-}
-
 int64_t ovn__mtu_of_address(const struct subnet *address)
 {
     char interface[IF_NAMESIZE];
-    return find_address(address, NULL, interface) ? sysfs_number("", 0, "/sys/class/net/%s/mtu", interface) : 0;
+    if (if_indextoname(host_links_find_owner(address), interface) == NULL) {
+        return 0;
+    }
+    return sysfs_number("", 0, "/sys/class/net/%s/mtu", interface);
 }

@@ -62,8 +62,6 @@ void ovn__release_link(const char *name);
 /* The userspace datapath computes no checksums, so whatever sends into it must not offload them. Turns offloading off
  * at the peer of the veth `name`. The peer is in the network namespace of `pid`, or with 0 in the host's. */
 int ovn__disable_peer_offload(const char *name, int64_t pid, struct error *err);
-/* Whether the interface has an address that is not link-local. */
-bool ovn__link_has_address(const char *name);
 /* The MTU of the interface with this address; 0 if there is none. */
 int64_t ovn__mtu_of_address(const struct subnet *address);
 

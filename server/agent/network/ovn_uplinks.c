@@ -10,6 +10,7 @@
  * nothing refers to. */
 #include "ovn_private.h"
 
+#include "host_use.h"
 #include "interface_users.h"
 #include "server/agent/system/link.h"
 #include "server/agent/system/sysfs.h"
@@ -135,6 +136,7 @@ static int plan_uplink(struct run *run, const struct networks *all, struct uplin
         return error_set(err, STATUS_FAILED_PRECONDITION, "The network does not exist on this member");
     }
     network->driver->describe_nic(network, &uplink->at);
+    link__resolve_name(uplink->at.parent, sizeof uplink->at.parent);
     if (!tool__interface(uplink->at.parent)) {
         if (interfaces__check_uplink(run->host, uplink->network, &uplink->at, err) != STATUS_OK) {
             return (int)err->code; /* An instance has it. */
@@ -198,20 +200,15 @@ static int remove_other_bridges(struct run *run, struct error *err)
 /* A port of Open vSwitch is of no use to the host, so an interface that the host uses is refused. */
 static int check_interface_unused(const char *name, struct error *err)
 {
-    if (ovn__link_has_address(name)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Cannot start network as uplink network interface \"%s\" has one or more IP addresses "
-                         "configured on it",
-                         name);
+    struct host_use use;
+    if (host_use_of_interface(name, HOST_TAKING_UNTAGGED, &use, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    char *master = sysfs_link("", "/sys/class/net/%s/master", name);
-    int status = STATUS_OK;
-    if (*master != '\0') {
-        status =
-            error_set(err, STATUS_FAILED_PRECONDITION, "Interface \"%s\" is already a port of \"%s\"", name, master);
+    if (use.need != HOST_NEED_NONE) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot start network as uplink network interface \"%s\" %s",
+                         name, use.why);
     }
-    free(master);
-    return status;
+    return STATUS_OK;
 }
 
 static int insert_bridge(struct run *run, const struct uplink *uplink, struct error *err)

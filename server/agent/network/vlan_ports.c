@@ -5,6 +5,7 @@
 #include "server/agent/system/sysfs.h"
 #include "server/agent/system/tools.h"
 
+#include <net/if.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -16,10 +17,13 @@ static int check_existing(const struct bridge_port *port, struct error *err)
     if (links == NULL) {
         return (int)err->code;
     }
+    char parent[IF_NAMESIZE];
+    snprintf(parent, sizeof parent, "%.*s", IF_NAMESIZE - 1, port->parent);
+    link__resolve_name(parent, sizeof parent);
     const json_t *link = json_array_get(links, 0);
     const json_t *info = json_object_get(link, "linkinfo");
     const bool same = str_eq(json_string_value(json_object_get(info, "info_kind")), "vlan") &&
-                      str_eq(json_string_value(json_object_get(link, "link")), port->parent) &&
+                      str_eq(json_string_value(json_object_get(link, "link")), parent) &&
                       json_integer_value(json_object_get(json_object_get(info, "info_data"), "id")) == port->vlan;
     json_decref(links);
     return same ? STATUS_OK

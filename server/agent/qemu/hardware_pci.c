@@ -2,11 +2,11 @@
  * for the machine's run. The file vfio/<address> in the state directory records the owner and the previous driver. */
 #include "capability.h"
 #include "hardware_parts.h"
+#include "server/agent/devices/takeover.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/step.h"
 #include "server/agent/system/sysfs.h"
-#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -25,16 +25,6 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* held from checking f
 
 /* ---- describing a device ---- */
 
-/* Returns the address as /sys has it. */
-static const char *full_address(const char *address, struct arena *arena)
-{
-    char *full = arena_printf(arena, "%s%s", strlen(address) < SLOT_LENGTH ? "0000:" : "", address);
-    for (char *c = full; *c != '\0'; c++) {
-        *c = (char)tolower((unsigned char)*c);
-    }
-    return full;
-}
-
 /* Whether the option is unset or equals this file of the device, which has the prefix 0x. */
 static bool has_id(const struct device *device, const char *key, const char *address, const char *file)
 {
@@ -51,7 +41,7 @@ static bool is_wanted_gpu(const struct device *device, const char *address, stru
     char *class = sysfs_text(host_sysfs, PCI_DEVICES "/%s/class", address);
     const bool is_display = str_prefix(class, "0x03");
     free(class);
-    return is_display && (pci == NULL || str_eq(full_address(pci, arena), address)) &&
+    return is_display && (pci == NULL || str_eq(pci_full_address(pci, arena), address)) &&
            (id == NULL || sysfs_exists(host_sysfs, PCI_DEVICES "/%s/drm/card%s", address, id)) &&
            has_id(device, "vendorid", address, "vendor") && has_id(device, "productid", address, "device");
 }
@@ -97,7 +87,7 @@ static int add_functions(const struct device_view *view, const struct device *de
 {
     const bool is_gpu = str_eq(device_get(device, "type"), "gpu");
     const char *given = device_get(device, "address");
-    const char *address = full_address(given != NULL ? given : "", view->arena);
+    const char *address = pci_full_address(given != NULL ? given : "", view->arena);
     if (is_gpu && find_gpu(view, device, &address, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -143,6 +133,9 @@ int vfio__describe(struct device_view *view, const struct device *device, struct
     /* A GPU that a machine has is no DRM card any more, so it cannot be searched for again. */
     if (json_equal(json_object_get(now, "selection"), json_object_get(part, "selection"))) {
         json_object_update(part, now);
+    } else if (takeover__check_pci(view, device, err) != STATUS_OK) {
+        json_decref(part);
+        return (int)err->code;
     } else if (add_functions(view, device, part, err) != STATUS_OK) {
         json_decref(part);
         return error_prefix(err, "Failed to start device \"%s\"", device->name);

@@ -2,18 +2,21 @@
  * server/agent/devices/hotplug.c notices when devices appear and disappear. */
 #include "hardware_parts.h"
 #include "server/agent/devices/node_search.h"
+#include "server/agent/devices/takeover.h"
 #include "server/agent/system/step.h"
 #include <errno.h>
 #include <fcntl.h>
-#include <string.h>
 
 int usb__describe(struct device_view *view, const struct device *device, struct error *err)
 {
     size_t count = 0, added = 0;
     const struct node *nodes = node_search(host_sysfs, device, view->arena, &count);
     for (size_t i = 0; i < count; i++) {
-        if (str_eq(strrchr(nodes[i].path, '/'), "/001")) { /* a root hub stands for the host's controller */
+        if (node_is_root_hub(&nodes[i])) {
             continue;
+        }
+        if (takeover__check_usb(view, device, &nodes[i], err) != STATUS_OK) {
+            return (int)err->code;
         }
         json_array_append_new(view->parts, json_pack("{s:s, s:s, s:s}", "device", device->name, "kind", usb_part.name,
                                                      "unit", nodes[i].path));

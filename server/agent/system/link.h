@@ -10,6 +10,12 @@
 int link__run_batch(const char *netns, const char *lines, struct error *err);
 /* The same for commands of bridge. With `optional`, every line runs and may fail. */
 int link__run_bridge_batch(const char *lines, bool optional, struct error *err);
+/* Replaces an altname by the interface's own name, which is the only one that /sys, sysctls, nftables and liblxc know.
+ * The name of a missing interface stays. `size` is at least IF_NAMESIZE. Starts no program. */
+void link__resolve_name(char *name, size_t size);
+enum { LINK_HWADDR_BYTES = 18 };
+/* Whether ARP or neighbor discovery finds a host with this address, and its MAC address. Takes up to half a second. */
+bool link__find_neighbor(const char *interface, const char *address, char hwaddr[LINK_HWADDR_BYTES]);
 /* Deletes a link of the host, if it exists. */
 int link__delete(const char *name, struct error *err);
 /* Returns an array with ip's description of the link, or NULL with an error. The caller releases it. */

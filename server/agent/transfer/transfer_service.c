@@ -8,8 +8,10 @@
 #include "machine_roots.h"
 #include "migrate.h"
 #include "passes.h"
+#include "proto/core/cleanup.h"
 #include "replica_service.h"
 #include "server/agent/application/application.h"
+#include "server/agent/devices/takeover.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/restic/records.h"
@@ -24,6 +26,7 @@
 #include "uploaded_disk.h"
 #include "volume_copies.h"
 #include "volume_requests.h"
+#include <unistd.h>
 
 static int check_cgroups(const struct host *host, const InstanceSpec *spec, struct error *err)
 {
@@ -59,6 +62,18 @@ static int create_root(struct host *host, const Covey__Internal__V1__CreateInsta
     return instances__create_from_image(host, request->spec, request->image, err);
 }
 
+/* The devices of a copy, an import or a rebuilt instance are stored ones, which the start checks. */
+static int check_new_devices(struct host *host, const Covey__Internal__V1__CreateInstanceRequest *request,
+                             struct error *err)
+{
+    AUTO(free_memory) char *key = instances__key(request->spec->project, request->spec->name);
+    AUTO(free_memory) char *directory = runtime_directory(host, key);
+    if (request->source != NULL || !str_empty(request->backup) || access(directory, F_OK) == 0) {
+        return STATUS_OK;
+    }
+    return takeover__check_new(host, request->spec, err);
+}
+
 static int create_instance(struct rpc_call *call, const Covey__Internal__V1__CreateInstanceRequest *request,
                            Covey__Internal__V1__InstanceKeys **response, struct error *err, void *ud)
 {
@@ -66,7 +81,7 @@ static int create_instance(struct rpc_call *call, const Covey__Internal__V1__Cre
     const InstanceSpec *spec = request->spec;
     unsigned omitted = 0;
     if (instances__check_spec(spec, err) != STATUS_OK || instances__validate(ud, spec, err) != STATUS_OK ||
-        create_root(ud, request, &omitted, err) != STATUS_OK) {
+        check_new_devices(ud, request, err) != STATUS_OK || create_root(ud, request, &omitted, err) != STATUS_OK) {
         return (int)err->code;
     }
     idmap__next(ud, spec, rpc_arena(call), response);

@@ -66,6 +66,7 @@ static const struct newer_setting options[] = {
     {"io.sector_size", FEATURE_RELEASE_0_3},
     {"model", FEATURE_RELEASE_0_3},
     {"source", FEATURE_RELEASE_0_4, is_new_source},
+    {"take_from_host", FEATURE_RELEASE_0_5},
 };
 
 static bool needs_feature(const struct newer_setting *row, const char *name, const char *value)

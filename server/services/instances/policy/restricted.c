@@ -243,6 +243,11 @@ static const char *forbidden_device(const struct restricted_subject *subject, co
         {"usb", "restricted.devices.usb", "USB devices are forbidden"},
     };
     const char *type = settings_get(options, "type");
+    const char *takes = settings_get(options, "take_from_host");
+    bool on = false;
+    if (takes != NULL && parse_bool(takes, &on) == 0 && on) { /* No restriction allows cutting a member off. */
+        return "Option \"take_from_host\" is forbidden in a restricted project";
+    }
     if (str_eq(type, "nic")) {
         return forbidden_nic(subject, options);
     }
