@@ -77,7 +77,6 @@ static const struct peer_keys nic_rows[] = {
     {"ipv[46].host_tables", "ipv4.host_table and ipv6.host_table take one table"},
     {"pci productid vendorid", "name the interface in parent"},
     {"acceleration.parent limits.priority nested security.promiscuous security.trusted vrf"},
-    {"ipv[46].gateway", NULL, "bridged ovn"},
     {"limits.egress limits.ingress limits.max", "NICs of an overlay network can have limits", "ovn"},
     {"mode", "a macvlan NIC always has the mode bridge", "macvlan"},
     {"vlan", NULL, "ovn"},

@@ -12,6 +12,8 @@
 #include "server/services/networks/read/ovn_networks.h"
 #include "server/services/networks/addresses/balancers.h"
 #include "server/services/networks/ovn/peers.h"
+#include "server/services/networks/manage/member_addresses.h"
+#include "server/model/networks/host_addresses.h"
 #include "server/services/networks/delivery/rules.h"
 
 #include "server/agent/network/networks.h"
@@ -418,7 +420,7 @@ static int add_gateways(struct leases *in, struct error *err)
         struct subnet subnet;
         char text[SUBNET_TEXT_MAX];
         const char *value = settings_get(&in->network.config, keys[i]);
-        if (value != NULL && subnet_parse(value, &subnet) == 0) {
+        if (value != NULL && subnet_parse(value, &subnet) == 0 && !ipv6_is_bare_prefix(value)) {
             subnet_text(&subnet, false, text);
             status = lease_add(in, hostname, "", text, "gateway", "", err);
         }
@@ -572,6 +574,7 @@ static void bind(struct daemon *daemon)
     forwards_bind();
     balancers_bind();
     peers_bind();
+    host_use_watch_members(member_addresses_list);
 }
 
 static void tick(struct daemon *daemon, bool serves)

@@ -5,6 +5,7 @@
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
 #include "server/cluster/members.h"
+#include "server/model/networks/host_addresses.h"
 #include "server/model/networks/ovn_rules.h"
 
 #include <stdlib.h>
@@ -177,6 +178,9 @@ int network_settings_check(int64_t type, const struct settings *config, bool com
     const struct device_option *options = network_options(config);
     if (network_driver_check(type, options, config->count, complete, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (ipv6_is_bare_prefix(settings_get(config, "ipv6.address")) && network_driver_for(type, config) != &bridge_driver) {
+        return error_invalid(err, "config.ipv6.address", "An overlay or OVN network has one gateway, so ipv6.address must be its address, like fd42::1/64");
     }
     return type == NETWORK_OVN ? ovn_config_check(options, config->count, err) : uplink_config_check(type, options, config->count, err);
 }
