@@ -48,9 +48,9 @@ static int check_disk(const struct device *device, struct error *err)
     const char *path = device_get(device, "path"), *source = device_get(device, "source"), *pool = device_get(device, "pool");
     if (device_get(device, "initial.copy") && !(pool && source && path))
         return device__invalid(device, err, "The \"initial.copy\" property needs a custom volume and a path%s", "");
-    if ((pool || !str_eq(source, DEVICE_TMPFS)) &&
+    if (!(pool ? source && strchr(source, '/') : str_eq(source, DEVICE_TMPFS)) &&
         (device_get(device, "initial.uid") || device_get(device, "initial.gid") || device_get(device, "initial.mode")))
-        return device__invalid(device, err, "The initial owner and mode of a disk need \"source=tmpfs:\"%s", "");
+        return device__invalid(device, err, "The initial owner and mode of a disk need \"source=tmpfs:\" or \"source=VOLUME/SUBPATH\"%s", "");
     if (has_value(device, "dependent", true) && !(pool && source))
         return device__invalid(device, err, "The \"dependent\" property needs a custom volume%s", "");
     if (path && str_eq(path, "/")) {

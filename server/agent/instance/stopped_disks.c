@@ -114,7 +114,8 @@ static int add_id_map(const struct stopped_disks *disks, const struct visited_vo
 
 static int describe_volume(struct stopped_disks *disks, const struct device *device, json_t *disk, struct error *err)
 {
-    const struct device_view view = {.spec = disks->root.spec, .arena = &disks->arena, .dry_run = !disks->root.writes};
+    const struct device_view view = {
+        .host = disks->root.host, .spec = disks->root.spec, .arena = &disks->arena, .dry_run = !disks->root.writes};
     const char *subpath = volume_source_subpath(device_get(device, "source"));
     const struct visited_volume *volume = open_volume(disks, &view, device, err);
     if (volume == NULL) {

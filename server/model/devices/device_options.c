@@ -257,9 +257,12 @@ static const struct config_key disk_rows[] = {
     {"readonly", &boolean, "false", KEY_LIVE, "Mount read-only. For a root disk, this applies at the next start."},
     {"initial.copy", &boolean, "false", KEY_NEXT_START,
      "Fill an application's empty volume with the files, owner and mode of the path that it covers."},
-    {"initial.uid", &owner_id, "0", KEY_LIVE, "Owner of the root directory of a tmpfs."},
-    {"initial.gid", &owner_id, "0", KEY_LIVE, "Group of the root directory of a tmpfs."},
-    {"initial.mode", &file_mode, "1777", KEY_LIVE, "Mode of the root directory of a tmpfs."},
+    {"initial.uid", &owner_id, "0", KEY_LIVE,
+     "Owner of the root directory of a tmpfs, or of a volume's subpath when covey creates it. A subpath has the owner "
+     "of "
+     "the volume by default."},
+    {"initial.gid", &owner_id, "0", KEY_LIVE, "The same for the group."},
+    {"initial.mode", &file_mode, "1777", KEY_LIVE, "The same for the mode."},
     {"required", &boolean, "true", KEY_LIVE, "Refuse to start if the source is missing."},
     {"optional", &boolean, "false", KEY_LIVE, "Deprecated opposite of `required`."},
     {"recursive", &boolean, "false", KEY_LIVE, "Include the mounts below the source."},

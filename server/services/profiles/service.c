@@ -14,6 +14,7 @@
 #include "server/cluster/noun.h"
 #include "server/core/base/list_window.h"
 #include "server/services/snapshots/references.h"
+#include "server/services/volumes/devices.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -192,6 +193,8 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
     int64_t id = status == STATUS_OK ? sql_last_id(sql) : 0;
     static const struct spec none;
     const struct profile_admission admission = {.project = work->project, .name = work->name, .now = &none, .next = &work->spec};
+    status = status == STATUS_OK ? project_id(sql, work->project, &project, err) : status;
+    status = status == STATUS_OK ? volumes_resolve_sources(sql, project, &none.devices, &work->spec.devices, work->arena, err) : status;
     status = status == STATUS_OK ? admission_check_profile(sql, &admission, work->arena, err) : status;
     return status == STATUS_OK ? spec_store(sql, "profile", id, &work->spec, work->arena, err) : status;
 }

@@ -24,6 +24,7 @@
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/networks/read/ovn_wait.h"
+#include "server/services/volumes/devices.h"
 
 static const char update_step[] = "update";
 
@@ -90,7 +91,11 @@ static int plan_profile(struct sql *sql, struct profile_update *update, struct e
     }
     spec_overlay(&update->after, &update->given, update->arena);
     changes_apply(&update->after.config, &update->changes, update->arena);
-    return STATUS_OK;
+    int64_t project = 0;
+    if (project_id(sql, update->project, &project, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volumes_resolve_sources(sql, project, &update->before.devices, &update->after.devices, update->arena, err);
 }
 
 static bool changes_raw_lxc(const struct profile_update *update)

@@ -38,6 +38,39 @@ static int find_device_volume(struct sql *sql, int64_t project, uint64_t member,
     return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* no such pool */
 }
 
+/* Returns NAME for a disk with the source custom/NAME, or NULL. */
+static const char *after_type_prefix(const struct device_settings *device, struct arena *arena)
+{
+    const char *rest = str_eq(volume_of_device(device, arena), "custom")
+                           ? volume_source_subpath(settings_get(&device->options, "source"))
+                           : "";
+    return *rest != '\0' && rest[1] != '\0' ? rest + 1 : NULL;
+}
+
+int volumes_resolve_sources(struct sql *sql, int64_t project, const struct device_set *stored,
+                            struct device_set *devices, struct arena *arena, struct error *err)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        struct device_settings *device = &devices->items[i], plain = {.name = device->name};
+        const char *rest = after_type_prefix(device, arena);
+        const struct device_settings *former = rest != NULL ? devices_find(stored, device->name) : NULL;
+        struct volume *namesake = NULL, *volume = NULL;
+        if (rest == NULL || (former != NULL && str_eq(after_type_prefix(former, arena), rest))) {
+            continue;
+        }
+        settings_overlay(&plain.options, &device->options, arena);
+        settings_set(&plain.options, "source", rest, arena);
+        if (find_device_volume(sql, project, 0, device, arena, &namesake, err) != STATUS_OK ||
+            find_device_volume(sql, project, 0, &plain, arena, &volume, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (namesake == NULL && volume != NULL) {
+            *device = plain;
+        }
+    }
+    return STATUS_OK;
+}
+
 /* Every disk of a container has a path, so this also keeps block volumes away from containers. */
 static int check_path(const struct device_settings *device, const struct volume *volume, struct error *err)
 {
@@ -70,7 +103,11 @@ static int check_subpath(struct sql *sql, const struct device_settings *device, 
             "type filesystem",
             device->name);
     }
-    return feature_require(sql, FEATURE_APPLICATIONS, err);
+    const struct settings *options = &device->options;
+    const bool has_owner = settings_get(options, "initial.uid") != NULL ||
+                           settings_get(options, "initial.gid") != NULL ||
+                           settings_get(options, "initial.mode") != NULL;
+    return feature_require(sql, has_owner ? FEATURE_RELEASE_0_5 : FEATURE_APPLICATIONS, err);
 }
 
 int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
@@ -93,8 +130,9 @@ int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, con
                 err, "devices",
                 "Invalid devices: Device validation failed for \"%s\": Storage volume \"%.64s\" not found "
                 "in pool \"%.64s\"%s",
-                device->name, name, settings_get(&device->options, "pool"),
-                member != 0 ? " on the instance's cluster member" : "");
+                device->name,
+                after_type_prefix(device, &arena) != NULL ? settings_get(&device->options, "source") : name,
+                settings_get(&device->options, "pool"), member != 0 ? " on the instance's cluster member" : "");
         } else if (status == STATUS_OK && volume != NULL && member != 0 &&
                    (status = volume_serves(sql, volume->id, &serves, err)) == STATUS_OK && serves) {
             status =

@@ -13,6 +13,10 @@ const char *volume_of_device(const struct device_settings *device, struct arena 
 /* Refuses a device in `changed` whose block volume another device in `all` attaches too. */
 int volumes_check_twins(struct sql *sql, int64_t project, uint64_t member, const struct device_set *changed,
                         const struct device_set *all, struct arena *arena, struct error *err);
+/* Replaces LXD's source custom/NAME by NAME, if the pool has that volume and none that is named "custom". A source that
+ * is the same in `stored` keeps its meaning. */
+int volumes_resolve_sources(struct sql *sql, int64_t project, const struct device_set *stored,
+                            struct device_set *devices, struct arena *arena, struct error *err);
 /* Checks that every volume exists on the member (0 = on any member) and may be attached. */
 int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
                           struct error *err);

@@ -272,7 +272,9 @@ static int compose_settings(struct sql *sql, const struct check *check, struct e
         restricted_keep_volatile(&check->subject, &check->own->config, &own.config, check->arena);
     }
     instance_keep_volatile(&check->own->config, &own.config, check->arena);
-    if (check_growth(check->own, &own, err) != STATUS_OK) {
+    if (check_growth(check->own, &own, err) != STATUS_OK ||
+        volumes_resolve_sources(sql, next->project_id, &check->own->devices, &own.devices, check->arena, err) !=
+            STATUS_OK) {
         return (int)err->code;
     }
     next->own = own;
