@@ -125,6 +125,7 @@ struct role_member {
     bool ready;     /* can take a role now; implies online */
     bool leader;
     int64_t domain; /* failure domain, 0 = default */
+    bool is_client; /* has the role database-client; only roles_plan_with_clients() reads this */
 };
 struct role_change {
     uint64_t id; /* 0 = nothing to do */
@@ -132,6 +133,8 @@ struct role_change {
 };
 /* Next change by spec/cluster.md 5.4 with its [OWN] rules; deterministic (lower id first). */
 struct role_change roles_plan(const struct role_member *members, size_t count, unsigned max_voters, unsigned max_standby);
+/* role_clients.c: the same, but clients become spares. A change of the leader's own role means that it is to hand over. */
+struct role_change roles_plan_with_clients(const struct role_member *members, size_t count, unsigned max_voters, unsigned max_standby);
 
 /* ---- rules.c: pure ---- */
 /* A duration like Go's: "20.746432787s", "1m50.4s", "1h2m3.5s". */

@@ -3,6 +3,8 @@
  *
  * One thread; membership_lock() serialises every change of who is a member or holds which role. */
 #include "cluster.h"
+#include "database_clients.h"
+#include "server/model/sql_values.h"
 
 #include "join_view.h"
 #include "facts.h"
@@ -198,6 +200,7 @@ int view_propagated(struct rpc_call *call, void *work, const struct db_written *
 struct domain_row {
     uint64_t id;
     int64_t domain, state;
+    bool is_client;
 };
 enum { PLANNED_MEMBERS_MAX = 1024 };
 struct domain_rows {
@@ -209,12 +212,13 @@ static int read_domains(struct sql *sql, void *ud, struct error *err)
 {
     struct domain_rows *rows = ud;
     rows->count = 0;
-    struct sql_stmt *s = sql_query(sql, "SELECT id, coalesce(failure_domain_id, 0), state FROM nodes ORDER BY id", "");
+    struct sql_stmt *s = sql_query(sql, "SELECT id, coalesce(failure_domain_id, 0), state,"
+                                        " id IN (SELECT node_id FROM nodes_roles WHERE role = " SQL_ROLE_DATABASE_CLIENT ") FROM nodes ORDER BY id", "");
     bool more = false;
     while (!more && sql_next(s)) {
         more = rows->count == PLANNED_MEMBERS_MAX;
         if (!more) {
-            rows->rows[rows->count++] = (struct domain_row){(uint64_t)sql_int(s, 0), sql_int(s, 1), sql_int(s, 2)};
+            rows->rows[rows->count++] = (struct domain_row){(uint64_t)sql_int(s, 0), sql_int(s, 1), sql_int(s, 2), sql_int(s, 3) != 0};
         }
     }
     int status = sql_done(s, err);
@@ -327,6 +331,7 @@ static struct role_change next_change(struct daemon *daemon, const struct domain
                 .ready = rows->rows[i].id != passed_over && can_take_role(rows->rows[i].id),
                 .leader = rows->rows[i].id == daemon_id(daemon),
                 .domain = rows->rows[i].domain,
+                .is_client = rows->rows[i].is_client,
             };
         }
     }
@@ -339,7 +344,7 @@ static struct role_change next_change(struct daemon *daemon, const struct domain
             members[count++] = (struct role_member){.id = servers[i].id, .role = (enum member_role)state_raft_role(servers[i].id)};
         }
     }
-    return roles_plan(members, count, (unsigned)config_int("cluster.max_voters"), (unsigned)config_int("cluster.max_standby"));
+    return roles_plan_with_clients(members, count, (unsigned)config_int("cluster.max_voters"), (unsigned)config_int("cluster.max_standby"));
 }
 
 /* The way from one voter to three leads through two, so the first step needs evidence that the second will succeed: both candidates can be reached, and one
@@ -354,7 +359,7 @@ static struct role_change next_safe_change(struct daemon *daemon, const struct d
     change = next_change(daemon, rows, passed_over);
     const uint64_t doubtful = controller.unpromoted;
     if (change.id != 0 && change.role == ROLE_VOTER && doubtful != passed_over && has_row(rows, doubtful) && state_raft_role(doubtful) > (int)ROLE_VOTER &&
-        can_take_role(doubtful)) {
+        can_take_role(doubtful) && !member_is_database_client(doubtful)) {
         change.id = doubtful;
     }
     return change;
@@ -366,7 +371,7 @@ bool controller_awaits_candidate(struct daemon *daemon, enum member_role role)
     bool found = false;
     for (size_t i = 0; i < view->message->n_members && !found; i++) {
         const Covey__Internal__V1__ViewMember *member = view->message->members[i];
-        found = member->state != 1 && state_raft_role(member->id) > (int)role && is_present(daemon, member->id) && !can_take_role(member->id);
+        found = member->state != 1 && !member->database_client && state_raft_role(member->id) > (int)role && is_present(daemon, member->id) && !can_take_role(member->id);
     }
     view_unref(view);
     return found;
@@ -385,6 +390,10 @@ int controller_rebalance(struct daemon *daemon, struct error *err)
     for (unsigned i = 0; i < ROLE_CHANGES_MAX && status == STATUS_OK && daemon_leads(daemon); i++) {
         struct role_change change = next_safe_change(daemon, rows, passed_over);
         if (change.id == 0) {
+            break;
+        }
+        if (change.id == daemon_id(daemon)) {
+            controller_yield();
             break;
         }
         log_info("roles.assign", "member=%" PRIu64 " role=%s", change.id,

@@ -5,6 +5,7 @@
 #include "cluster.h"
 #include "covey/internal/v1/membership.rpc.h"
 
+#include "database_clients.h"
 #include "reachability.h"
 #include "server/core/base/state.h"
 #include <inttypes.h>
@@ -46,7 +47,7 @@ static struct raft_node_server *find_successor(struct daemon *daemon, struct raf
         if (servers[i].role == RAFT_NODE_VOTER) {
             return NULL;
         }
-        if (can_lead(servers[i].id) && (best == NULL || (best->role != RAFT_NODE_STANDBY && servers[i].role == RAFT_NODE_STANDBY))) {
+        if (can_lead(servers[i].id) && !member_is_database_client(servers[i].id) && (best == NULL || (best->role != RAFT_NODE_STANDBY && servers[i].role == RAFT_NODE_STANDBY))) {
             best = &servers[i];
         }
     }

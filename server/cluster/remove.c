@@ -9,6 +9,7 @@
  *
  * Thread: the handler's worker. */
 #include "remove.h"
+#include "database_clients.h"
 #include "removal_report.h"
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
@@ -89,11 +90,14 @@ static int refuse_rows(struct sql *sql, const char *query, uint64_t id, const ch
     "SELECT DISTINCT i.fingerprint FROM images AS i JOIN images_nodes AS n ON n.image_id = i.id WHERE n.node_id = ?1 AND NOT EXISTS"                      \
     " (SELECT 1 FROM images AS j JOIN images_nodes AS m ON m.image_id = j.id WHERE j.fingerprint = i.fingerprint AND m.node_id <> ?1) ORDER BY 1"
 
-static int refuse_last(struct sql *sql, struct error *err)
+static int refuse_last(struct sql *sql, const struct removal *in, struct error *err)
 {
     int64_t members = 0;
     int status = sql_get_int(sql, &members, err, "SELECT count(*) FROM nodes WHERE state <> 1", "");
-    return status == STATUS_OK && members <= 1 ? error_set(err, STATUS_FAILED_PRECONDITION, "Member is the only member in the cluster") : status;
+    if (status == STATUS_OK && members <= 1) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Member is the only member in the cluster");
+    }
+    return status == STATUS_OK ? database_clients_check_removal(sql, in->id, err) : status;
 }
 
 /* The refusals of 8.2 in their order. */
@@ -101,7 +105,7 @@ static int check(struct sql *sql, const struct removal *in, struct error *err)
 {
     int64_t images = 0;
     if (in->force) {
-        return refuse_last(sql, err);
+        return refuse_last(sql, in, err);
     }
     int status = refuse_rows(sql, "SELECT name FROM instances WHERE node_id = ?1 ORDER BY name", in->id, "Node still has the following containers",
         "move them away first with \"covey cluster evacuate\" or \"covey move --target\", or delete them", err);
@@ -119,7 +123,7 @@ static int check(struct sql *sql, const struct removal *in, struct error *err)
             "Node still has the following custom volumes",
             "move them first with \"covey storage volume move --destination-target\", or delete them", err);
     }
-    return status == STATUS_OK ? refuse_last(sql, err) : status;
+    return status == STATUS_OK ? refuse_last(sql, in, err) : status;
 }
 
 static int check_read(struct sql *sql, void *ud, struct error *err)
@@ -218,7 +222,8 @@ static uint64_t find_successor(struct daemon *daemon, bool *votes)
     size_t count = state_raft_servers(servers, REMOVAL_SERVERS_MAX);
     for (size_t o = 0; o < sizeof order / sizeof *order; o++) {
         for (size_t i = 0; i < count; i++) {
-            if (servers[i].role == order[o] && servers[i].id != daemon_id(daemon) && answers(daemon, servers[i].id)) {
+            if (servers[i].role == order[o] && servers[i].id != daemon_id(daemon) && answers(daemon, servers[i].id) &&
+                (order[o] == RAFT_NODE_VOTER || !member_is_database_client(servers[i].id))) {
                 *votes = order[o] == RAFT_NODE_VOTER;
                 return servers[i].id;
             }

@@ -88,7 +88,7 @@ struct list {
 
 static const char *manual_role(int64_t role)
 {
-    return role == 1 ? "event-hub" : role == 2 ? "ovn-chassis" : NULL;
+    return role == 1 ? "event-hub" : role == 2 ? "ovn-chassis" : role == 3 ? "database-client" : NULL;
 }
 
 static void add_role(struct arena *arena, Covey__V1__Member *member, const char *role)

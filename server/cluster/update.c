@@ -1,6 +1,8 @@
 /* UpdateMember: the user's part of a member's record (spec/cluster.md 9.2). One transaction on the leader. PATCH is a true merge: absent fields stay. */
 #include "cluster.h"
+#include "database_clients.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/response_warnings.h"
 #include "server/model/keys/server_keys.h"
 
 #include "server/core/base/change.h"
@@ -10,17 +12,18 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { MANUAL_ROLES = 2 }; /* event-hub, ovn-chassis */
+enum { DATABASE_CLIENT = 3, MANUAL_ROLES = 3 }; /* event-hub, ovn-chassis, database-client */
 
 struct update {
     struct arena *arena;
     const Covey__V1__UpdateMemberRequest *request;
     const Covey__V1__Member *now;
+    const char *warning;
 };
 
 static int role_code(const char *role)
 {
-    return strcmp(role, "event-hub") == 0 ? 1 : strcmp(role, "ovn-chassis") == 0 ? 2 : 0;
+    return strcmp(role, "event-hub") == 0 ? 1 : strcmp(role, "ovn-chassis") == 0 ? 2 : strcmp(role, "database-client") == 0 ? DATABASE_CLIENT : 0;
 }
 
 static bool automatic(const char *role)
@@ -29,13 +32,16 @@ static bool automatic(const char *role)
 }
 
 /* Those that stay keep their place: roles are shown in the order in which they were given. */
-static int set_roles(struct sql *sql, int64_t node, const struct update *in, struct error *err)
+static int set_roles(struct sql *sql, int64_t node, struct update *in, struct error *err)
 {
     int status = STATUS_OK;
     for (int64_t role = 1; role <= MANUAL_ROLES && status == STATUS_OK; role++) {
         bool kept = false;
         for (size_t i = 0; i < in->request->n_roles && !kept; i++) {
             kept = role_code(in->request->roles[i]) == role;
+        }
+        if (kept && role == DATABASE_CLIENT && database_clients_admit(sql, (uint64_t)node, in->arena, &in->warning, err) != STATUS_OK) {
+            return (int)err->code;
         }
         status = kept ? STATUS_OK : sql_exec(sql, err, "DELETE FROM nodes_roles WHERE node_id = ?1 AND role = ?2", "ii", node, role);
     }
@@ -192,7 +198,7 @@ static int check(const struct update *in, struct error *err)
     }
     for (size_t i = 0; mask_has(request->update_mask, "roles") && i < request->n_roles; i++) {
         if (!automatic(request->roles[i]) && role_code(request->roles[i]) == 0) {
-            return error_invalid_choice(err, "roles", "event-hub ovn-chassis", "Update roles: Invalid cluster role \"%s\"", request->roles[i]);
+            return error_invalid_choice(err, "roles", "database-client event-hub ovn-chassis", "Update roles: Invalid cluster role \"%s\"", request->roles[i]);
         }
     }
     if (mask_has(request->update_mask, "failure_domain") && str_empty(request->failure_domain)) {
@@ -206,6 +212,9 @@ static void updated(struct rpc_call *call, const void *ud, const struct buf *res
     const struct update *in = ud;
     char source[MEMBER_NAME_MAX + 32];
     snprintf(source, sizeof source, "/1.0/cluster/members/%s", in->request->name);
+    if (in->warning != NULL) {
+        rpc_warn(call, "%s", in->warning);
+    }
     events_lifecycle("cluster-member-updated", source, "default", rpc_caller(call), NULL, NULL);
 }
 

@@ -265,7 +265,7 @@ void upgrade_yield(struct daemon *daemon)
         int role = state_raft_role(member->id);
         bool serves = member->id != daemon_id(daemon) && member->state != STATE_PENDING && role >= 0 && member_online(daemon, member->id) &&
                       !attach_member_stopping(member->id) && level_judge(view->message, member->id, level_claim_of(member)) == LEVEL_SERVE;
-        if (serves && (best.id == 0 || (!best.voter && role == ROLE_VOTER))) {
+        if (serves && (role == ROLE_VOTER || !member->database_client) && (best.id == 0 || (!best.voter && role == ROLE_VOTER))) {
             best = (struct successor){member->id, role == ROLE_VOTER};
         }
     }

@@ -484,7 +484,8 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                         .name = "Quorum is at risk",
                         .fix =
                             "Bring offline members back. If the cluster has fewer than three members, add a host: run "
-                            "\"covey cluster form\" on a member, and \"covey cluster form --join\" on the new host.",
+                            "\"covey cluster form\" on a member, and \"covey cluster form --join\" on the new host. "
+                            "Members with the role database-client do not count.",
                         .escalated_name = "The cluster has no leader with a quorum",
                         .severity = WARNING_MODERATE,
                         .periodic = true},

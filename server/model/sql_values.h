@@ -7,8 +7,9 @@
 #define SQL_MEMBER_PENDING "1"     /* nodes.state; enum member_state */
 #define SQL_MEMBER_EVACUATED "2"
 #define SQL_ROLE_OVN_CHASSIS "2" /* nodes_roles.role */
-#define SQL_PHASED_CREATED "1"   /* the state of a pool or a network; enum phased_state */
-#define SQL_VOLUME_CUSTOM "2"    /* storage_volumes.type */
+#define SQL_ROLE_DATABASE_CLIENT "3"
+#define SQL_PHASED_CREATED "1" /* the state of a pool or a network; enum phased_state */
+#define SQL_VOLUME_CUSTOM "2"  /* storage_volumes.type */
 
 /* instances.phase; enum instance_phase */
 #define SQL_PHASE_CREATED "0"

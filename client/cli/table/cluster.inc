@@ -33,7 +33,8 @@
  "Manage the roles of members", NULL},
 {"cluster role add", "", "[<remote>:]<member> <role>[,<role>...]", 2, 2, "",
  "Add roles to a member", run_cluster_role_add,
- .description = "The database roles are assigned automatically and cannot be added.",
+ .description = "The roles are event-hub, ovn-chassis, and database-client, which keeps a member out of the database. "
+                "The other database roles are assigned automatically.",
  .examples = "covey cluster role add node1 event-hub"},
 {"cluster role remove", "rm", "[<remote>:]<member> <role>[,<role>...]", 2, 2, "",
  "Remove roles from a member", run_cluster_role_remove},

@@ -2,6 +2,7 @@
 #include "readiness.h"
 
 #include "covey/v1/maintenance.rpc.h"
+#include "server/cluster/database_clients.h"
 #include "server/cluster/failover_mark.h"
 #include "server/cluster/failover_suspension.h"
 #include "server/cluster/members.h"
@@ -11,8 +12,6 @@
 #include "server/services/networks/addresses/backends.h"
 #include "server/services/networks/addresses/failover_addresses.h"
 #include "steps.h"
-
-enum { VOTERS_WITH_RESERVE = 3 };
 
 static readiness_check check_replicas;
 
@@ -85,8 +84,9 @@ static void inspect_quorum(struct inspection *in)
     const struct view *view = view_get();
     size_t members = 0, voters = 0;
     for (size_t i = 0; i < view->message->n_members; i++) {
-        members += view->message->members[i]->state != MEMBER_PENDING;
-        voters += view->message->members[i]->raft_role == ROLE_VOTER;
+        const Covey__Internal__V1__ViewMember *member = view->message->members[i];
+        members += member->state != MEMBER_PENDING && !member->database_client;
+        voters += member->raft_role == ROLE_VOTER;
     }
     view_unref(view);
     if (members >= VOTERS_WITH_RESERVE && voters < VOTERS_WITH_RESERVE) {

@@ -10,6 +10,7 @@ struct forecast_member {
     uint64_t id;
     const char *name;
     bool voter;
+    bool has_database;      /* it is a voter or a stand-by */
     bool named;             /* the request assumes that it dies */
     bool down;              /* it is offline already, or has just lost its connection to the leader */
     int64_t arriving_bytes; /* the memory of the virtual machines that this forecast has moved to it */

@@ -33,6 +33,7 @@ static void load_members(struct forecast *forecast)
                 .id = member->id,
                 .name = arena_strdup(forecast->arena, member->name),
                 .voter = member->raft_role == ROLE_VOTER,
+                .has_database = member->raft_role == ROLE_VOTER || member->raft_role == ROLE_STANDBY,
                 .down =
                     !member_online(the_daemon, member->id) || contains_id(online->lost, online->lost_count, member->id),
             };
@@ -99,11 +100,13 @@ static void count_survivors(struct forecast *forecast)
         (struct online_members){.ids = arena_alloc(forecast->arena, (online.count + 1) * sizeof *survivors->ids),
                                 .hosts = online.hosts,
                                 .host_count = online.host_count};
+    answer->database_lost = true;
     for (size_t i = 0; i < forecast->member_count; i++) {
         const struct forecast_member *member = &forecast->members[i];
         const bool survives = !member->named && !member->down;
         answer->voters += member->voter;
         answer->voters_left += member->voter && survives;
+        answer->database_lost = answer->database_lost && !(member->has_database && survives);
         heard[i] = (struct healing_member){.id = member->id, .silence_ms = survives ? 0 : -1};
         if (survives && contains_id(online.ids, online.count, member->id)) {
             survivors->ids[survivors->count++] = member->id;

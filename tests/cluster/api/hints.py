@@ -33,7 +33,7 @@ config set 'backups.target.a b.bucket=b' | Invalid target name | letters, digits
 config set backups.compression_algorithm=rar | isn't currently supported; use none, gzip
 config set images.default_architecture=z80 | isn't supported: z80; use i686, x86_64
 cluster set node1 scheduler.instance=some | value; use all, group or manual
-cluster role add node1 boss | Invalid cluster role "boss"; use event-hub or ovn-chassis
+cluster role add node1 boss | Invalid cluster role "boss"; use database-client, event-hub or ovn-chassis
 project set p limits.memory=1t | "1t"; use 1TiB or 1TB
 storage set default volume.size=5G | not a size: "5G"; use 5GiB or 5GB
 storage set default lvm.use_thinpool=false --target node1 | Invalid option | the type "dir" does not have this key

@@ -37,7 +37,6 @@ def member_update_table():
             ({"config": {"user.": "1"}}, 400, 'Invalid cluster configuration key "user."'),
             ({"config": {"scheduler.instance": "never"}}, 400, 'Invalid cluster configuration key "scheduler.instance" value'),
             ({"roles": ["database", "king"]}, 400, 'Update roles: Invalid cluster role "king"'),
-            ({"roles": ["database", "database-client"]}, 400, 'Update roles: Invalid cluster role "database-client"'),
             ({"failure_domain": ""}, 400, "Update failure domain: Failure domain name can't be empty"),
             ({"groups": ["default", "nope"]}, 404,
              "Update cluster groups: Failed to add member to cluster group: Failed to get cluster group ID: Cluster group not found")):

@@ -69,6 +69,9 @@ static int print_forecast(struct cli *cli, const struct columns *columns, const 
         printf("The cluster would %s its quorum: %lld of %lld voters would be left.\n",
                json_is_true(json_object_get(forecast, "quorum")) ? "keep" : "lose",
                json_number(forecast, "voters_left"), json_number(forecast, "voters"));
+        if (json_is_true(json_object_get(forecast, "database_lost"))) {
+            printf("No remaining member would have a current copy of the database. Keep a backup of it.\n");
+        }
         if (*json_text(forecast, "ceph_outage") != '\0') {
             line_printf("Ceph would stop serving: %s.\n", json_text(forecast, "ceph_outage"));
         }

@@ -24,6 +24,7 @@ function Result({ forecast }: { forecast: FailureForecast }): JSX.Element {
       ) : (
         <Notice>Quorum is lost, with {voters}. The API stops, and no instance can fail over.</Notice>
       )}
+      {forecast.database_lost && <Notice>No remaining member would have a current copy of the database.</Notice>}
       {forecast.ceph_outage && <Notice>Ceph would stop serving: {forecast.ceph_outage}.</Notice>}
       {down > 0 && <Notice tone="warn">{plural(down, "instance")} would stay down.</Notice>}
       <Table
