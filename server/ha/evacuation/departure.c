@@ -93,11 +93,19 @@ int held_find_target(struct transfer *transfer, struct target_choice *choice, st
     int64_t until = transfer->op != NULL ? time_mono_ms() + config_int("cluster.offline_threshold") * 1000 : 0;
     query->reason = transfer->abandoned ? REASON_FAILOVER : REASON_EVACUATION;
     query->group = settings_get(&choice->instance->own.config, "volatile.cluster.group");
+    query->insists = evacuation_insists(transfer->mode, &choice->instance->expanded.config);
+    const enum power_state power = choice->instance->power.state;
+    query->waives_sources = query->insists && !transfer->abandoned &&
+                            !evacuation_starts(power_should_run(power), power, &choice->instance->expanded.config);
     for (;;) {
         online_members(&query->online, choice->arena);
         size_t away = keep_ready(&query->online);
         if (choose_for_state(transfer, choice, err) != STATUS_OK) {
             return (int)err->code;
+        }
+        if (choice->awaits_facts) {
+            placement_refresh(query, choice->arena);
+            continue;
         }
         if (query->member != 0 || away == 0 || time_mono_ms() >= until || op_cancelled(transfer->op)) {
             outcomes_explain(&transfer->outcomes, choice->instance,
@@ -252,6 +260,19 @@ static int stop_in_place(struct transfer *transfer, struct held *held, enum evac
                : held_stop(held, way == EVACUATION_FORCE_STOP ? HELD_KILL : HELD_SHUT_DOWN, err);
 }
 
+/* Only its own member may have that interface, and nobody has asked that it moves. */
+static bool may_stay(const struct transfer *transfer, struct held *held)
+{
+    const struct spec *expanded = &held->instance->expanded;
+    const struct needs needs = needs_of_devices(&expanded->devices, held->instance->type, &held->arena);
+    for (size_t i = 0; i < needs.count; i++) {
+        if (need_is_host_parent(&needs.items[i])) {
+            return !evacuation_insists(transfer->mode, &expanded->config);
+        }
+    }
+    return false;
+}
+
 int departure_run(struct transfer *transfer, struct held *held, struct error *err)
 {
     const struct instance *instance = held->instance;
@@ -271,7 +292,7 @@ int departure_run(struct transfer *transfer, struct held *held, struct error *er
     if (result != RELOCATION_STAYED) {
         return relocation_status(result, err);
     }
-    if (way == EVACUATION_MIGRATE && hurried && ran) {
+    if (way == EVACUATION_MIGRATE && hurried && ran && !may_stay(transfer, held)) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Instance \"%s\" in project \"%s\" cannot move: %s",
                          instance->name, instance->project, entry->why);
     }

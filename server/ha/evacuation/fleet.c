@@ -27,6 +27,8 @@ struct eligibility {
     const char *group;
     enum instance_type type;
     const char *memory; /* limits.memory of a virtual machine, or NULL */
+    struct needs needs;
+    bool insists;
     bool *may;
     struct eligibility *next;
 };
@@ -40,27 +42,37 @@ struct fleet_loading {
 };
 
 static const bool *eligible_members(struct sql *sql, struct fleet_loading *in, const struct instance *instance,
-                                    struct error *err)
+                                    bool movable, struct error *err)
 {
+    /* Most instances have the same needs. Those of the pinned ones differ, but do not matter. */
+    const struct needs needs =
+        movable ? needs_of_devices(&instance->expanded.devices, instance->type, in->arena) : (struct needs){0};
+    const bool insists = evacuation_insists("", &instance->expanded.config);
     const char *group = settings_get(&instance->own.config, "volatile.cluster.group");
     const bool machine = instance->type == INSTANCE_TYPE_MACHINE;
     const char *memory = machine ? settings_get(&instance->expanded.config, "limits.memory") : NULL;
     struct settings config = {0};
     for (struct eligibility *one = in->kinds; one != NULL; one = one->next) {
         if (one->project == instance->project_id && one->architecture == instance->architecture &&
-            str_eq(one->group, group) && one->type == instance->type && str_eq(one->memory, memory)) {
+            str_eq(one->group, group) && one->type == instance->type && str_eq(one->memory, memory) &&
+            one->insists == insists && needs_equal(&one->needs, &needs)) {
             return one->may;
         }
     }
     if (memory != NULL) {
         settings_set(&config, "limits.memory", memory, in->arena);
     }
-    struct placement_query query = {.project = instance->project_id,
+    struct placement_query query = {.reason = REASON_REBALANCE,
+                                    .project = instance->project_id,
+                                    .insists = insists,
                                     .group = group,
                                     .type = instance->type,
                                     .config = &config,
                                     .architecture = architecture_name((int)instance->architecture),
                                     .online = in->online};
+    if (movable) { /* placement_load() completes them, and the key must stay as it is */
+        query.needs = needs_of_devices(&instance->expanded.devices, instance->type, in->arena);
+    }
     if (placement_load(sql, &query, in->arena, err) != STATUS_OK) {
         return NULL;
     }
@@ -71,10 +83,12 @@ static const bool *eligible_members(struct sql *sql, struct fleet_loading *in, c
                                  .group = group,
                                  .type = instance->type,
                                  .memory = memory,
+                                 .needs = needs,
+                                 .insists = insists,
                                  .may = arena_alloc(in->arena, query.count + 1),
                                  .next = in->kinds};
     for (size_t i = 0; i < query.count; i++) {
-        made->may[i] = query.members[i].verdict < VERDICT_REFUSED;
+        made->may[i] = query.members[i].verdict < VERDICT_REFUSED && query.members[i].fit.cause != FIT_POOL_ALMOST_FULL;
     }
     in->kinds = made;
     return made->may;
@@ -126,22 +140,31 @@ static bool is_cooling_down(const struct instance *instance, const char *cooldow
            expiry_add(cooldown, moved_s * LAST_MOVE_UNIT_NS, &end_ns) == 0 && time_unix_ns() < end_ns;
 }
 
-/* Leaves the disks whose volumes follow the instance out of *bound, and the members that have their names out of *may.
- */
-static int apply_followers(struct sql *sql, const struct fleet_loading *in, const struct instance *instance,
-                           struct spec *bound, const bool **may, struct error *err)
+/* Sets out->movable and out->may. The volumes that follow the instance do not pin it, but their names must be free. */
+static int find_targets(struct sql *sql, struct fleet_loading *in, const struct instance *instance, const char *remote,
+                        struct balance_instance *out, struct error *err)
 {
     const struct fleet *fleet = in->fleet;
     struct volume *followers = NULL;
     size_t count = 0;
-    *bound = instance->expanded;
-    const int status = volumes_following(sql, instance->project_id, instance->id, instance->member, bound, in->arena,
-                                         &followers, &count, err);
-    if (status != STATUS_OK || count == 0) {
-        return status;
+    struct spec bound = instance->expanded;
+    if (volumes_following(sql, instance->project_id, instance->id, instance->member, &bound, in->arena, &followers,
+                          &count, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    bound->devices = volumes_other_devices(&bound->devices, followers, count, in->arena);
-    bool *own = arena_memdup(in->arena, *may, fleet->member_count * sizeof *own);
+    if (count > 0) {
+        bound.devices = volumes_other_devices(&bound.devices, followers, count, in->arena);
+    }
+    out->movable =
+        is_movable(instance, &bound, &fleet->members[out->member], remote) && !is_cooling_down(instance, in->cooldown);
+    out->may = eligible_members(sql, in, instance, out->movable, err);
+    if (out->may == NULL) {
+        return (int)err->code;
+    }
+    if (count == 0) {
+        return STATUS_OK;
+    }
+    bool *own = arena_memdup(in->arena, out->may, fleet->member_count * sizeof *own);
     for (size_t i = 0; i < fleet->member_count; i++) {
         const char *taken = NULL;
         if (volumes_taken(sql, followers, count, fleet->members[i].place.id, &taken, err) != STATUS_OK) {
@@ -149,7 +172,7 @@ static int apply_followers(struct sql *sql, const struct fleet_loading *in, cons
         }
         own[i] = own[i] && taken == NULL;
     }
-    *may = own;
+    out->may = own;
     return STATUS_OK;
 }
 
@@ -170,28 +193,21 @@ static int read_fleet(struct sql *sql, void *ud, struct error *err)
     fleet->instance_count = 0;
     for (size_t i = 0; i < count; i++) {
         size_t member = index_of(fleet, list[i].member);
-        const bool *may = eligible_members(sql, in, &list[i], err);
-        struct spec bound;
-        if (may == NULL || apply_followers(sql, in, &list[i], &bound, &may, err) != STATUS_OK) {
-            return (int)err->code;
-        }
         if (member == fleet->member_count) {
             continue;
-        }
-        struct sharing sharing = {0};
-        const bool movable =
-            is_movable(&list[i], &bound, &fleet->members[member], remote) && !is_cooling_down(&list[i], in->cooldown);
-        if (movable && sharing_find_obstacle(sql, &list[i], &sharing, in->arena, err) != STATUS_OK) {
-            return (int)err->code;
         }
         struct balance_instance *one = &fleet->instances[fleet->instance_count++];
         *one = (struct balance_instance){.id = list[i].id,
                                          .project = list[i].project_id,
                                          .name = list[i].name,
                                          .project_name = list[i].project,
-                                         .member = member,
-                                         .movable = movable && sharing.obstacle == NULL,
-                                         .may = may};
+                                         .member = member};
+        struct sharing sharing = {0};
+        if (find_targets(sql, in, &list[i], remote, one, err) != STATUS_OK ||
+            (one->movable && sharing_find_obstacle(sql, &list[i], &sharing, in->arena, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+        one->movable = one->movable && sharing.obstacle == NULL;
         placement_rules_read(&list[i].expanded.config, &one->rules);
     }
     return STATUS_OK;
@@ -316,6 +332,7 @@ int fleet_plan(struct fleet *out, const struct fleet_limits *limits, struct aren
 {
     struct fleet_loading in = {.fleet = out, .arena = arena, .cooldown = limits->cooldown};
     *out = (struct fleet){0};
+    placement_refresh_all();
     online_members(&in.online, arena);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_fleet, &in, NULL, err);
     if (status != STATUS_OK) {

@@ -69,6 +69,7 @@ static int confirm_target(struct transfer *transfer, struct held *held, uint64_t
     query->reason = REASON_REBALANCE;
     query->group = settings_get(&held->instance->own.config, "volatile.cluster.group");
     online_members(&query->online, &held->arena);
+    query->insists = evacuation_insists("", &held->instance->expanded.config);
     int status = target_choice_consult(&out->choice, NULL, err);
     if (status == STATUS_OK && query->named != 0 && query->named != target) {
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The placement scriptlet chose another cluster member");

@@ -111,17 +111,47 @@ static int check_state(bool asked, struct error *err)
     return status;
 }
 
+/* Two checks find these, and the one that began last counts. */
+static void replace_pool_kinds(const struct findings *findings, int64_t begun_ms)
+{
+    static const enum warning_kind kinds[] = {WARNING_POOL_FULL, WARNING_POOL_UNAVAILABLE, 0};
+    static int64_t newest_ms; /* protected by state_lock */
+    pthread_mutex_lock(&state_lock);
+    if (begun_ms >= newest_ms && daemon_leads(the_daemon)) {
+        newest_ms = begun_ms;
+        replace_kinds(findings, true, kinds);
+    }
+    pthread_mutex_unlock(&state_lock);
+}
+
+int checks_run_pools(struct error *err)
+{
+    const int64_t begun_ms = time_mono_ms();
+    struct arena arena;
+    struct findings findings = {.arena = &arena};
+    struct survey survey;
+    arena_init(&arena);
+    const int status = survey_take_pools(&survey, POOL_ANSWER_MS, &arena, err);
+    if (status == STATUS_OK) {
+        check_surveyed_pools(&findings, &survey);
+        replace_pool_kinds(&findings, begun_ms);
+    }
+    arena_clear(&arena);
+    return status;
+}
+
 static int check_cluster(struct error *err)
 {
-    static const enum warning_kind kinds[] = {WARNING_POOL_FULL,     WARNING_POOL_UNAVAILABLE,
-                                              WARNING_REPLICA_STALE, WARNING_REPLICAS_IMPOSSIBLE,
-                                              WARNING_CERTIFICATE,   0};
+    static const enum warning_kind kinds[] = {WARNING_REPLICA_STALE, WARNING_REPLICAS_IMPOSSIBLE, WARNING_CERTIFICATE,
+                                              0};
     struct arena arena;
     struct findings findings = {.arena = &arena};
     arena_init(&arena);
     pthread_mutex_lock(&cluster_lock);
+    const int64_t begun_ms = time_mono_ms();
     const int status = check_pools_and_replicas(&findings, err);
     if (status == STATUS_OK) {
+        replace_pool_kinds(&findings, begun_ms);
         check_certificates(&findings, true);
         replace_kinds(&findings, true, kinds);
     }
@@ -130,7 +160,7 @@ static int check_cluster(struct error *err)
     return status;
 }
 
-static int check_probes(struct error *err)
+int checks_run_probes(struct error *err)
 {
     static const enum warning_kind kinds[] = {WARNING_POOL_UNWRITABLE, WARNING_VOLUME_FULL, WARNING_FORWARDING, 0};
     /* A silent member delays each round, so rounds overlap instead of queuing, and the one that began last counts. */
@@ -157,8 +187,8 @@ static int check_probes(struct error *err)
 static int run_round(bool leads, bool asked, bool probe, struct error *err)
 {
     check_own(probe);
-    if (leads &&
-        (check_state(asked, err) != STATUS_OK || check_cluster(err) != STATUS_OK || check_probes(err) != STATUS_OK)) {
+    if (leads && (check_state(asked, err) != STATUS_OK || check_cluster(err) != STATUS_OK ||
+                  checks_run_probes(err) != STATUS_OK)) {
         return (int)err->code;
     }
     return STATUS_OK;
@@ -233,4 +263,5 @@ void checks_register(void)
     table_watch_add(&watch);
     scheduler_add(&job);
     job_checks_register();
+    pool_recheck_register();
 }

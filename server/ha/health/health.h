@@ -20,6 +20,9 @@ void findings_add(struct findings *findings, struct condition condition);
 void checks_register(void);     /* at startup */
 void checks_start(void);        /* when the member begins to serve */
 void checks_repeat_state(void); /* has the leader check the database again soon; never blocks */
+/* On the leader: check only the pools' space and availability, or only run the probes, and replace those conditions. */
+int checks_run_pools(struct error *err);
+int checks_run_probes(struct error *err);
 /* Runs all checks of this member now, and on the leader those of the cluster. Blocks for a few seconds at most. */
 int checks_run(bool leads, struct error *err);
 
@@ -34,6 +37,7 @@ int check_lost_copies(struct sql *sql, struct findings *findings, struct error *
 int check_errored(struct sql *sql, struct findings *findings, struct error *err);
 /* On the leader. */
 void check_roles_and_levels(struct findings *findings);
+void check_surveyed_pools(struct findings *findings, struct survey *survey);
 int check_pools_and_replicas(struct findings *findings, struct error *err);
 /* This member's certificates, or those of the trust store. */
 void check_certificates(struct findings *findings, bool trusted);
@@ -61,6 +65,9 @@ Api_Diagnosis_ListProblems list_problems;
 void cluster_metrics_write(struct buf *out);
 /* copy_metrics.c: a db_read_fn that adds to a struct cluster_samples. */
 int copy_metrics_read(struct sql *sql, void *samples, struct error *err);
+
+/* ---- pool_recheck.c ---- */
+void pool_recheck_register(void); /* at startup */
 
 /* ---- slow_pools.c ---- */
 /* Replaces each result that has timed out by the pool's newest earlier one, and removes it if there is none. */

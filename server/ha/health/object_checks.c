@@ -110,16 +110,21 @@ static void check_replicas(struct findings *findings, const struct instance_ages
     }
 }
 
+void check_surveyed_pools(struct findings *findings, struct survey *survey)
+{
+    slow_pools_resolve(survey);
+    for (size_t i = 0; i < survey->pool_count; i++) {
+        check_pool(findings, &survey->pools[i]);
+    }
+}
+
 int check_pools_and_replicas(struct findings *findings, struct error *err)
 {
     struct survey survey;
     if (survey_take(&survey, true, findings->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    slow_pools_resolve(&survey);
-    for (size_t i = 0; i < survey.pool_count; i++) {
-        check_pool(findings, &survey.pools[i]);
-    }
+    check_surveyed_pools(findings, &survey);
     for (size_t i = 0; i < survey.instance_count; i++) {
         check_replicas(findings, &survey.instances[i]);
     }

@@ -18,7 +18,6 @@
 #include <stdlib.h>
 
 enum {
-    POOL_ANSWER_MS = 2000,
     NS_PER_S = 1000000000,
     LOOK_BACK_MINUTES = 24 * 60, /* how far back a missed replica is searched; each minute costs a schedule check */
     FINGERPRINT_SHORT = 12,

@@ -5,6 +5,7 @@
 #include "server/core/base/daemon.h"
 
 enum {
+    POOL_ANSWER_MS = 2000,      /* a pool that takes longer is asked again in the background */
     REPLICA_GRACE_MINUTES = 15, /* a scheduled replica may take this long before it counts as stale */
 };
 

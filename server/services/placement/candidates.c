@@ -383,6 +383,17 @@ uint64_t placement_turn(void)
     return last_chosen;
 }
 
+static bool all_lack_source(const struct placement_query *query)
+{
+    for (size_t i = 0; i < query->count; i++) {
+        const struct placement_member *member = &query->members[i];
+        if (member->online && !member->holds && member->fit.answer != FIT_NO) {
+            return false;
+        }
+    }
+    return true;
+}
+
 void placement_decide(struct placement_query *query)
 {
     placement_decide_in_turn(query, query->assumed != NULL ? &query->assumed->turn : NULL);
@@ -395,14 +406,17 @@ void placement_decide_in_turn(struct placement_query *query, uint64_t *turn)
     turn = query->reason == REASON_FAILOVER ? &leaves : turn;
     const bool is_optional = query->reason == REASON_EVACUATION || query->reason == REASON_REBALANCE;
     /* Admission refuses a new instance's taken name with a better message, and a failover must not fail for it. */
-    const struct placement_wish wish = {.group = query->group != NULL,
-                                        .needs_name = query->reason != REASON_NEW && query->reason != REASON_FAILOVER,
-                                        .needs_parents = is_optional && !query->insists,
-                                        .waives_sources = query->waives_sources,
-                                        .instance = {query->architecture, query->needs},
-                                        .named = query->target != 0 ? query->target : query->named,
-                                        .last = turn != NULL ? *turn : last_chosen};
+    struct placement_wish wish = {.group = query->group != NULL,
+                                  .needs_name = query->reason != REASON_NEW && query->reason != REASON_FAILOVER,
+                                  .needs_parents = is_optional && !query->insists,
+                                  .instance = {query->architecture, query->needs},
+                                  .named = query->target != 0 ? query->target : query->named,
+                                  .last = turn != NULL ? *turn : last_chosen};
     query->member = placement_choose(query->members, query->count, &wish);
+    if (query->member == 0 && query->waives_sources && all_lack_source(query)) {
+        wish.waives_sources = true;
+        query->member = placement_choose(query->members, query->count, &wish);
+    }
     if (wish.named == 0 && query->member != 0) {
         if (turn != NULL) {
             *turn = query->member;

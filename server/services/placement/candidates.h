@@ -73,7 +73,7 @@ struct placement_query {
     const struct device_set *all_devices; /* set if `devices` leaves out the volumes that come along */
     struct needs needs;  /* placement_load() sets these from the devices; without devices, the caller may */
     bool insists;        /* the user has asked for the move, so a member need not be known to have the NICs' parents */
-    bool waives_sources; /* see struct placement_wish */
+    bool waives_sources; /* it is not started now, so it may wait for a source that no member has yet */
     bool refreshed;      /* set by placement_refresh() */
     uint64_t moves_from; /* the instance's member in a move; while it is online, the volumes that follow come along */
     struct online_members online;
@@ -116,8 +116,10 @@ bool placement_needs_refresh(const struct placement_query *query);
 void placement_refresh(struct placement_query *query, struct arena *arena);
 /* The same before a report or a promise that takes many decisions. Call online_members() afterwards. */
 void placement_refresh_all(void);
-/* `recheck` tests the pools that have a condition again, and blocks until the warnings have the result. */
-void placement_on_refresh(void (*recheck)(void));
+/* Has the pools examined in the background, after a write to one has failed. Never blocks. */
+void placement_doubt_pools(void);
+/* At startup. `recheck` renews the conditions of the pools. With `waits`, it blocks until the warnings have them. */
+void placement_on_refresh(void (*recheck)(bool waits));
 
 /* ---- decisions.c: stored decisions, inside a transaction ---- */
 /* Stores the decision. The instance is on the chosen member, or `operation` is moving it there. */

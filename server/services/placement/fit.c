@@ -61,8 +61,8 @@ static struct fit check_need(const struct need *need, const struct host_facts *f
         return fit;
     }
     if (state->fault != FIT_NO_CAUSE) {
+        fit.answer = state->fault == FIT_NETWORK_DOUBT ? FIT_UNKNOWN : FIT_NO;
         fit.cause = state->fault;
-        fit.text = state->text;
         return fit;
     }
     if (known || need->managed) {
@@ -71,6 +71,17 @@ static struct fit check_need(const struct need *need, const struct host_facts *f
     fit.answer = FIT_UNKNOWN;
     fit.cause = FIT_UNREPORTED;
     return fit;
+}
+
+int fit_rank(const struct fit *fit)
+{
+    if (fit->answer == FIT_NO) {
+        return fit->cause == FIT_SOURCE ? 3 : 4; /* a stopped instance can wait for a source, but needs its pool */
+    }
+    if (fit->answer == FIT_UNKNOWN) {
+        return 2;
+    }
+    return fit->cause != FIT_NO_CAUSE;
 }
 
 struct fit fit_check(const struct fit_instance *instance, const struct fit_host *host)
@@ -90,10 +101,7 @@ struct fit fit_check(const struct fit_instance *instance, const struct fit_host 
     for (size_t i = 0; i < instance->needs.count; i++) {
         const struct fit fit =
             check_need(&instance->needs.items[i], host->facts, host->states != NULL ? &host->states[i] : &no_state);
-        if (fit.answer == FIT_NO) {
-            return fit;
-        }
-        if (worst.cause == FIT_NO_CAUSE || (worst.answer == FIT_YES && fit.answer == FIT_UNKNOWN)) {
+        if (fit_rank(&fit) > fit_rank(&worst)) {
             worst = fit;
         }
     }
@@ -144,7 +152,9 @@ const char *fit_explain(const struct fit *fit, struct arena *arena)
     case FIT_UNREPORTED:
         return arena_printf(arena, "has not reported whether it has the %s for %s", describe_source(fit, arena), user);
     case FIT_NETWORK_FAULT:
-        return arena_printf(arena, "%s \"%s\" for device \"%s\"", fit->text, need->network, need->device);
+        return arena_printf(arena, "is not on the LAN \"%s\" of device \"%s\"", need->network, need->device);
+    case FIT_NETWORK_DOUBT:
+        return arena_printf(arena, "may not be on the LAN \"%s\" of device \"%s\"", need->network, need->device);
     case FIT_POOL_BROKEN:
         return arena_printf(arena, "its storage pool \"%s\" does not work", fit->source);
     case FIT_POOL_FULL:

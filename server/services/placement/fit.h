@@ -25,7 +25,8 @@ enum fit_cause {
     /* The others have a need. */
     FIT_SOURCE,           /* the host lacks the source, or one of its traits */
     FIT_UNREPORTED,       /* the host has not reported on the source */
-    FIT_NETWORK_FAULT,    /* a condition says that the network does not work there */
+    FIT_NETWORK_FAULT,    /* a condition says that the member is not on the LAN */
+    FIT_NETWORK_DOUBT,    /* or that the LAN is split, and it is not known which part is right */
     FIT_POOL_BROKEN,      /* unavailable, or it takes no writes */
     FIT_POOL_FULL,        /* no space or no inodes are left */
     FIT_POOL_ALMOST_FULL, /* comes with FIT_YES */
@@ -35,7 +36,6 @@ enum fit_cause {
 struct need_state {
     const char *parent;   /* its own parent interface of the need's network, or NULL */
     enum fit_cause fault; /* the worst condition of the pool or network there */
-    const char *text;     /* of a FIT_NETWORK_FAULT, to be followed by the network's name */
 };
 
 struct fit_instance {
@@ -59,11 +59,12 @@ struct fit {
     const struct need *need; /* that is not met, or NULL */
     const char *source;      /* the name of its interface, path, hardware or pool on this member; may be NULL */
     uint32_t lacking;        /* the traits that a FIT_SOURCE lacks */
-    const char *text;        /* see need_state */
 };
 
 /* A definite obstacle takes precedence over a missing fact. The result borrows from the arguments. */
 struct fit fit_check(const struct fit_instance *instance, const struct fit_host *host);
+/* Orders results: 0 for a plain yes, and higher numbers for worse ones. */
+int fit_rank(const struct fit *fit);
 /* For a result with a need: a phrase whose subject is the member, such as `has no interface "br0" for device "eth0"`.
  */
 const char *fit_explain(const struct fit *fit, struct arena *arena);

@@ -14,12 +14,12 @@ static const struct fault_rule {
     enum warning_kind kind;
     const char *part; /* NULL: any */
     enum fit_cause cause, escalated_cause;
-    const char *text; /* see need_state */
 } fault_rules[] = {
-    {CONDITION_POOL, WARNING_POOL_UNAVAILABLE, NULL, FIT_POOL_BROKEN, FIT_POOL_BROKEN, NULL},
-    {CONDITION_POOL, WARNING_POOL_UNWRITABLE, "", FIT_POOL_BROKEN, FIT_POOL_BROKEN, NULL},
-    /* A full pool takes no writes either, and this row replaces that cause. */
-    {CONDITION_POOL, WARNING_POOL_FULL, "", FIT_POOL_ALMOST_FULL, FIT_POOL_FULL, NULL},
+    {CONDITION_POOL, WARNING_POOL_UNAVAILABLE, NULL, FIT_POOL_BROKEN, FIT_POOL_BROKEN},
+    {CONDITION_POOL, WARNING_POOL_UNWRITABLE, "", FIT_POOL_BROKEN, FIT_POOL_BROKEN},
+    /* A full pool takes no writes either, and an escalated condition replaces that cause. */
+    {CONDITION_POOL, WARNING_POOL_FULL, "", FIT_POOL_ALMOST_FULL, FIT_POOL_FULL},
+    {CONDITION_NETWORK, WARNING_LAN, NULL, FIT_NETWORK_DOUBT, FIT_NETWORK_FAULT},
 };
 
 struct loading {
@@ -54,9 +54,8 @@ static int apply_fault_rule(const struct loading *in, struct need *need, const s
         const enum fit_cause cause = sql_int(rows, 2) != 0 ? rule->escalated_cause : rule->cause;
         const bool applies = rule->part == NULL || str_eq(rule->part, sql_text(rows, 1));
         struct need_state *state = applies ? state_of(in, sql_int(rows, 0), need) : NULL;
-        if (state != NULL && (state->fault == FIT_NO_CAUSE || cause != FIT_POOL_ALMOST_FULL)) {
+        if (state != NULL && (state->fault == FIT_NO_CAUSE || sql_int(rows, 2) != 0)) {
             state->fault = cause;
-            state->text = rule->text;
         }
     }
     return sql_done(rows, err);
@@ -106,6 +105,20 @@ static int load_parents(const struct loading *in, const struct need *need, struc
     return sql_done(rows, err);
 }
 
+/* The NICs on a LAN are bridged, on every member. */
+static int load_lan(const struct loading *in, struct need *need, struct error *err)
+{
+    struct sql_stmt *row = sql_query(in->sql,
+                                     "SELECT EXISTS (SELECT 1 FROM networks_config WHERE network_id = ?1"
+                                     " AND node_id IS NULL AND key IN ('vlan', 'vlan.tagged'))"
+                                     " FROM networks_lans WHERE network_id = ?1 LIMIT 1",
+                                     "i", need->network_id);
+    if (sql_next(row)) {
+        need->traits |= sql_int(row, 0) != 0 || need->has_vlans ? TRAIT_BRIDGE | TRAIT_VLAN_FILTERING : TRAIT_BRIDGE;
+    }
+    return sql_done(row, err);
+}
+
 static int load_network(const struct loading *in, struct need *need, struct error *err)
 {
     int64_t type = NETWORK_OVN;
@@ -120,7 +133,10 @@ static int load_network(const struct loading *in, struct need *need, struct erro
     }
     need->managed = type != NETWORK_MACVLAN && type != NETWORK_PHYSICAL && type != NETWORK_SRIOV;
     need->name = need->managed ? need->network : NULL;
-    if (!need->managed && load_parents(in, need, err) != STATUS_OK) {
+    if (need->managed) {
+        return STATUS_OK;
+    }
+    if (load_parents(in, need, err) != STATUS_OK || load_lan(in, need, err) != STATUS_OK) {
         return (int)err->code;
     }
     return load_faults(in, need, &(struct condition){.object = CONDITION_NETWORK, .name = need->network}, err);

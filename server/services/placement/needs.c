@@ -50,13 +50,13 @@ static bool nic_needs(const struct subject *in, struct need *out)
     const char *type = option(in->device, "nictype");
     out->kind = SOURCE_INTERFACE;
     out->network = option(in->device, "network");
+    out->has_vlans = option(in->device, "vlan") != NULL || option(in->device, "vlan.tagged") != NULL;
     if (out->network != NULL) {
         return true;
     }
     out->name = option(in->device, "parent");
     if (str_eq(type, "bridged")) {
-        const bool has_vlans = option(in->device, "vlan") != NULL || option(in->device, "vlan.tagged") != NULL;
-        out->traits |= has_vlans ? TRAIT_BRIDGE | TRAIT_VLAN_FILTERING : TRAIT_BRIDGE;
+        out->traits |= out->has_vlans ? TRAIT_BRIDGE | TRAIT_VLAN_FILTERING : TRAIT_BRIDGE;
     } else if (str_eq(type, "sriov")) {
         out->traits |= TRAIT_SRIOV;
     }
@@ -241,12 +241,17 @@ bool needs_equal(const struct needs *a, const struct needs *b)
     }
     for (size_t i = 0; i < a->count; i++) {
         const struct need *x = &a->items[i], *y = &b->items[i];
-        if (x->kind != y->kind || x->traits != y->traits || x->writes != y->writes || !str_eq(x->name, y->name) ||
-            !str_eq(x->network, y->network)) {
+        if (x->kind != y->kind || x->traits != y->traits || x->writes != y->writes || x->has_vlans != y->has_vlans ||
+            !str_eq(x->name, y->name) || !str_eq(x->network, y->network)) {
             return false;
         }
     }
     return true;
+}
+
+bool need_is_host_parent(const struct need *need)
+{
+    return need->kind == SOURCE_INTERFACE && need->network == NULL;
 }
 
 bool device_pins(const struct device_settings *device, const char *remote_pools)

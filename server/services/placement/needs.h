@@ -14,8 +14,9 @@ struct need {
     uint32_t traits;     /* that the source must have */
     const char *network; /* the managed network of a NIC, or NULL */
     int64_t network_id;  /* set by placement_load(), like `managed` */
-    bool managed; /* covey creates the interface or shares the pool, so it counts as present until known otherwise */
-    bool writes;  /* the instance's data would be written to the pool */
+    bool managed;   /* covey creates the interface or shares the pool, so it counts as present until known otherwise */
+    bool has_vlans; /* the NIC has the option vlan or vlan.tagged */
+    bool writes;    /* the instance's data would be written to the pool */
 };
 
 struct needs {
@@ -27,6 +28,8 @@ struct needs {
 struct needs needs_of_devices(const struct device_set *devices, enum instance_type type, struct arena *arena);
 /* Whether both need the same sources. The names of the devices do not count. */
 bool needs_equal(const struct needs *a, const struct needs *b);
+/* Whether a NIC names an interface of the host, instead of a managed network. */
+bool need_is_host_parent(const struct need *need);
 
 /* Whether a member other than its own must not get the instance unasked, because a source of the same name there is
  * another one. `remote_pools` has the pools that all members see, each between spaces. */

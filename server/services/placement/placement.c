@@ -45,21 +45,10 @@ static enum placement_verdict refuse_fit(const struct fit *fit, const struct pla
     case FIT_SOURCE:
         return wish->waives_sources ? VERDICT_CHOSEN : VERDICT_UNFIT;
     case FIT_UNREPORTED:
-        return wish->needs_parents && fit->need->kind == SOURCE_INTERFACE && fit->need->network == NULL
-                   ? VERDICT_UNREPORTED
-                   : VERDICT_CHOSEN;
+        return wish->needs_parents && need_is_host_parent(fit->need) ? VERDICT_UNREPORTED : VERDICT_CHOSEN;
     default:
         return fit->answer == FIT_NO ? VERDICT_UNFIT : VERDICT_CHOSEN;
     }
-}
-
-/* Among the members that may take the instance, a lower rank is better. */
-static int rank_fit(const struct fit *fit)
-{
-    if (fit->answer != FIT_YES) {
-        return fit->answer == FIT_NO ? 3 : 2;
-    }
-    return fit->cause != FIT_NO_CAUSE;
 }
 
 /* Rounded, because hosts of one model report slightly different amounts of memory. */
@@ -134,8 +123,8 @@ static enum placement_verdict compare_members(const struct placement_member *a, 
     if (a->neighbours != b->neighbours) {
         return a->neighbours > b->neighbours ? VERDICT_CROWDED : VERDICT_CHOSEN;
     }
-    if (rank_fit(&a->fit) != rank_fit(&b->fit)) {
-        return rank_fit(&a->fit) > rank_fit(&b->fit) ? VERDICT_LESS_FIT : VERDICT_CHOSEN;
+    if (fit_rank(&a->fit) != fit_rank(&b->fit)) {
+        return fit_rank(&a->fit) > fit_rank(&b->fit) ? VERDICT_LESS_FIT : VERDICT_CHOSEN;
     }
     if (a->machines.emulated != b->machines.emulated) {
         return a->machines.emulated ? VERDICT_EMULATES : VERDICT_CHOSEN;

@@ -13,7 +13,7 @@ enum {
 };
 
 static atomic_bool devices_have_changed;
-static void (*recheck_pools)(void); /* set at startup */
+static void (*recheck_pools)(bool waits); /* set at startup */
 
 /* ---- the sources that stored devices use ---- */
 
@@ -114,12 +114,6 @@ void placement__register_refresh(void)
 
 /* ---- before a decision is final ---- */
 
-/* A member without any facts may also be of version 0.4. A refresh does not wait for those. */
-static bool lacks_answer(const struct placement_member *member)
-{
-    return member->fit.cause == FIT_UNREPORTED && member->online;
-}
-
 bool placement_needs_refresh(const struct placement_query *query)
 {
     if (query->refreshed) {
@@ -127,7 +121,7 @@ bool placement_needs_refresh(const struct placement_query *query)
     }
     const struct placement_member *chosen = placement_member_of(query, query->member);
     if (chosen != NULL) {
-        return chosen->fit.need != NULL && (chosen->fit.answer == FIT_NO || lacks_answer(chosen));
+        return chosen->fit.need != NULL && (chosen->fit.answer == FIT_NO || chosen->fit.cause == FIT_UNREPORTED);
     }
     for (size_t i = 0; i < query->count; i++) {
         if (query->members[i].verdict == VERDICT_UNFIT || query->members[i].verdict == VERDICT_UNREPORTED) {
@@ -153,7 +147,7 @@ void placement_refresh(struct placement_query *query, struct arena *arena)
     add_sources(&sources, &query->needs);
     members_refresh_facts(sources.items, sources.count, ANSWERS_MS);
     if (recheck_pools != NULL && has_pool_fault(query)) {
-        recheck_pools();
+        recheck_pools(true);
     }
     online_members(&query->online, arena);
     query->refreshed = true;
@@ -171,11 +165,18 @@ void placement_refresh_all(void)
     members_refresh_facts(sources.items, sources.count, ANSWERS_MS);
     arena_clear(&arena);
     if (recheck_pools != NULL) {
-        recheck_pools();
+        recheck_pools(true);
     }
 }
 
-void placement_on_refresh(void (*recheck)(void))
+void placement_doubt_pools(void)
+{
+    if (recheck_pools != NULL) {
+        recheck_pools(false);
+    }
+}
+
+void placement_on_refresh(void (*recheck)(bool waits))
 {
     recheck_pools = recheck;
 }

@@ -75,7 +75,7 @@ static void every_way(void **state)
         assert_int_equal(evacuation_decide(cases[i].mode, false, &spec, " ", &blocking), cases[i].free);
         assert_null(blocking);
         assert_int_equal(evacuation_decide(cases[i].mode, true, &spec, " ", &blocking), cases[i].alone);
-        fill(&devices_add(&spec.devices, "eth0", &arena)->options, "type=nic nictype=macvlan parent=eth0", &arena);
+        fill(&devices_add(&spec.devices, "eth0", &arena)->options, "type=nic nictype=physical parent=eth0", &arena);
         assert_int_equal(evacuation_decide(cases[i].mode, false, &spec, " ", &blocking), cases[i].bound);
         bool asked = cases[i].free == M && cases[i].bound == S;
         assert_string_equal(blocking != NULL ? blocking : "", asked ? "eth0" : "");

@@ -300,6 +300,7 @@ static int submit_new_instance(struct cli *cli, const struct new_instance *new, 
     launch_init(&launch, cli, new->client);
     bool done = add_launch_options(&launch, request, err) == STATUS_OK;
     if (done && dry_run) {
+        json_object_set_new(request, "start", json_boolean(start)); /* its devices must work now */
         done = placement_dry_run(cli, new->client, new->name, json_incref(request), err) == STATUS_OK;
     } else if (done) {
         done = launch_create_volumes(&launch, request, err) == STATUS_OK &&

@@ -46,18 +46,30 @@ static int read_preview(struct sql *sql, void *ud, struct error *err)
     return in->show ? placement_show(sql, &work->place, work->arena, &in->answer, err) : STATUS_OK;
 }
 
+/* Plans the creation without a write, and again if the members' facts had to be renewed. */
+static int make_preview(struct preview *preview, struct error *err)
+{
+    struct creation *work = preview->work;
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_preview, preview, NULL, err);
+    if (status != STATUS_OK || !placement_needs_refresh(&work->place)) {
+        return status;
+    }
+    placement_refresh(&work->place, work->arena);
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_preview, preview, NULL, err);
+}
+
 /* A scriptlet may be slow, so it runs before the write, which validates its choice again. */
 static int run_scriptlet(struct rpc_call *call, struct creation *work, struct error *err)
 {
     struct preview preview = {.work = work};
     const Covey__V1__CreateInstanceRequest *request = work->request;
     work->place.named = 0;
-    work->unsuitable = false;
+    work->unsuitable = work->awaits_facts = false;
     const bool tried = !str_empty(request->scriptlet);
     if (work->place.target != 0 || rehearsal_active() || (!tried && !scriptlet_configured())) {
         return STATUS_OK;
     }
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_preview, &preview, NULL, err);
+    int status = make_preview(&preview, err);
     if (status != STATUS_OK) {
         return status;
     }
@@ -83,8 +95,7 @@ static int answer_dry_run(struct rpc_call *call, struct creation *work, Covey__V
 {
     struct preview preview = {.work = work, .show = true};
     int status = run_scriptlet(call, work, err);
-    if (status != STATUS_OK ||
-        (status = daemon_read(the_daemon, DB_LINEARIZABLE, read_preview, &preview, NULL, err)) != STATUS_OK) {
+    if (status != STATUS_OK || (status = make_preview(&preview, err)) != STATUS_OK) {
         return status;
     }
     preview.answer->scriptlet_lines = work->trial.lines;
@@ -202,9 +213,14 @@ static int start_creation(struct rpc_call *call, struct creation *work, const st
     work->op = &op;
     int status = STATUS_OK;
     unsigned tries = 0;
+    work->may_refresh = true;
     do {
+        if (work->awaits_facts) {
+            placement_refresh(&work->place, work->arena);
+            *err = (struct error)ERROR_INIT;
+        }
         status = op_create_checked(call, &op, run_scriptlet(call, work, err), out, err);
-    } while (status != STATUS_OK && work->unsuitable && ++tries < SCRIPTLET_TRIES_MAX);
+    } while (status != STATUS_OK && (work->awaits_facts || (work->unsuitable && ++tries < SCRIPTLET_TRIES_MAX)));
     work->op = NULL;
     return status;
 }

@@ -23,7 +23,9 @@ struct creation {
     const char *default_architecture;
     struct placement_query place;
     struct scriptlet_trial trial;
-    bool unsuitable;      /* the member that the scriptlet chose has become unsuitable */
+    bool unsuitable;  /* the member that the scriptlet chose has become unsuitable */
+    bool may_refresh; /* the caller repeats the transaction after placement_refresh() if `awaits_facts` */
+    bool awaits_facts;
     bool target_blocked;  /* by an upgrade */
     bool waives_affinity; /* strict rules between instances are only preferences */
     int64_t former_id;    /* optional: the row ID of a deleted instance, which this one continues */

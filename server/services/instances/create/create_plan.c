@@ -75,6 +75,7 @@ static int choose_member(struct sql *sql, struct creation *work, struct error *e
         const char *preferred = project_own_setting(sql, work->project_id, "images.default_architecture", work->arena);
         query->architecture = preferred != NULL ? preferred : work->default_architecture;
     }
+    query->waives_sources = !work->request->start;
     query->config = &work->expanded.config;
     query->devices = &work->expanded.devices;
     const struct instance who = {
@@ -359,7 +360,8 @@ int creation_prepare(struct sql *sql, void *ud, const char *uuid, struct error *
     if (creation_plan(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (work->place.member == 0) {
+    work->awaits_facts = work->may_refresh && work->place.target == 0 && placement_needs_refresh(&work->place);
+    if (work->place.member == 0 || work->awaits_facts) {
         work->unsuitable = work->place.named != 0;
         return placement_none(&work->place, err);
     }

@@ -133,6 +133,10 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
         if (!transfer_will_resume(err)) {
             remove_failed(op, instance, spec);
         }
+        if (err->code == STATUS_RESOURCE_EXHAUSTED && daemon_clustered(the_daemon)) {
+            placement_doubt_pools();
+            error_prefix(err, "Failed creating instance on cluster member \"%s\"", instance->member_name);
+        }
         return (int)err->code;
     }
     volume_describe(instance_url(op_arena(op), "instances", instance->project, instance->name), instance->project);

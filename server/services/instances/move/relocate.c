@@ -49,6 +49,10 @@ int target_choice_consult(struct target_choice *choice, const struct rpc_call *c
         return STATUS_OK;
     }
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_members, choice, NULL, err);
+    if (status == STATUS_OK && placement_needs_refresh(&choice->query)) { /* the scriptlet needs all candidates */
+        placement_refresh(&choice->query, choice->arena);
+        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_members, choice, NULL, err);
+    }
     if (status != STATUS_OK) {
         return status;
     }
@@ -75,6 +79,7 @@ int target_choice_decide(struct sql *sql, struct target_choice *choice, const ch
         return status;
     }
     choice->unsuitable = query->member == 0 && query->named != 0;
+    choice->awaits_facts = placement_needs_refresh(query);
     return query->member == 0 || query->assumed != NULL
                ? STATUS_OK
                : placement_record(sql, choice->instance->id, operation, query, choice->arena, err);

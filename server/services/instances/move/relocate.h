@@ -11,6 +11,7 @@ struct target_choice {
     struct arena *arena;
     struct placement_query query; /* the caller sets the reason, the group or target, and the online members */
     bool continues;               /* only members count on which the state of the virtual machine can continue */
+    bool awaits_facts;            /* call placement_refresh(), and try again */
     bool unsuitable;              /* the member that the scriptlet chose has become unsuitable: try again */
 };
 

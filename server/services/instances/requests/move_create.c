@@ -23,6 +23,7 @@ struct new_move {
     uint64_t member; /* of the operation; 0 if the instance was not found */
     bool admin;
     bool live;
+    bool awaits_facts; /* the transaction has failed only for that */
 };
 
 static int check_target(const struct new_move *move, const struct placement_member *target, struct error *err)
@@ -73,7 +74,8 @@ static int place(struct sql *sql, struct new_move *move, const char *uuid, struc
                    ? check_neighbours(sql, move, query->target, err)
                    : (int)err->code;
     }
-    return query->member != 0 ? STATUS_OK : placement_none(query, err);
+    move->awaits_facts = move->choice.awaits_facts;
+    return query->member != 0 && !move->awaits_facts ? STATUS_OK : placement_none(query, err);
 }
 
 /* Loads the members as the instance's new project sees them. */
@@ -244,6 +246,7 @@ static int find_instance(struct new_move *move, const char *name, struct error *
     move->choice.arena = move->arena;
     move->choice.query.reason = REASON_RELOCATION;
     move->choice.query.target = request->member;
+    move->choice.query.waives_sources = !request->was_running;
     return STATUS_OK;
 }
 
@@ -293,8 +296,14 @@ int move_create(struct rpc_call *call, const Covey__V1__RenameInstanceRequest *r
     unsigned tries = 0;
     int status = STATUS_OK;
     do {
+        if (move.awaits_facts) {
+            placement_refresh(&move.choice.query, arena);
+            move.awaits_facts = false;
+            *err = (struct error)ERROR_INIT;
+        }
         const int consulted = checks == STATUS_OK ? consult_scriptlet(call, &move, err) : checks;
         status = op_create_checked(call, &op, consulted, response, err);
-    } while (status != STATUS_OK && move.choice.unsuitable && ++tries < TARGET_CHOICE_TRIES_MAX);
+    } while (status != STATUS_OK &&
+             (move.awaits_facts || (move.choice.unsuitable && ++tries < TARGET_CHOICE_TRIES_MAX)));
     return status;
 }
