@@ -1,11 +1,15 @@
 /* Measures placement in a database of MEMBERS members and INSTANCES instances: the part inside a creation's
  * transaction, and the scriptlet that runs before it. Prints medians in milliseconds as JSON.
  *
- * Usage: COVEY_SCRIPTLET=PROGRAM covey_bench_placement [MEMBERS] [INSTANCES] */
+ * There is no daemon, so a choice that called a member would crash. The file also builds against version 0.4, whose
+ * members report no facts (tests/bench/placement-beside).
+ *
+ * Usage: [COVEY_SCRIPTLET=PROGRAM] covey_bench_placement [MEMBERS] [INSTANCES] */
 #include "proto/rpc/registry.h"
 #include "server/cluster/cluster.h"
 #include "server/helpers/scriptlet/runner.h"
 #include "server/helpers/scriptlet/values.h"
+#include "server/model/conditions.h"
 #include "server/services/placement/balance.h"
 #include "server/services/placement/candidates.h"
 #include "server/services/placement/records.h"
@@ -17,6 +21,7 @@
 struct daemon *the_daemon;
 
 enum { ROUNDS = 200, MEMBERS = 100, INSTANCES = 10000, SPREAD_ONE_IN = 100 };
+enum { INTERFACES = 40, PATHS = 200, FULL_POOLS = 10 }; /* of each member; of the cluster */
 
 static void must(int status, const struct error *err)
 {
@@ -69,6 +74,64 @@ static struct sql *fill(int64_t members, int64_t instances)
     }
     must(sql_script(sql, "COMMIT", &err), &err);
     return sql;
+}
+
+/* A pool that is full on some members; a managed bridge; a network with a parent on each member; and other warnings. */
+static void add_hosts(struct sql *sql)
+{
+    struct error err = ERROR_INIT;
+    must(sql_script(sql,
+                    "INSERT INTO storage_pools (name, driver, state) VALUES ('local', 'dir', 1);"
+                    "INSERT INTO networks (id, project_id, name, type, state)"
+                    " VALUES (1, 1, 'coveynet0', 0, 1), (2, 1, 'lan', 4, 1);"
+                    "INSERT INTO networks_config (network_id, node_id, key, value)"
+                    " SELECT 2, id, 'parent', 'br7' FROM nodes;"
+                    "INSERT INTO warnings (uuid, node_id, type_code, first_seen_date, last_seen_date)"
+                    " SELECT 'other' || id, node_id, 1, 0, 0 FROM instances LIMIT 1000",
+                    &err),
+         &err);
+    must(sql_exec(sql, &err,
+                  "INSERT INTO warnings (uuid, node_id, type_code, entity, escalation, first_seen_date, last_seen_date)"
+                  " SELECT id, id, ?1, '/1.0/storage-pools/local', 1, 0, 0 FROM nodes WHERE id > 1 LIMIT ?2",
+                  "ii", (int64_t)WARNING_POOL_FULL, (int64_t)FULL_POOLS),
+         &err);
+}
+
+static void add_facts(struct online_members *online, struct arena *arena)
+{
+    online->host_count = online->count;
+    online->hosts = arena_alloc(arena, online->count * sizeof *online->hosts);
+    for (size_t i = 0; i < online->count; i++) {
+        online->hosts[i].id = online->ids[i];
+#ifdef COVEY_SERVER_PLACEMENT_FIT_H
+        struct host_fact facts[INTERFACES + PATHS] = {{SOURCE_INTERFACE, TRAIT_PRESENT, "coveynet0"}};
+        for (int k = 1; k < INTERFACES + PATHS; k++) {
+            facts[k] = (struct host_fact){k < INTERFACES ? SOURCE_INTERFACE : SOURCE_PATH, TRAIT_PRESENT | TRAIT_BRIDGE,
+                                          arena_printf(arena, k < INTERFACES ? "br%d" : "/srv/%d", k)};
+        }
+        online->hosts[i].facts = host_facts_create(facts, INTERFACES + PATHS); /* kept until the exit */
+#endif
+    }
+}
+
+static void add_device(struct device_set *devices, const char *name, const char *const *options, struct arena *arena)
+{
+    struct device_settings *device = devices_add(devices, name, arena);
+    for (; *options != NULL; options += 2) {
+        settings_set(&device->options, options[0], options[1], arena);
+    }
+}
+
+/* Those of the default profile; or with a NIC on the LAN instead, and a directory of the host. */
+static struct device_set make_devices(bool on_lan, struct arena *arena)
+{
+    struct device_set devices = {0};
+    add_device(&devices, "root", (const char *[]){"type", "disk", "path", "/", "pool", "local", NULL}, arena);
+    add_device(&devices, "eth0", (const char *[]){"type", "nic", "network", on_lan ? "lan" : "coveynet0", NULL}, arena);
+    if (on_lan) {
+        add_device(&devices, "data", (const char *[]){"type", "disk", "path", "/d", "source", "/srv/99", NULL}, arena);
+    }
+    return devices;
 }
 
 static int compare(const void *a, const void *b)
@@ -159,13 +222,14 @@ struct spent {
 };
 
 static struct spent measure(struct sql *sql, const struct online_members *online, const struct settings *config,
-                            bool scriptlet)
+                            const struct device_set *devices, bool scriptlet)
 {
     double choice[ROUNDS], first_word[ROUNDS] = {0};
     for (size_t i = 0; i < ROUNDS; i++) {
         struct arena arena;
         struct error err = ERROR_INIT;
-        struct placement_query query = {.project = 1, .architecture = "x86_64", .config = config, .online = *online};
+        struct placement_query query = {
+            .project = 1, .architecture = "x86_64", .config = config, .devices = devices, .online = *online};
         arena_init(&arena);
         const double from = now_ms();
         must(placement_load(sql, &query, &arena, &err), &err);
@@ -200,10 +264,18 @@ int main(int argc, char **argv)
     }
     registry_init();
     struct sql *sql = fill(members, instances);
-    const struct spent plain = measure(sql, &online, &none, false), apart = measure(sql, &online, &spread, false),
-                       asked = measure(sql, &online, &none, true);
-    printf("{\"plain\": %.3f, \"spread\": %.3f, \"scriptlet\": %.3f, \"first_word\": %.3f}\n", plain.choice,
-           apart.choice, asked.choice, asked.first_word);
+    add_hosts(sql);
+    add_facts(&online, &arena);
+    const struct device_set usual = make_devices(false, &arena), on_lan = make_devices(true, &arena);
+    printf("{\"plain\": %.3f", measure(sql, &online, &none, NULL, false).choice);
+    printf(", \"devices\": %.3f", measure(sql, &online, &none, &usual, false).choice);
+    printf(", \"lan\": %.3f", measure(sql, &online, &none, &on_lan, false).choice);
+    printf(", \"spread\": %.3f", measure(sql, &online, &spread, NULL, false).choice);
+    if (!str_empty(getenv("COVEY_SCRIPTLET"))) {
+        const struct spent asked = measure(sql, &online, &none, NULL, true);
+        printf(", \"scriptlet\": %.3f, \"first_word\": %.3f", asked.choice, asked.first_word);
+    }
+    puts("}");
     sql_close(sql);
     arena_clear(&arena);
     return 0;
