@@ -208,6 +208,9 @@ static int read_homecoming(struct sql *sql, void *ud, struct error *err)
     } else if (!home->project_may) {
         error_because(&in->why, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
                       "Project isn't allowed to use this cluster member: \"%s\"", home->name);
+    } else if (home->fit.answer == FIT_NO && home->fit.need != NULL) {
+        error_set(&in->why, STATUS_FAILED_PRECONDITION, "%s: %s", home->name,
+                  fit_explain(&home->fit, in->choice.arena));
     } else if (placement_check_rules(home, &in->why) == STATUS_OK && home->name_taken) {
         error_set(&in->why, STATUS_FAILED_PRECONDITION, "%s has an instance of the same name in the same network",
                   home->name);
@@ -225,6 +228,13 @@ static int write_homecoming(struct sql *sql, void *ud, struct buf *result, struc
                                      : STATUS_OK;
 }
 
+static int decide_homecoming(struct homecoming *in, struct error *err)
+{
+    return in->choice.query.assumed != NULL
+               ? daemon_read(the_daemon, DB_LINEARIZABLE, read_homecoming, in, NULL, err)
+               : daemon_write(the_daemon, NULL, write_homecoming, in, NULL, NULL, NULL, err);
+}
+
 /* An instance that may not return, as after another one has taken its place, belongs where it is from now on. */
 int held_may_return(struct transfer *transfer, struct held *held, struct placement_assumptions *assumed, bool *may,
                     struct error *err)
@@ -236,8 +246,12 @@ int held_may_return(struct transfer *transfer, struct held *held, struct placeme
     in.choice.query.group = settings_get(&held->instance->own.config, "volatile.cluster.group");
     in.choice.query.assumed = assumed;
     online_members(&in.choice.query.online, &held->arena);
-    int status = assumed != NULL ? daemon_read(the_daemon, DB_LINEARIZABLE, read_homecoming, &in, NULL, err)
-                                 : daemon_write(the_daemon, NULL, write_homecoming, &in, NULL, NULL, NULL, err);
+    int status = decide_homecoming(&in, err);
+    if (status == STATUS_OK && in.choice.awaits_facts) {
+        placement_refresh(&in.choice.query, &held->arena);
+        in.why = (struct error)ERROR_INIT;
+        status = decide_homecoming(&in, err);
+    }
     *may = status == STATUS_OK && in.why.code == STATUS_OK;
     if (status != STATUS_OK || *may) {
         return status;
