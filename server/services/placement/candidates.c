@@ -305,11 +305,23 @@ static int by_presence(const void *a, const void *b)
                                       : (x->instance > y->instance) - (x->instance < y->instance);
 }
 
+static bool has_volume_or_proxy(const struct device_set *devices)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        const struct settings *options = &devices->items[i].options;
+        if (str_eq(settings_get(options, "type"), "proxy") ||
+            (settings_get(options, "pool") != NULL && settings_get(options, "source") != NULL)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static int load_volumes(struct sql *sql, struct placement_query *query, struct arena *arena, struct error *err)
 {
     struct volume *following = NULL;
     size_t count = 0;
-    if (query->devices == NULL) {
+    if (query->devices == NULL || !has_volume_or_proxy(query->devices)) {
         return STATUS_OK;
     }
     if (query->moves_from != 0 && has_id(query->online.ids, query->online.count, query->moves_from) &&
