@@ -5,7 +5,6 @@ from typing import Any
 from harness import main, test
 from host_cluster import HostCluster, HostMember, pid_of
 
-NEEDS_LAN = {"eth0": {"type": "nic", "nictype": "bridged", "parent": "lan", "name": "eth0"}}
 GROUP = {"placement.spread": "member"}
 
 
@@ -16,8 +15,19 @@ def launch(member: HostMember, name: str, config: dict[str, str], devices: dict[
     member.covey("start", name)
 
 
-def add_lan(member: HostMember) -> None:
-    member.shell("ip", "link", "add", "lan", "up", "type", "bridge")
+def named_nic(name: str) -> dict[str, Any]:
+    return {"eth0": {"type": "nic", "nictype": "p2p", "name": "eth0", "host_name": f"end-{name}"}}
+
+
+def block(member: HostMember, names: str) -> None:
+    """Takes the interface names of these instances. Placement cannot foresee that their starts then fail."""
+    for name in names:
+        member.shell("ip", "link", "add", f"end-{name}", "type", "bridge")
+
+
+def unblock(member: HostMember, names: str) -> None:
+    for name in names:
+        member.shell("ip", "link", "delete", f"end-{name}")
 
 
 def where(member: HostMember) -> dict[str, str]:
@@ -36,14 +46,14 @@ def fail(member: HostMember, action: str, text: str, status: str = "Online") -> 
 def start_cluster() -> tuple[HostMember, HostMember]:
     cluster = HostCluster(2)
     cluster.import_image()
-    add_lan(cluster[2])
     return cluster[1], cluster[2]
 
 
 @test(240, cost="long")
 def batches_go_on_after_a_failure() -> None:
     refuge, home = start_cluster()
-    launch(home, "a", GROUP, NEEDS_LAN)
+    block(refuge, "a")
+    launch(home, "a", GROUP, named_nic("a"))
     launch(home, "b", GROUP, {})
     launch(home, "c", {}, {})
     launch(home, "d", {"cluster.evacuate": "stop"}, {})
@@ -54,13 +64,13 @@ def batches_go_on_after_a_failure() -> None:
                              "d": "Running on node2"}, where(refuge)
     assert [pid_of(home, name) for name in "bd"] == untouched
 
-    add_lan(refuge)
+    unblock(refuge, "a")
     refuge.covey("start", "a")
     refuge.covey("cluster", "evacuate", "node2", "--force")
-    home.shell("ip", "link", "delete", "lan")
+    block(home, "a")
     assert "the start failed on node2" in fail(refuge, "restore", 'instance "a"')["a"]
     assert where(refuge) == dict.fromkeys("bcd", "Running on node2") | {"a": "Running on node1"}, where(refuge)
-    add_lan(home)
+    unblock(home, "a")
     refuge.covey("cluster", "restore", "node2", "--force")
     assert where(refuge) == dict.fromkeys("abcd", "Running on node2"), where(refuge)
 
@@ -68,17 +78,18 @@ def batches_go_on_after_a_failure() -> None:
 @test(240, cost="long")
 def batches_end_when_nothing_starts() -> None:
     refuge, home = start_cluster()
+    block(refuge, "abcd")
     for name in "abcd":
-        launch(home, name, {}, NEEDS_LAN)
+        launch(home, name, {}, named_nic(name))
     pid = pid_of(home, "d")
     fail(refuge, "evacuate", "3 instances in a row did not start")
     assert where(refuge) == dict.fromkeys("abc", "Stopped on node1") | {"d": "Running on node2"}, where(refuge)
     assert pid_of(home, "d") == pid
 
-    add_lan(refuge)
+    unblock(refuge, "abcd")
     refuge.covey("start", *"abc")
     refuge.covey("cluster", "evacuate", "node2", "--force")
-    home.shell("ip", "link", "delete", "lan")
+    block(home, "abcd")
     pid = pid_of(refuge, "d")
     fail(refuge, "restore", "3 instances in a row did not start", "Evacuated")
     assert where(refuge) == dict.fromkeys("abcd", "Running on node1"), where(refuge)

@@ -228,13 +228,6 @@ def check_moves(lab: Lab) -> None:
     lab.having.covey("cluster", "evacuate", "node1", "--force")
     assert {replicated.locations(lab.having)[f"moves-{kind}"] for kind in lab.kinds} == {"node2"}
 
-    lab.sources["node1"].remove()
-    lab.wait_for_suitable("node2")
-    lab.having.covey("cluster", "restore", "node1", "--force")
-    assert {replicated.locations(lab.having)[f"moves-{kind}"] for kind in lab.kinds} == {"node2"}
-    lab.sources["node1"].add()
-    lab.delete_all("moves")
-
 
 def check_choices(lab: Lab) -> None:
     check_rows(lab.home)

@@ -5,7 +5,7 @@ import os
 import replicated
 from harness import main, refused, test, wait_until
 from hidden_files import hidden, in_mounts_of
-from host_cluster import HostCluster
+from host_cluster import HostCluster, pid_of
 
 SECONDS = 60
 NIC = {"eth0": {"type": "nic", "nictype": "bridged", "parent": "lan0"}}
@@ -30,6 +30,13 @@ def check_bridge(first, second, third) -> None:
     second.shell("ip", "link", "add", "lan0", "up", "type", "bridge")
     first.covey("cluster", "evacuate", "node3", "--force")
     assert replicated.locations(first, "Running") == {"web": "node2"}
+
+    third.shell("ip", "link", "del", "lan0")
+    pid = pid_of(first, "web")
+    wait_until(lambda: "lan0" in str(first.rest.get("/1.0/cluster/members/node3/state/plan?action=restore")), SECONDS)
+    replicated.fails(first, 'has no bridge "lan0"', "cluster", "restore", "node3", "--force")
+    assert pid_of(first, "web") == pid
+    third.shell("ip", "link", "add", "lan0", "up", "type", "bridge")
     first.covey("cluster", "restore", "node3", "--force")
     assert replicated.locations(first, "Running") == {"web": "node3"}
     first.covey("delete", "--force", "web")
