@@ -185,6 +185,8 @@ struct homecoming {
     struct transfer *transfer;
     struct target_choice choice;
     struct error why; /* the instance stays away; STATUS_OK if it returns */
+    bool starts;
+    bool is_postponed; /* the host lacks something for now, so the instance keeps its mark for the next restore */
 };
 
 static int read_homecoming(struct sql *sql, void *ud, struct error *err)
@@ -208,12 +210,15 @@ static int read_homecoming(struct sql *sql, void *ud, struct error *err)
     } else if (!home->project_may) {
         error_because(&in->why, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
                       "Project isn't allowed to use this cluster member: \"%s\"", home->name);
-    } else if (home->fit.answer == FIT_NO && home->fit.need != NULL) {
-        error_set(&in->why, STATUS_FAILED_PRECONDITION, "%s: %s", home->name,
-                  fit_explain(&home->fit, in->choice.arena));
     } else if (placement_check_rules(home, &in->why) == STATUS_OK && home->name_taken) {
         error_set(&in->why, STATUS_FAILED_PRECONDITION, "%s has an instance of the same name in the same network",
                   home->name);
+    }
+    in->is_postponed = in->why.code == STATUS_OK && home->fit.answer == FIT_NO && home->fit.need != NULL &&
+                       (in->starts || home->fit.cause != FIT_SOURCE);
+    if (in->is_postponed) {
+        error_set(&in->why, STATUS_FAILED_PRECONDITION, "it cannot run on %s: %s", home->name,
+                  fit_explain(&home->fit, in->choice.arena));
     }
     return STATUS_OK;
 }
@@ -241,6 +246,7 @@ int held_may_return(struct transfer *transfer, struct held *held, struct placeme
 {
     struct homecoming in = {
         .transfer = transfer, .choice = {.instance = held->instance, .arena = &held->arena}, .why = ERROR_INIT};
+    in.starts = held_ran(transfer, held);
     in.choice.query.reason = REASON_RESTORATION;
     in.choice.query.target = in.choice.query.home = transfer->member;
     in.choice.query.group = settings_get(&held->instance->own.config, "volatile.cluster.group");
@@ -257,9 +263,13 @@ int held_may_return(struct transfer *transfer, struct held *held, struct placeme
         return status;
     }
     outcomes_explain(&transfer->outcomes, held->instance, in.why.text);
-    outcomes_entry(&transfer->outcomes, held->instance)->was_running = held_ran(transfer, held);
+    outcomes_entry(&transfer->outcomes, held->instance)->was_running = in.starts;
     if (assumed != NULL) {
         return STATUS_OK;
+    }
+    if (in.is_postponed) {
+        *err = in.why;
+        return (int)err->code;
     }
     log_warn("evacuation.stays", "instance=%s project=%s why=\"%s\"", held->instance->name, held->instance->project,
              in.why.text);
