@@ -151,7 +151,7 @@ static void free_overlay_state(void *driver_state)
     struct overlay_state *state = driver_state;
     overlay__free_nics(state);
     arena_clear(&state->arena);
-    json_decref(state->silent_peers);
+    json_decref(state->paths.silent_peers);
     free(state->keys);
     free(state);
 }

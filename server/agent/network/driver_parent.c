@@ -1,5 +1,6 @@
-/* The drivers macvlan and physical. Such a network only names a parent interface and creates nothing on the host. */
-#include "network_private.h"
+/* The drivers macvlan and physical. Such a network only names a parent interface and creates nothing on the host.
+ * lans.h has what differs if the parent of a physical network is a bridge. */
+#include "lan_private.h"
 
 #include <stdio.h>
 
@@ -47,6 +48,11 @@ static int apply_parent(struct network *now, const struct network *before, struc
     return check_parent_exists(now, err);
 }
 
+static int apply_physical(struct network *now, const struct network *before, struct error *err)
+{
+    return apply_parent(now, before, err) == STATUS_OK ? lan__apply(now, before, err) : (int)err->code;
+}
+
 static void describe_parent(const struct network *network, struct network_nic *out)
 {
     snprintf(out->parent, sizeof out->parent, "%s", get_text(network, "parent"));
@@ -66,5 +72,8 @@ const struct network_driver physical_driver = {.type = NETWORK_PHYSICAL,
                                                .nic_type = "physical",
                                                .check_config = check_physical_config,
                                                .check_host = check_parent_exists,
-                                               .apply = apply_parent,
+                                               .apply = apply_physical,
+                                               .remove = lan__remove,
+                                               .free_state = lan__free,
+                                               .find_loss = lan__find_loss,
                                                .describe_nic = describe_parent};

@@ -4,6 +4,7 @@
 #include "covey/internal/v1/interfaces.rpc.h"
 #include "covey/internal/v1/network_rules.rpc.h"
 #include "interface_users.h"
+#include "lans.h"
 #include "network_private.h"
 #include "ovn_private.h"
 
@@ -77,6 +78,7 @@ void networks__bind(struct host *host)
     rpc_bind("covey.internal.v1.InterfaceAgent", interfaces, sizeof interfaces / sizeof *interfaces, host);
     backends__bind(host);
     overlay__bind(host);
+    lans__bind(host);
     ovn__bind(host);
     failover__bind();
 }

@@ -5,6 +5,7 @@
 
 #include "covey/internal/v1/overlay.rpc.h"
 #include "firewall.h"
+#include "paths.h"
 #include "server/model/devices/device_options.h"
 
 #include <net/if.h>
@@ -45,8 +46,7 @@ struct overlay_state {
 
     int64_t files_stamp; /* of dnsmasq's directories after this process last changed them */
 
-    int64_t probed_ms;    /* when its paths were last probed */
-    json_t *silent_peers; /* for each member's name, the rounds of probes that it has missed in a row; may be NULL */
+    struct path_state paths;
 
     struct key_ages *keys;
     size_t key_count;

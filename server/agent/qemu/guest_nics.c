@@ -2,6 +2,7 @@
 #include "guest_nics.h"
 
 #include "server/agent/devices/devices.h"
+#include "server/agent/devices/nic_lan.h"
 #include "server/agent/system/netlink.h"
 #include "server/agent/system/sysfs.h"
 #include <arpa/inet.h>
@@ -96,6 +97,12 @@ static void read_neighbors(struct buf *answers)
     buf_free(&request);
 }
 
+static json_t *describe_address(const char *text)
+{
+    return json_pack("{s:s, s:s, s:s}", "family", strchr(text, ':') == NULL ? "inet" : "inet6", "address", text,
+                     "scope", str_prefix(text, "fe80:") || str_prefix(text, "169.254.") ? "link" : "global");
+}
+
 /* Returns NULL unless the message is an address that answers with this MAC address. */
 static json_t *describe_neighbor(const struct nlmsghdr *message, const struct ether_addr *hwaddr)
 {
@@ -108,14 +115,27 @@ static json_t *describe_neighbor(const struct nlmsghdr *message, const struct et
         inet_ntop(neighbor->ndm_family, netlink__data(address), text, sizeof text) == NULL) {
         return NULL;
     }
-    return json_pack("{s:s, s:s, s:s}", "family", neighbor->ndm_family == AF_INET ? "inet" : "inet6", "address", text,
-                     "scope", str_prefix(text, "fe80:") || str_prefix(text, "169.254.") ? "link" : "global");
+    return describe_address(text);
+}
+
+/* On a LAN, the host is not the machine's router, so its neighbor table may never have the machine. */
+static json_t *find_lan_addresses(const json_t *nic)
+{
+    json_t *addresses = json_array();
+    nic_lan__list_addresses(nic, addresses);
+    for (size_t i = 0; i < json_array_size(addresses); i++) {
+        json_array_set_new(addresses, i, describe_address(json_string_value(json_array_get(addresses, i))));
+    }
+    return addresses;
 }
 
 static json_t *find_addresses(const json_t *nic, const struct buf *neighbors)
 {
-    json_t *addresses = json_array();
+    json_t *addresses = find_lan_addresses(nic);
     struct ether_addr hwaddr;
+    if (json_array_size(addresses) > 0) {
+        return addresses;
+    }
     const char *interface = part_text(nic, str_eq(part_text(nic, "type"), "bridged") ? "parent" : "host_name");
     const int index = ether_aton_r(part_text(nic, "hwaddr"), &hwaddr) != NULL ? (int)if_nametoindex(interface) : 0;
     for (const struct nlmsghdr *message = netlink__next_message(neighbors, NULL);

@@ -258,8 +258,7 @@ int machine_state__load(const struct runtime_start *start, int fd, struct error 
     return await_stream(&machine, fd, NULL, err);
 }
 
-/* The guest sees its ports again on another host or after a long time, so switches must learn where it is. */
-static void announce(const struct part_owner *machine)
+void machine_state__announce(const struct part_owner *machine)
 {
     enum { FIRST_MS = 20, STEP_MS = 100, LAST_MS = 550, ROUNDS = 7 };
     hardware__run(
@@ -313,7 +312,7 @@ int machine_state__resume(const struct host *host, const char *key, bool paused,
     const struct part_owner machine = {(struct host *)host, key, 0};
     bool has_left = false;
     if (!paused && hardware__run(&machine, "cont", NULL, ERROR_IGNORED) == STATUS_OK) { /* else it is tried again */
-        announce(&machine);
+        machine_state__announce(&machine);
         return STATUS_OK;
     }
     if (await_run_state(&machine, err) != STATUS_OK ||
@@ -329,6 +328,6 @@ int machine_state__resume(const struct host *host, const char *key, bool paused,
     if (paused) {
         return hardware__run(&machine, "stop", NULL, err);
     }
-    announce(&machine);
+    machine_state__announce(&machine);
     return STATUS_OK;
 }

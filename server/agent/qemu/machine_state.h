@@ -14,6 +14,9 @@ int machine_state__describe(const struct host *host, const char *key, json_t **l
 int machine_state__save(const struct host *host, const char *key, int fd, struct error *err);
 /* Loads the state into a waiting machine from the borrowed descriptor. The machine stays paused. */
 int machine_state__load(const struct runtime_start *start, int fd, struct error *err);
+struct part_owner;
+/* Tells the switches where the machine is. It may have run on another host, or a long time ago. */
+void machine_state__announce(const struct part_owner *machine);
 /* Lets the machine continue after either, and announces its addresses. With `paused`, it only becomes an ordinary
  * frozen machine again. */
 int machine_state__resume(const struct host *host, const char *key, bool paused, struct error *err);

@@ -4,6 +4,7 @@
 #include "guest.h"
 #include "hardware.h"
 #include "layout.h"
+#include "machine_state.h"
 #include "nic_features.h"
 #include "proto/core/passing.h"
 #include "proto/core/program.h"
@@ -283,10 +284,12 @@ static int complete_and_run(struct runtime_start *start, struct error *err)
     if (start->arrival != NULL) {
         return start->arrival->load(start, start->arrival->ud, err);
     }
-    if (qemu__qmp(host, key, "system_reset", NULL, -1, NULL, err) != STATUS_OK) {
+    if (qemu__qmp(host, key, "system_reset", NULL, -1, NULL, err) != STATUS_OK ||
+        qemu__qmp(host, key, "cont", NULL, -1, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return qemu__qmp(host, key, "cont", NULL, -1, NULL, err);
+    machine_state__announce(&(struct part_owner){host, key, 0});
+    return STATUS_OK;
 }
 
 void machine__explain_exit(const char *logs, const char *failure, struct error *err)

@@ -456,12 +456,11 @@ uint64_t nft__outside_changes(void)
     return changes;
 }
 
-static int read_rules(struct nft_table table, const char *chain, struct buf *rules, struct error *err)
+static int read_objects(struct nft_table table, int type, const char *name, struct buf *answers, struct error *err)
 {
     const struct batch batch = batch_for(table);
     pthread_mutex_lock(&nft.lock);
-    const int status =
-        open_host(err) == STATUS_OK ? dump(nft.host, &batch, NFT_MSG_GETRULE, chain, rules, err) : (int)err->code;
+    const int status = open_host(err) == STATUS_OK ? dump(nft.host, &batch, type, name, answers, err) : (int)err->code;
     pthread_mutex_unlock(&nft.lock);
     return status;
 }
@@ -469,7 +468,7 @@ static int read_rules(struct nft_table table, const char *chain, struct buf *rul
 int nft__count_rules(struct nft_table table, size_t *count, struct error *err)
 {
     struct buf rules = {0};
-    const int status = read_rules(table, NULL, &rules, err);
+    const int status = read_objects(table, NFT_MSG_GETRULE, NULL, &rules, err);
     *count = 0;
     for (const struct nlmsghdr *one = NULL; (one = netlink__next_message(&rules, one)) != NULL;) {
         ++*count;
@@ -493,7 +492,7 @@ static uint64_t counted_packets(struct netlink_attributes expression)
 int nft__count_packets(struct nft_table table, const char *chain, uint64_t *count, struct error *err)
 {
     struct buf rules = {0};
-    const int status = read_rules(table, chain, &rules, err);
+    const int status = read_objects(table, NFT_MSG_GETRULE, chain, &rules, err);
     *count = 0;
     for (const struct nlmsghdr *one = NULL; (one = netlink__next_message(&rules, one)) != NULL;) {
         struct netlink_attributes list = netlink__nested(netlink__find(attributes_of(one), NFTA_RULE_EXPRESSIONS));
@@ -502,5 +501,39 @@ int nft__count_packets(struct nft_table table, const char *chain, uint64_t *coun
         }
     }
     buf_free(&rules);
+    return status;
+}
+
+static struct nft_element read_element(struct netlink_attributes list)
+{
+    const struct nlattr *key = netlink__find(netlink__nested(netlink__find(list, NFTA_SET_ELEM_KEY)), NFTA_DATA_VALUE);
+    const struct nlattr *expiration = netlink__find(list, NFTA_SET_ELEM_EXPIRATION);
+    struct nft_element element = {0};
+    uint64_t expires_ms = 0;
+    if (key != NULL && netlink__bytes(key) <= sizeof element.key) {
+        memcpy(element.key, netlink__data(key), netlink__bytes(key));
+    }
+    if (expiration != NULL && netlink__bytes(expiration) == sizeof expires_ms) {
+        memcpy(&expires_ms, netlink__data(expiration), sizeof expires_ms);
+    }
+    element.expires_ms = (int64_t)be64toh(expires_ms);
+    return element;
+}
+
+int nft__list_elements(struct nft_table table, const char *set, struct arena *arena, struct nft_elements *out,
+                       struct error *err)
+{
+    struct buf answers = {0};
+    const int status = read_objects(table, NFT_MSG_GETSETELEM, set, &answers, err);
+    *out = (struct nft_elements){0};
+    for (const struct nlmsghdr *one = NULL; (one = netlink__next_message(&answers, one)) != NULL;) {
+        struct netlink_attributes list =
+            netlink__nested(netlink__find(attributes_of(one), NFTA_SET_ELEM_LIST_ELEMENTS));
+        for (const struct nlattr *element; (element = netlink__next(&list)) != NULL;) {
+            out->items = arena_grow(arena, out->items, out->count, sizeof *out->items);
+            out->items[out->count++] = read_element(netlink__nested(element));
+        }
+    }
+    buf_free(&answers);
     return status;
 }

@@ -34,4 +34,16 @@ uint64_t nft__outside_changes(void);
 int nft__count_rules(struct nft_table table, size_t *count, struct error *err);
 int nft__count_packets(struct nft_table table, const char *chain, uint64_t *count, struct error *err);
 
+struct nft_element {
+    uint8_t key[16];
+    int64_t expires_ms; /* from now */
+};
+struct nft_elements {
+    struct nft_element *items;
+    size_t count;
+};
+/* Reads a set whose keys have at most 16 bytes. */
+int nft__list_elements(struct nft_table table, const char *set, struct arena *arena, struct nft_elements *out,
+                       struct error *err);
+
 #endif

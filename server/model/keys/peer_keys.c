@@ -97,7 +97,6 @@ static const struct peer_keys pci_rows[] = {{"firmware"}, {NULL}};
 static const struct peer_keys network_rows[] = {
     {"bgp.peers.*.interface", "name the peer in bgp.peers.NAME.address"},
     {"fan.*", "bridge.mode=overlay connects the instances of all members"},
-    {"vlan.tagged", "set vlan.tagged on a bridged NIC"},
     {"acceleration.parent bgp.ipv[46].instances bridge.multicast_relay bridge.multicast_snooping "
      "ipv[46].gateway.hwaddr ipv[46].l3only ipv6.ra"},
     {"bridge.external_interfaces dns.mode ipv4.dhcp.expiry ipv4.dhcp.gateway tunnel.*",

@@ -1,0 +1,302 @@
+/* Which physical networks are LANs on this host, and the state of their bridges; see lans.h. */
+#include "lan_private.h"
+
+#include "covey/internal/v1/overlay.rpc.h"
+#include "proto/core/cleanup.h"
+#include "proto/rpc/rpc.h"
+#include "server/agent/system/link.h"
+#include "server/agent/system/sysfs.h"
+
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+
+/* An empty file in the network's directory. A LAN whose bridge is missing after a boot is still a LAN. */
+#define MARK_FILE "lan"
+
+static const struct lan_cluster *_Atomic registered;
+
+void lans__register_cluster(const struct lan_cluster *cluster)
+{
+    registered = cluster;
+}
+
+const struct lan_cluster *lan__cluster(void)
+{
+    return registered;
+}
+
+/* Before the registration, the agent handles only instances that are running already. */
+static bool is_upgraded(void)
+{
+    return registered == NULL || registered->is_upgraded();
+}
+
+static struct lan *state_of(const struct network *network)
+{
+    return network != NULL && network->driver->type == NETWORK_PHYSICAL ? network->driver_state : NULL;
+}
+
+struct lan *lan__find(const struct network *network)
+{
+    struct lan *lan = state_of(network);
+    return lan != NULL && lan->parent.is_lan && is_upgraded() ? lan : NULL;
+}
+
+/* ---- the parent ---- */
+
+static bool is_for_ovn(const struct network *network)
+{
+    static const char *const keys[] = {"ipv4.gateway", "ipv6.gateway", "ipv4.ovn.ranges", "ipv6.ovn.ranges"};
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        if (network__get(network, keys[i]) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A VLAN of a bridge that does not filter them is an interface such as br0.20. OVN's uplinks use that, and so did the
+ * NICs of version 0.4; such networks stay as they are. `expected` says that the network is new, or has been a LAN. */
+static struct lan_parent read_parent(const struct network *network, bool expected)
+{
+    struct lan_parent parent = {0};
+    struct network_nic at = {0};
+    network->driver->describe_nic(network, &at);
+    link__resolve_name(at.parent, sizeof at.parent);
+    snprintf(parent.name, sizeof parent.name, "%.*s", IF_NAMESIZE - 1, at.parent);
+    parent.index = if_nametoindex(at.parent);
+    if (parent.index == 0) {
+        parent.is_lan = expected;
+        parent.fault = BRIDGE_MISSING;
+        return parent;
+    }
+    if (!sysfs_exists("", "/sys/class/net/%s/bridge", parent.name)) {
+        return (struct lan_parent){0};
+    }
+    AUTO(free_memory) char *flags = sysfs_text("", "/sys/class/net/%s/flags", parent.name);
+    parent.mtu = sysfs_number("", 0, "/sys/class/net/%s/mtu", parent.name);
+    parent.filters_vlans = sysfs_number("", 0, "/sys/class/net/%s/bridge/vlan_filtering", parent.name) == 1;
+    parent.is_lan = true;
+    if (!parent.filters_vlans && (at.vlan[0] != '\0' || network__get(network, "vlan.tagged") != NULL)) {
+        parent.is_lan = expected && !is_for_ovn(network);
+        parent.fault = BRIDGE_WITHOUT_VLANS;
+    } else if ((strtoul(flags, NULL, 16) & IFF_UP) == 0) {
+        parent.fault = BRIDGE_DOWN;
+    }
+    return parent;
+}
+
+static bool is_same_parent(const struct lan_parent *a, const struct lan_parent *b)
+{
+    return a->is_lan == b->is_lan && (!a->is_lan || (a->index == b->index && a->mtu == b->mtu && a->fault == b->fault &&
+                                                     a->filters_vlans == b->filters_vlans));
+}
+
+static bool has_same_segment(const struct network *a, const struct network *b)
+{
+    return str_eq(network__get(a, "vlan"), network__get(b, "vlan")) &&
+           str_eq(network__get(a, "mtu"), network__get(b, "mtu"));
+}
+
+static void forget_results(const struct network *network, struct lan *lan)
+{
+    json_object_clear(lan->paths.silent_peers);
+    lan->group = (struct lan_group){0};
+    lan->standing = lan->suspected = STANDING_UNKNOWN;
+    lan->comparison_due = false;
+    condition_clear(&(struct condition){.kind = WARNING_LAN, .object = CONDITION_NETWORK, .name = network->name});
+}
+
+static bool has_lost_port(const struct lan *lan)
+{
+    return lan->port.name[0] != '\0' &&
+           !sysfs_exists("", "/sys/class/net/%s/brif/%s", lan->parent.name, lan->port.name);
+}
+
+int lan__apply(struct network *now, const struct network *before, struct error *err)
+{
+    AUTO(free_memory) char *mark = xasprintf("%s/" MARK_FILE, now->dir);
+    if (now->driver_state == NULL) {
+        now->driver_state = xcalloc(1, sizeof(struct lan));
+    }
+    struct lan *lan = now->driver_state;
+    const bool marked = access(mark, F_OK) == 0;
+    const bool requested = before != now;
+    const bool changed = before == NULL || !has_same_segment(now, before);
+    const bool expected = marked || lan->parent.is_lan || before == NULL ||
+                          !str_eq(network__get(now, "parent"), network__get(before, "parent"));
+    const struct lan_parent parent = read_parent(now, expected);
+    const char *tagged = network__get(now, "vlan.tagged");
+    if (requested && !parent.is_lan && tagged != NULL) {
+        return error_invalid(err, "config.vlan.tagged", "Config key \"vlan.tagged\" needs a bridge as the parent");
+    }
+    if (changed || !is_same_parent(&parent, &lan->parent) || has_lost_port(lan)) {
+        if (lan_port_delete(&lan->port, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        forget_results(now, lan);
+    }
+    /* The ports of running instances have left a bridge that was created again. */
+    now->new_link = now->new_link || (!requested && lan->parent.is_lan && parent.index != lan->parent.index);
+    lan->parent = parent;
+    lan->recorded = requested ? lan__find(now) != NULL : lan->recorded;
+    if (parent.is_lan && !marked) {
+        file_write_atomic(mark, "", 0, 0600, ERROR_IGNORED); /* A full disk must not stop the network. */
+    } else if (!parent.is_lan && marked) {
+        unlink(mark);
+    }
+    return STATUS_OK;
+}
+
+int lan__remove(struct network *network, struct error *err)
+{
+    struct lan *lan = network->driver_state;
+    return lan != NULL ? lan_port_delete(&lan->port, err) : STATUS_OK;
+}
+
+void lan__free(void *state)
+{
+    json_decref(((struct lan *)state)->paths.silent_peers);
+    free(state);
+}
+
+const char *lan__find_loss(const struct network *network, const struct host_links *links)
+{
+    const struct lan *lan = network->driver_state;
+    if (links == NULL) {
+        return NULL;
+    }
+    const struct lan_parent parent = read_parent(network, lan->parent.is_lan);
+    if (!is_same_parent(&parent, &lan->parent)) {
+        return "its bridge has changed";
+    }
+    return has_lost_port(lan) ? "the port of its probes" : NULL;
+}
+
+/* ---- uplinks ---- */
+
+/* The names that covey gives the host's ends of NICs and probes. */
+static bool is_generated_name(const char *name)
+{
+    enum { DIGITS_MIN = 8 };
+    const char *digits = str_prefix(name, "veth") ? name + strlen("veth") : NULL;
+    digits = str_prefix(name, "tap") ? name + strlen("tap") : digits;
+    return digits != NULL && strlen(digits) >= DIGITS_MIN && digits[strspn(digits, "0123456789abcdef")] == '\0';
+}
+
+static bool passes_vlan(const char *port, int64_t vlan)
+{
+    json_t *ports = tool__json((const char *const[]){"bridge", "-j", "vlan", "show", "dev", port, NULL}, ERROR_IGNORED);
+    const json_t *vlans = json_object_get(json_array_get(ports, 0), "vlans");
+    bool passes = ports == NULL; /* A failure is no evidence against the port. */
+    for (size_t i = 0; i < json_array_size(vlans); i++) {
+        const json_t *first = json_object_get(json_array_get(vlans, i), "vlan");
+        const json_t *last = json_object_get(json_array_get(vlans, i), "vlanEnd");
+        passes =
+            passes || (json_integer_value(first) <= vlan && vlan <= json_integer_value(last != NULL ? last : first));
+    }
+    json_decref(ports);
+    return passes;
+}
+
+bool lan__has_uplink(const struct network *network)
+{
+    const struct lan *lan = network->driver_state;
+    const char *text = network__get(network, "vlan");
+    const int64_t vlan = text != NULL ? strtol(text, NULL, 10) : 0;
+    AUTO(free_memory) char *directory = xasprintf("/sys/class/net/%s/brif", lan->parent.name);
+    json_t *ports = sysfs_names("", directory, "");
+    bool found = false;
+    for (size_t i = 0; i < json_array_size(ports) && !found; i++) {
+        const char *port = json_string_value(json_array_get(ports, i));
+        found = port != NULL && !is_generated_name(port) &&
+                sysfs_number("", 0, "/sys/class/net/%s/carrier", port) == 1 && (vlan == 0 || passes_vlan(port, vlan));
+    }
+    json_decref(ports);
+    return found;
+}
+
+/* ---- questions ---- */
+
+/* The periodic check may not have seen a change of the parent yet. */
+static struct network *find_current(struct host *host, const char *name)
+{
+    struct network *network = NULL;
+    HASH_FIND_STR(host->networks->all, name, network);
+    const struct lan *lan = state_of(network);
+    if (lan != NULL && network->up) {
+        const struct lan_parent parent = read_parent(network, lan->parent.is_lan);
+        if (!is_same_parent(&parent, &lan->parent)) {
+            network__restore(network, ERROR_IGNORED); /* The periodic check reports a failure. */
+            repair__schedule_now(host->networks);
+        }
+    }
+    return network;
+}
+
+bool lans__find_vlans(struct host *host, const char *network, struct arena *arena, struct lan_vlans *out)
+{
+    pthread_mutex_lock(&host->networks->lock);
+    const struct network *found = find_current(host, network);
+    const struct lan *lan = lan__find(found);
+    if (lan != NULL) {
+        *out = (struct lan_vlans){.untagged = arena_strdup(arena, network__get(found, "vlan")),
+                                  .tagged = arena_strdup(arena, network__get(found, "vlan.tagged")),
+                                  .filtered = lan->parent.filters_vlans};
+    }
+    pthread_mutex_unlock(&host->networks->lock);
+    return lan != NULL;
+}
+
+static enum lan_state state_from(const struct lan *lan)
+{
+    if (lan == NULL) {
+        return LAN_NONE;
+    }
+    if (lan->parent.fault != BRIDGE_USABLE || lan->standing == STANDING_CUT_OFF) {
+        return LAN_CUT_OFF;
+    }
+    return lan->standing == STANDING_CONNECTED ? LAN_CONNECTED : LAN_UNKNOWN;
+}
+
+enum lan_state lans__state(struct host *host, const char *network)
+{
+    struct network *found = NULL;
+    pthread_mutex_lock(&host->networks->lock);
+    HASH_FIND_STR(host->networks->all, network, found);
+    const enum lan_state state = state_from(lan__find(found));
+    pthread_mutex_unlock(&host->networks->lock);
+    return state;
+}
+
+static int list_lans(struct rpc_call *call, const Covey__V1__Empty *request, Covey__Internal__V1__HostLans **response,
+                     struct error *err, void *ud)
+{
+    struct networks *all = ((struct host *)ud)->networks;
+    struct arena *arena = rpc_arena(call);
+    Covey__Internal__V1__HostLans *list = *response = arena_alloc(arena, sizeof *list);
+    covey__internal__v1__host_lans__init(list);
+    pthread_mutex_lock(&all->lock);
+    list->lans = arena_alloc(arena, (HASH_COUNT(all->all) + 1) * sizeof(void *));
+    for (const struct network *network = all->all; network != NULL; network = network->hh.next) {
+        const struct lan *lan = state_of(network);
+        if (lan == NULL || !lan->parent.is_lan) {
+            continue;
+        }
+        Covey__Internal__V1__HostLan *one = list->lans[list->n_lans++] = arena_alloc(arena, sizeof *one);
+        covey__internal__v1__host_lan__init(one);
+        one->network = arena_strdup(arena, network->name);
+        one->group_size = (uint32_t)lan->group.size;
+        one->lowest_member = lan->group.lowest_member;
+        one->has_uplink = lan->group.has_uplink;
+    }
+    pthread_mutex_unlock(&all->lock);
+    return STATUS_OK;
+}
+
+void lans__bind(struct host *host)
+{
+    static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_LanAgent, ListLans, list_lans)};
+    rpc_bind("covey.internal.v1.LanAgent", bindings, sizeof bindings / sizeof *bindings, host);
+}
