@@ -20,6 +20,22 @@ void restrictions_from(struct restrictions *out, const struct settings *config, 
     }
 }
 
+/* In a project with its own networks, a name that it does not have yet means none of the hosts'. */
+static int load_lans(struct sql *sql, int64_t project, struct restrictions *out, struct arena *arena, struct error *err)
+{
+    struct sql_stmt *s =
+        sql_query(sql,
+                  "SELECT group_concat(name), (SELECT value FROM projects_config AS c JOIN projects AS p"
+                  " ON p.id = c.project_id WHERE p.id = ?1 AND p.name <> ?2 AND key = 'features.networks')"
+                  " FROM networks WHERE id IN (SELECT network_id FROM networks_lans)",
+                  "is", project, default_project);
+    bool has_own = false;
+    if (sql_next(s) && (str_empty(sql_text(s, 1)) || parse_bool(sql_text(s, 1), &has_own) != 0 || !has_own)) {
+        out->lans = arena_strdup(arena, sql_text(s, 0));
+    }
+    return sql_done(s, err);
+}
+
 int restrictions_load(struct sql *sql, int64_t project, struct restrictions *out, struct arena *arena,
                       struct error *err)
 {
@@ -41,7 +57,10 @@ int restrictions_load(struct sql *sql, int64_t project, struct restrictions *out
                   " WHERE p.id = ?1 AND p.name <> ?2",
                   "is", project, default_project);
     out->own_networks = sql_next(s) ? arena_strdup(arena, sql_text(s, 0)) : NULL;
-    return sql_done(s, err);
+    if (sql_done(s, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return load_lans(sql, project, out, arena, err);
 }
 
 const char *restriction_value(const struct restrictions *restrictions, const char *key)
@@ -76,7 +95,7 @@ bool restriction_network(const struct restrictions *restrictions, const char *na
     if (strcmp(nics, "block") == 0 || (strcmp(nics, "managed") == 0 && !managed)) {
         return false;
     }
-    return *only == '\0' || list_names(only, name);
+    return list_names(only, name) || (*only == '\0' && !(managed && list_names(restrictions->lans, name)));
 }
 
 bool list_names(const char *list, const char *name)

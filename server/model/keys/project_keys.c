@@ -172,7 +172,7 @@ static const struct config_key rows[] = {
     {"restricted.images.servers", &host_list, NULL, KEY_LIVE,
      "Comma-separated hosts, with optional ports, from which the project may download images. Default: all."},
     {"restricted.networks.access", &name_list, NULL, KEY_LIVE,
-     "Comma-separated networks that the project may use. Default: all."},
+     "Comma-separated networks that the project may use. Default: all but `physical` networks on a bridge."},
     {"restricted.networks.subnets", &subnet_list, NULL, KEY_LIVE,
      "Comma-separated `UPLINK:SUBNET` pairs to which the external addresses of the project's OVN networks are limited. "
      "Default: the uplink's routes."},

@@ -8,6 +8,7 @@
 #include "server/services/networks/addresses/lease_owners.h"
 #include "server/services/networks/delivery/catch_up.h"
 #include "networks.h"
+#include "server/services/networks/delivery/lan_members.h"
 #include "server/services/networks/delivery/overlay.h"
 #include "server/services/networks/read/ovn_networks.h"
 #include "server/services/networks/addresses/balancers.h"
@@ -570,6 +571,7 @@ static void bind(struct daemon *daemon)
 {
     rpc_bind("covey.v1.Networks", bindings, sizeof bindings / sizeof *bindings, NULL);
     rpc_bind("covey.internal.v1.Membership", sync_bindings, sizeof sync_bindings / sizeof *sync_bindings, NULL);
+    lan_members_register();
     acls_bind();
     forwards_bind();
     balancers_bind();

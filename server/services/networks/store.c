@@ -2,6 +2,7 @@
 #include "networks.h"
 #include "proto/rpc/roles.h"
 #include "server/services/networks/delivery/catch_up.h"
+#include "server/services/networks/delivery/lan_members.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
 #include "server/cluster/members.h"
@@ -189,7 +190,10 @@ int network_settings_check(int64_t type, const struct settings *config, bool com
 
 int network_apply_on_member(struct phased_task *task, struct arena *arena, struct error *err)
 {
-    return network_call_agent(task->member, "ApplyNetwork", task->spec, arena, err);
+    if (network_call_agent(task->member, "ApplyNetwork", task->spec, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return lan_members_record(task, arena, err);
 }
 
 int network_apply_or_defer(struct phased_task *task, struct arena *arena, struct error *err)

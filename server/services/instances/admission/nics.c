@@ -6,6 +6,7 @@
 #include "server/services/networks/addresses/addresses.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/networks/delivery/catch_up.h"
+#include "server/services/networks/read/lans.h"
 #include "server/services/placement/candidates.h"
 
 /* ---- hooks ---- */
@@ -202,6 +203,24 @@ static bool has_network_nic(const struct device_set *devices)
     return false;
 }
 
+struct start_check {
+    const struct instance *instance;
+    struct hook_run *run;
+};
+
+static int read_for_start(struct sql *sql, void *ud, struct error *err)
+{
+    const struct start_check *check = ud;
+    const struct device_set *devices = &check->instance->expanded.devices;
+    for (size_t i = 0; i < devices->count; i++) {
+        if (lans_check_access(sql, check->instance->project_id, &devices->items[i], check->run->arena, err) !=
+            STATUS_OK) {
+            return error_prefix(err, "Failed to start device \"%s\"", devices->items[i].name);
+        }
+    }
+    return find_used_registries(sql, check->run, err);
+}
+
 static void publish_for_start(int64_t instance)
 {
     for (size_t i = 0; i < registry_count; i++) {
@@ -226,7 +245,8 @@ int instance_nics_prepare_start(const struct instance *instance, struct error *e
     struct arena arena;
     arena_init(&arena);
     struct hook_run run = {.instance = instance->id, .arena = &arena};
-    const int status = daemon_read(the_daemon, DB_LOCAL, find_used_registries, &run, NULL, err);
+    const int status =
+        daemon_read(the_daemon, DB_LOCAL, read_for_start, &(struct start_check){instance, &run}, NULL, err);
     arena_clear(&arena);
     if (status != STATUS_OK ||
         (run.any_used && daemon_write(the_daemon, NULL, write_start_hook, &run, NULL, NULL, NULL, err) != STATUS_OK)) {

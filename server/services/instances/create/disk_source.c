@@ -243,7 +243,7 @@ static int add_hardware(struct sql *sql, struct creation *creation, struct error
 {
     const Upload *upload = upload_of(creation);
     struct spec profiles = {0};
-    const struct foreign_nics nics = {upload->foreign, &profiles.devices, creation->arena};
+    const struct foreign_nics nics = {upload->foreign, &profiles.devices, creation->arena, NULL};
     if (instance_expand(sql, creation->profile_ids, creation->profile_count, &(struct spec){0}, &profiles,
                         creation->arena, err) != STATUS_OK) {
         return (int)err->code;
@@ -258,7 +258,7 @@ static int add_hardware(struct sql *sql, struct creation *creation, struct error
 static void keep_addresses(struct sql *sql, struct creation *creation)
 {
     struct spec profiles = {0};
-    const struct foreign_nics nics = {upload_of(creation)->foreign, &profiles.devices, creation->arena};
+    const struct foreign_nics nics = {upload_of(creation)->foreign, &profiles.devices, creation->arena, NULL};
     /* add_hardware() has read the same rows in this transaction. */
     if (instance_expand(sql, creation->profile_ids, creation->profile_count, &(struct spec){0}, &profiles,
                         creation->arena, ERROR_IGNORED) == STATUS_OK) {
@@ -308,6 +308,7 @@ struct imported {
     struct spec profiles;
     struct volume *volumes;
     size_t volume_count;
+    struct foreign_nics nics;
 };
 
 static int read_imported(struct sql *sql, void *ud, struct error *err)
@@ -316,6 +317,10 @@ static int read_imported(struct sql *sql, void *ud, struct error *err)
     if (instance_load(sql, in->upload->project, in->upload->name, in->arena, &in->instance, err) != STATUS_OK ||
         instance_expand(sql, in->instance->profile_ids, in->instance->profile_count, &(struct spec){0}, &in->profiles,
                         in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->nics = (struct foreign_nics){in->upload->foreign, &in->profiles.devices, in->arena, NULL};
+    if (foreign_nics_find_lans(sql, &in->nics, in->instance->project_id, err) != STATUS_OK) {
         return (int)err->code;
     }
     return volumes_attached(sql, in->instance->project_id, in->instance->member, &in->instance->own.devices, in->arena,
@@ -344,8 +349,7 @@ static int run_import(struct op *op, struct error *err)
         volume_name_follow(&result.volumes[i]);
     }
     json_t *notes = foreign_notes(result.upload->foreign, result.instance, result.arena);
-    foreign_nics_note(&(struct foreign_nics){result.upload->foreign, &result.profiles.devices, result.arena},
-                      result.instance, notes);
+    foreign_nics_note(&result.nics, result.instance, notes);
     op_set_metadata(op, "notes", notes);
     return STATUS_OK;
 }

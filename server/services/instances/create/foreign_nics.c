@@ -1,13 +1,17 @@
 /* See foreign_nics.h. The names of an OVA's networks mean nothing here, so its further NICs are not connected. The
- * bridges of Proxmox VE have names such as vmbr0, which a network or the parent of a profile's NIC may have too. */
+ * bridges of Proxmox VE have names such as vmbr0, which a network, its parent, or the parent of a profile's NIC may
+ * have too. Each VLAN of such a bridge corresponds to a LAN of its own. */
 #include "foreign_nics.h"
 
 #include "server/model/devices/device_options.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/networks/addresses/devices.h"
+#include "server/services/networks/read/lans.h"
 #include <stdlib.h>
 #include <string.h>
+
+#define MAIN_BRIDGE "vmbr0" /* Proxmox VE's installer connects it to the LAN */
 
 typedef Covey__Internal__V1__ForeignNic Nic;
 
@@ -45,15 +49,17 @@ static bool has_former_link(const struct device_settings *device, const Nic *nic
     return !str_empty(nic->network) && str_eq(link_of(device), nic->network);
 }
 
-/* The options that the NIC had. An interface needs no option to get the name of its device. */
-static struct settings former_options(const Nic *nic, const struct device_settings *device, struct arena *arena)
+/* The options that the NIC had. An interface needs no option to get the name of its device, and none for the VLAN of
+ * its `lan`, which may be NULL. */
+static struct settings former_options(const Nic *nic, const struct device_settings *device, const char *lan,
+                                      struct arena *arena)
 {
     struct settings options = {0};
     settings_from_map(&options, nic->options, nic->n_options, arena);
     if (settings_get(&device->options, "name") == NULL && str_eq(settings_get(&options, "name"), device->name)) {
         settings_set(&options, "name", NULL, arena);
     }
-    if (nic->vlan != 0) {
+    if (nic->vlan != 0 && !str_eq(link_of(device), lan)) {
         settings_set(&options, "vlan", arena_printf(arena, "%lld", (long long)nic->vlan), arena);
     }
     return options;
@@ -71,6 +77,7 @@ struct connection {
     int64_t project;
     struct arena *arena;
     struct device_settings device; /* without options if the NIC is not connected */
+    const char *lan;               /* the one for its bridge and VLAN, or NULL */
 };
 
 /* Which options are valid depends on the type of the NIC and on its network. The notes name those that are not. */
@@ -105,25 +112,68 @@ static int has_network(const struct connection *in, const char *name, bool *foun
     return STATUS_OK;
 }
 
-/* Connects the NIC to its former bridge if the project has a network of that name, or a profile uses it. */
+static bool is_in_profiles(const Nic *nic, const struct device_set *profiles)
+{
+    for (size_t i = 0; i < profiles->count; i++) {
+        const struct device_settings *other = &profiles->items[i];
+        if (is_nic(other) && has_former_link(other, nic) &&
+            str_eq(settings_get(&other->options, "nictype"), "bridged")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The main bridge corresponds to a LAN of any name, unless its own name means something here. */
+static int find_lan(struct connection *in, const Nic *nic, const struct device_set *profiles, struct error *err)
+{
+    bool named = false;
+    in->lan = NULL;
+    if (str_empty(nic->network)) {
+        return STATUS_OK;
+    }
+    if (has_network(in, nic->network, &named, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct lan_wish wish = {.bridge = nic->network,
+                                  .vlan = nic->vlan,
+                                  .any_bridge =
+                                      str_eq(nic->network, MAIN_BRIDGE) && !named && !is_in_profiles(nic, profiles)};
+    return lans_find(in->sql, in->project, wish, &in->lan, in->arena, err);
+}
+
+int foreign_nics_find_lans(struct sql *sql, struct foreign_nics *nics, int64_t project, struct error *err)
+{
+    nics->lans = arena_alloc(nics->arena, (nics->machine->n_nics + 1) * sizeof *nics->lans);
+    for (size_t i = 0; i < nics->machine->n_nics && nics->machine->proxmox; i++) {
+        struct connection connection = {.sql = sql, .project = project, .arena = nics->arena};
+        if (find_lan(&connection, nics->machine->nics[i], nics->profiles, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        nics->lans[i] = connection.lan;
+    }
+    return STATUS_OK;
+}
+
+/* Connects the NIC to its LAN, or to its former bridge if the project has a network of that name or a profile uses it. */
 static int follow_bridge(struct connection *in, const Nic *nic, const struct device_set *profiles, struct error *err)
 {
     struct settings options = {0};
     bool found = false;
-    if (str_empty(nic->network) || has_former_link(&in->device, nic)) {
+    if (find_lan(in, nic, profiles, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (str_empty(nic->network) || str_eq(link_of(&in->device), in->lan != NULL ? in->lan : nic->network)) {
         return STATUS_OK;
     }
     if (has_network(in, nic->network, &found, err) != STATUS_OK) {
         return (int)err->code;
     }
-    settings_set(&options, "network", found ? nic->network : NULL, in->arena);
-    for (size_t i = 0; i < profiles->count && options.count == 0; i++) {
-        const struct device_settings *other = &profiles->items[i];
-        if (is_nic(other) && has_former_link(other, nic) &&
-            str_eq(settings_get(&other->options, "nictype"), "bridged")) {
-            settings_set(&options, "nictype", "bridged", in->arena);
-            settings_set(&options, "parent", nic->network, in->arena);
-        }
+    if (in->lan != NULL || found) {
+        settings_set(&options, "network", in->lan != NULL ? in->lan : nic->network, in->arena);
+    } else if (is_in_profiles(nic, profiles)) {
+        settings_set(&options, "nictype", "bridged", in->arena);
+        settings_set(&options, "parent", nic->network, in->arena);
     }
     if (options.count > 0) {
         settings_set(&options, "type", "nic", in->arena);
@@ -134,7 +184,7 @@ static int follow_bridge(struct connection *in, const Nic *nic, const struct dev
 
 static void add_former_options(struct connection *in, const Nic *nic)
 {
-    const struct settings options = former_options(nic, &in->device, in->arena);
+    const struct settings options = former_options(nic, &in->device, in->lan, in->arena);
     for (size_t i = 0; i < options.count; i++) {
         /* The number of a VLAN means nothing in another network. */
         if (!str_eq(options.items[i].key, "vlan") || has_former_link(&in->device, nic)) {
@@ -148,6 +198,22 @@ static void add_former_options(struct connection *in, const Nic *nic)
     if (settings_get(&in->device.options, "network") != NULL && !str_empty(nic->ipv6)) {
         try_option(in, "ipv6.address", without_prefix(nic->ipv6, in->arena));
     }
+}
+
+/* A guest of one VLAN must not appear in another. */
+static int unplug_from_other_vlan(struct connection *in, const Nic *nic, struct error *err)
+{
+    struct stored_network network;
+    bool is_lan = false;
+    if (networks_load_for_nic(in->sql, in->project, &in->device, &network, in->arena, err) != STATUS_OK ||
+        lans_contain(in->sql, &network, &is_lan, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *vlan = is_lan ? settings_get(&network.config, "vlan") : NULL;
+    if (is_lan && nic->vlan != 0 && (vlan == NULL || strtoll(vlan, NULL, 10) != nic->vlan)) {
+        settings_set(&in->device.options, "connected", "false", in->arena);
+    }
+    return STATUS_OK;
 }
 
 static int add_nic(struct connection *in, const struct foreign_nics *nics, size_t index, struct device_set *own,
@@ -167,6 +233,9 @@ static int add_nic(struct connection *in, const struct foreign_nics *nics, size_
     }
     if (follows_bridge) {
         add_former_options(in, nic);
+        if (unplug_from_other_vlan(in, nic, err) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
     if (nic != NULL ? !nic->virtio : nics->machine->lacks_virtio) {
         settings_set(&in->device.options, "model", "e1000e", in->arena);
@@ -181,7 +250,7 @@ int foreign_nics_add(struct sql *sql, const struct foreign_nics *nics, int64_t p
                      struct error *err)
 {
     for (size_t i = 0; i < nics->machine->n_nics || devices_find(nics->profiles, name_of(nics, i)) != NULL; i++) {
-        struct connection connection = {sql, project, nics->arena, {.name = name_of(nics, i)}};
+        struct connection connection = {sql, project, nics->arena, {.name = name_of(nics, i)}, NULL};
         if (add_nic(&connection, nics, i, own, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -219,9 +288,10 @@ static void note_mac(const Nic *nic, const struct device_settings *device, const
 }
 
 /* Returns the NIC's former options that the device lacks, each as " KEY=VALUE". */
-static const char *list_missing(const Nic *nic, const struct device_settings *device, struct arena *arena)
+static const char *list_missing(const Nic *nic, const struct device_settings *device, const char *lan,
+                                struct arena *arena)
 {
-    const struct settings options = former_options(nic, device, arena);
+    const struct settings options = former_options(nic, device, lan, arena);
     const char *list = "";
     for (size_t i = 0; i < options.count; i++) {
         if (!str_eq(settings_get(&device->options, options.items[i].key), options.items[i].value)) {
@@ -231,11 +301,22 @@ static const char *list_missing(const Nic *nic, const struct device_settings *de
     return list;
 }
 
-static void note_bridge(const Nic *nic, const struct device_settings *device, struct arena *arena, json_t *notes)
+static void note_bridge(const Nic *nic, const struct device_settings *device, const char *lan, struct arena *arena,
+                        json_t *notes)
 {
     const char *const addresses[][2] = {{"ipv4.address", nic->ipv4}, {"ipv6.address", nic->ipv6}};
-    const char *missing = list_missing(nic, device, arena);
-    if (!str_empty(nic->network) && !has_former_link(device, nic) && *link_of(device) != '\0') {
+    const char *missing = list_missing(nic, device, lan, arena);
+    const char *vlan = nic->vlan != 0 ? arena_printf(arena, "VLAN %lld of ", (long long)nic->vlan) : "";
+    if (lan == NULL && nic->vlan != 0 && settings_get(&device->options, "vlan") == NULL &&
+        str_eq(settings_get(&device->options, "connected"), "false")) {
+        json_array_append_new(notes,
+                              json_sprintf("%s is unplugged, because no network corresponds to %s%s; create one, "
+                                           "set it as the NIC's network, and unset its option connected",
+                                           device->name, vlan, nic->network));
+    } else if (str_eq(link_of(device), lan) && !has_former_link(device, nic)) {
+        json_array_append_new(
+            notes, json_sprintf("%s is connected to %s, which replaces %s%s", device->name, lan, vlan, nic->network));
+    } else if (!str_empty(nic->network) && !has_former_link(device, nic) && *link_of(device) != '\0') {
         json_array_append_new(
             notes, json_sprintf("%s is connected to %s instead of %s", device->name, link_of(device), nic->network));
     }
@@ -261,7 +342,7 @@ void foreign_nics_note(const struct foreign_nics *nics, const struct instance *i
         const char *name = name_of(nics, i);
         const struct device_settings *device = devices_find(&instance->expanded.devices, name);
         if (device == NULL) {
-            const char *options = list_missing(nic, &(struct device_settings){.name = name}, arena);
+            const char *options = list_missing(nic, &(struct device_settings){.name = name}, NULL, arena);
             json_array_append_new(notes,
                                   json_sprintf("The NIC of the network \"%s\" is not connected; add it with: "
                                                "covey config device add %s %s nic network=NETWORK%s%s%s",
@@ -271,7 +352,7 @@ void foreign_nics_note(const struct foreign_nics *nics, const struct instance *i
         }
         note_mac(nic, device, instance, arena, notes);
         if (nics->machine->proxmox) {
-            note_bridge(nic, device, arena, notes);
+            note_bridge(nic, device, nics->lans[i], arena, notes);
         }
     }
 }

@@ -10,6 +10,7 @@ struct foreign_nics {
     const Covey__Internal__V1__ForeignMachine *machine;
     const struct device_set *profiles;
     struct arena *arena;
+    const char **lans; /* for notes: the LAN that corresponds to each NIC's bridge and VLAN, or NULL */
 };
 
 /* Inside a transaction: adds the devices that differ from those of the profiles to `own`. */
@@ -18,6 +19,8 @@ int foreign_nics_add(struct sql *sql, const struct foreign_nics *nics, int64_t p
 /* Inside a transaction: sets the MAC addresses that are free. A NIC that is not connected gets its address when the
  * user adds it. */
 void foreign_nics_keep_addresses(struct sql *sql, const struct foreign_nics *nics, struct settings *config);
+/* Inside a transaction: sets nics->lans. */
+int foreign_nics_find_lans(struct sql *sql, struct foreign_nics *nics, int64_t project, struct error *err);
 /* Appends a text for everything that the new instance's NICs lack. */
 void foreign_nics_note(const struct foreign_nics *nics, const struct instance *instance, json_t *notes);
 
