@@ -18,6 +18,7 @@ int run_admin_cluster_rescue(struct cli *cli, struct error *err);
 int run_admin_cluster_backup(struct cli *cli, struct error *err);
 int run_admin_cluster_restore(struct cli *cli, struct error *err);
 int run_admin_activateifneeded(struct cli *cli, struct error *err);
+int run_admin_bridge_config(struct cli *cli, struct error *err);
 int run_admin_doctor(struct cli *cli, struct error *err);
 int run_admin_selftest(struct cli *cli, struct error *err);
 int run_admin_recover(struct cli *cli, struct error *err);

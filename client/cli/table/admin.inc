@@ -18,6 +18,13 @@
 {"admin activateifneeded", "", "", 0, 0, "",
  "Start the daemon if instances or network clients need it", run_admin_activateifneeded,
  .description = "For use at boot with socket activation."},
+{"admin bridge-config", "", "[<interface>]", 0, 1, "bridge-name,bridge-manager,bridge-vlans",
+ "Print the configuration of a bridge that puts instances on this host's LAN", run_admin_bridge_config,
+ .description = "The bridge takes over the MAC address, the IP addresses and the routes of the interface, by default "
+                "that of the default route. The output is for the program that configures the interface now. The "
+                "command changes nothing, and needs no daemon.",
+ .examples = "covey admin bridge-config\n"
+             "covey admin bridge-config enp1s0 --vlans 20,30-39 --manager networkd"},
 {"admin doctor", "", "", 0, 0, "format",
  "Check all members, and name each problem with its fix", run_admin_doctor,
  .description = "Checks the members and their hosts, instances, replicas, storage pools, networks and "

@@ -8,7 +8,7 @@
  .description = "In a cluster, first define a bridge, macvlan or physical network on every member with --target, and "
                 "then create it without --target. An OVN network needs only the last step, and can belong to a project.",
  .examples = "covey network create br0 ipv4.address=10.0.3.1/24 ipv4.nat=true\n"
-             "covey network create lan --type macvlan parent=eth0\n"
+             "covey network create lan --type physical parent=br0\n"
              "covey network create net1 --type ovn network=UPLINK --project blue"},
 {"network show", "", "[<remote>:]<network>", 1, 1, "target",
  "Show a network", run_noun_show, &noun_networks},

@@ -11,6 +11,7 @@
 #include "client/cli/core/signals.h"
 #include "firewall.h"
 #include "inspect.h"
+#include "lan.h"
 #include "lobby.h"
 #include "passphrase.h"
 #include "probe.h"
@@ -188,6 +189,8 @@ static int check_hosts(struct formation *run, struct error *err)
     if (setup_survey(run->form, plan, err) || collect_facts(run, err))
         return (int)err->code;
     plan_check(plan);
+    if (form_lan_check(run->form, plan, err))
+        return (int)err->code;
     if (plan->problems.len == 0)
         probe_paths(run);
     return form_ceph_check(run->form, plan, err) ? (int)err->code : refuse_problems(plan, err);
@@ -206,7 +209,7 @@ static int confirm_plan(struct formation *run, struct error *err)
         printf("\n%s", text.data);
     fflush(stdout);
     buf_free(&text);
-    if (availability_offer(form, &run->plan, &run->availability, err))
+    if (form_lan_offer(form, &run->plan, err) || availability_offer(form, &run->plan, &run->availability, err))
         return (int)err->code;
     if (!agreed && cli_ask_bool(form->cli, "Continue? (yes/no) [default=no]: ", "no", &agreed, err))
         return error_set(err, STATUS_CANCELLED, "The question was not answered, and nothing was changed; see --yes");
@@ -245,6 +248,7 @@ static const char *send_order(struct formation *run, struct guest *guest, struct
     json_decref(operation);
     if (status)
         return NULL;
+    form_lan_add_parents(&run->plan, run->plan.hosts[guest - run->lobby.guests + 1].facts, &order, &run->form->arena);
     crash_point("form:token");
     session_send(guest->session, &order.base);
     free(order.token);
@@ -305,6 +309,7 @@ static int form_cluster(struct formation *run, size_t *failures, struct error *e
     if (*failures == 0) {
         cli_say(form->cli, "The cluster is ready, with %zu member%s.\n", total, total == 1 ? "" : "s");
         availability_report(form, total);
+        form_lan_report(form, &run->plan);
     }
     return STATUS_OK;
 }
@@ -319,6 +324,7 @@ int form_run_first_host(struct form *form, struct error *err)
     lobby_close(&run->lobby, status ? err : ERROR_IGNORED);
     json_decref(run->plan.members);
     json_decref(run->plan.tunnel_ends);
+    json_decref(run->plan.lans);
     json_decref(run->plan.ceph_change);
     json_decref(run->plan.ceph_plan);
     buf_free(&run->plan.problems);

@@ -10,6 +10,7 @@
 
 #define FORM_DEFAULT_POOL "local"
 #define FORM_DEFAULT_NETWORK "coveynet0"
+#define FORM_DEFAULT_LAN "lan"
 #define FORM_RUN_AGAIN "Run the same commands again to finish."
 
 enum {
@@ -55,6 +56,7 @@ struct form {
     const char *pool;           /* NULL until the first host has chosen it */
     const char *disk;           /* NULL if none was named or selected */
     bool wipe;
+    bool wants_lan;
     json_t *ceph_disks; /* this host's paths for Ceph, or NULL; owned */
     bool ceph_wipe;
     const char *ceph_network; /* or NULL */

@@ -4,6 +4,7 @@
 #include "ceph.h"
 #include "covey/version.h"
 #include "disks.h"
+#include "lan.h"
 #include "programs.h"
 #include "server/model/network_rules.h"
 #include <errno.h>
@@ -295,6 +296,7 @@ int inspect_host(struct form *form, bool standalone, FormFacts **facts, struct e
         (standalone && inspect_data(form, own, err)))
         return (int)err->code;
     inspect_programs(&form->arena, own);
+    form_lan_inspect(form, own);
     own->loop_btrfs = can_mount_loop_btrfs();
     inspect_disk(form, own);
     const char *ceph_problem = form_ceph_inspect(form, own);

@@ -294,9 +294,12 @@ static int join_cluster(struct joiner *joiner, const Covey__Internal__V1__Format
                          facts->disk, facts->disk_content);
     if (new_pool && disk_wipe_if_asked(form, err))
         return (int)err->code;
+    json_t *keys = new_pool ? member_config(form, facts, form->pool) : json_array();
+    for (size_t i = 0; i < order->n_parents; i++)
+        json_array_append_new(keys, json_pack("{s:s,s:s,s:s,s:s}", "entity", "network", "name", order->parents[i]->key,
+                                              "key", "parent", "value", order->parents[i]->value));
     json_t *preseed = json_pack("{s:{s:b,s:s,s:s,s:o}}", "cluster", "enabled", 1, "server_address",
-                                form->member_address, "cluster_token", order->token, "member_config",
-                                new_pool ? member_config(form, facts, form->pool) : json_array());
+                                form->member_address, "cluster_token", order->token, "member_config", keys);
     int status = preseed_apply(form->cli, form->daemon, preseed, err);
     json_decref(preseed);
     return status;

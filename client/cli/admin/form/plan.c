@@ -306,6 +306,8 @@ void plan_describe(const struct plan *plan, struct buf *out)
     if (plan->network && plan->create_network)
         buf_printf(out, "Subnets:         IPv4 %s, IPv6 %s\n", describe_subnet(plan, "ipv4.address"),
                    describe_subnet(plan, "ipv6.address"));
+    if (plan->create_lan)
+        buf_puts(out, "LAN:             " FORM_DEFAULT_LAN " (on each host's bridge, new)\n");
     if (plan->add_root_disk || plan->add_nic)
         buf_printf(out, "Default profile: gets %s%s%s\n", plan->add_root_disk ? "a root disk on this pool" : "",
                    plan->add_root_disk && plan->add_nic ? " and " : "", plan->add_nic ? "a NIC on this network" : "");
@@ -326,6 +328,8 @@ json_t *plan_preseed(const struct plan *plan, const char *passphrase)
         json_array_append_new(hosts, host);
     }
     json_t *network = plan->overlay ? json_pack("{s:s}", "name", plan->network) : json_pack("{s:b}", "enabled", 0);
+    if (plan->create_lan)
+        json_object_set_new(network, "lan", json_true());
     return json_pack("{s:s,s:o,s:{s:s,s:s},s:o}", "passphrase", passphrase, "hosts", hosts, "storage", "name",
                      plan->pool, "driver", plan->driver, "network", network);
 }

@@ -27,6 +27,9 @@ struct plan {
     bool create_network, add_nic;
     const json_t *network_config; /* the preseed's keys for a new overlay, or NULL */
 
+    json_t *lans;    /* the first host's bridge for each physical network on one, by name; owned */
+    bool create_lan; /* FORM_DEFAULT_LAN among them is new */
+
     unsigned tunnel_port; /* 0 if there is no tunnel to test */
     unsigned fixed_mtu;   /* the overlay's bridge.mtu, or 0 */
     bool encrypted;

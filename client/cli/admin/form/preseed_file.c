@@ -41,8 +41,11 @@ static const struct field storage_fields[] = {
 static const struct field ceph_fields[] = {{"network", FIELD_STRING}, {NULL, FIELD_STRING}};
 static const struct field filter_fields[] = {
     {"path", FIELD_STRING}, {"min_size", FIELD_STRING}, {"max_size", FIELD_STRING}, {NULL, FIELD_STRING}};
-static const struct field network_fields[] = {
-    {"enabled", FIELD_BOOLEAN}, {"name", FIELD_STRING}, {"config", FIELD_STRING_MAP}, {NULL, FIELD_STRING}};
+static const struct field network_fields[] = {{"enabled", FIELD_BOOLEAN},
+                                              {"name", FIELD_STRING},
+                                              {"config", FIELD_STRING_MAP},
+                                              {"lan", FIELD_BOOLEAN},
+                                              {NULL, FIELD_STRING}};
 
 /* Returns a new string with the text of a scalar, or NULL for a list or a map. */
 static json_t *to_string(json_t *value)

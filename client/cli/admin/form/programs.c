@@ -6,7 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { TOOL_OUTPUT_MAX = 64 << 10, TOOL_MS = 60 * 1000 };
+enum { TOOL_OUTPUT_MAX = 64 << 20 /* ip lists the interface of every instance */, TOOL_MS = 60 * 1000 };
 
 char *form_find_program(const char *name)
 {

@@ -92,6 +92,7 @@ static int adopt_own_entry(struct form *form, struct error *err)
     if (!json_object_get(form->storage_config, "source") &&
         form_preseed_disk_filter(form->preseed, &form->disk_filter, err))
         return (int)err->code;
+    form->wants_lan = json_is_true(json_object_get(json_object_get(form->preseed, "network"), "lan"));
     form->expected = json_array_size(hosts);
     form->confirmed = true;
     if (json_object_get(own, "address") && set_member_address(form, json_text(own, "address"), err))
@@ -152,7 +153,7 @@ static int read_ceph_flags(struct form *form, struct error *err)
 
 static int read_flags(struct form *form, struct error *err)
 {
-    static const char *const first_host_only[] = {"expect", "print-preseed", "ceph-network", NULL};
+    static const char *const first_host_only[] = {"expect", "print-preseed", "ceph-network", "form-lan", NULL};
     const struct cli *cli = form->cli;
     const char *address = cli_flag(cli, "form-address"), *own = cli_flag(cli, "member-address");
     int64_t expected = 0;
@@ -161,6 +162,7 @@ static int read_flags(struct form *form, struct error *err)
     form->confirmed = cli_switch(cli, "yes");
     form->disk = cli_flag(cli, "form-disk");
     form->wipe = cli_switch(cli, "wipe");
+    form->wants_lan = cli_switch(cli, "form-lan");
     if (form->joining && refuse_flags(cli, first_host_only, "join", err))
         return (int)err->code;
     if (read_ceph_flags(form, err))
@@ -186,9 +188,9 @@ static int read_flags(struct form *form, struct error *err)
 
 int form_read_settings(struct form *form, struct error *err)
 {
-    static const char *const in_preseed[] = {
-        "form-join",     "form-address", "member-address", "expect",       "form-disk", "wipe",
-        "print-preseed", "ceph-disk",    "ceph-wipe",      "ceph-network", NULL};
+    static const char *const in_preseed[] = {"form-join", "form-address", "member-address", "expect",
+                                             "form-disk", "wipe",         "print-preseed",  "ceph-disk",
+                                             "ceph-wipe", "ceph-network", "form-lan",       NULL};
     const struct cli *cli = form->cli;
     const char *preseed = cli_flag(cli, "form-preseed"), *passphrase_file = cli_flag(cli, "passphrase-file");
     form->name = cli_flag(cli, "form-name") ? cli_flag(cli, "form-name") : short_host_name(form);

@@ -277,6 +277,17 @@ static int create_network(struct form *form, const struct plan *plan, struct err
     return STATUS_OK;
 }
 
+static int create_lan(struct form *form, const struct plan *plan, struct error *err)
+{
+    if (!plan->create_lan)
+        return STATUS_OK;
+    cli_say(form->cli, "  creating the network " FORM_DEFAULT_LAN "\n");
+    return create_object(form, "Networks/GetNetwork", "Networks/CreateNetwork",
+                         json_pack("{s:s,s:s,s:{s:s}}", "name", FORM_DEFAULT_LAN, "type", "physical", "config",
+                                   "parent", plan->hosts[0].facts->lan_bridge),
+                         err);
+}
+
 /* Replaces the device that find_device() selects, or adds one under `name`. Consumes `device`. */
 static void put_device(json_t *profile, const char *name, json_t *device)
 {
@@ -330,6 +341,7 @@ int setup_apply(struct form *form, const struct plan *plan, struct error *err)
         {configure_server, "configure the server", "form:configured"},
         /* The network comes first, so that no disk is wiped if the daemon refuses the network's keys. */
         {create_network, "create the network", "form:network"},
+        {create_lan, "create the network " FORM_DEFAULT_LAN, "form:lan"},
         {create_pool, "create the storage pool", "form:pool"},
         {update_profile, "update the default profile", "form:profile"},
         {enable_clustering, "enable clustering", "form:enabled"},
