@@ -454,6 +454,11 @@ def overlay_encryption():
 
 
 @scenario(HOUR)
+def lan_vlans():
+    in_machine(USER_MODE, script("lan-vlans"))
+
+
+@scenario(HOUR)
 def ovn_kernel():
     in_machine(QEMU, script("ovn-kernel"))
 

@@ -1,0 +1,66 @@
+"""`covey cluster form` on hosts with bridges, and `covey admin bridge-config`."""
+from forming import Form, unattended
+from harness import main, test
+from host_cluster import HostCluster
+from lan_cluster import add_bridge, add_switch, bridge_of
+
+
+def parent(asked, member):
+    return asked.rest.get(f"/1.0/networks/lan?target={member.name}")["config"]["parent"]
+
+
+@test(300, cost="long")
+def form_offers_lan():
+    cluster = HostCluster(3, formed=False)
+    first, second, late = cluster
+    add_switch(cluster)
+    add_bridge(cluster, first)
+    joining = unattended(second, "--join")
+    unattended(first, "--expect", "2", "--yes", "--lan").ends(1, f'{second.name}: it has no bridge for the network "lan"')
+    joining.ends(1)
+
+    add_bridge(cluster, second)
+    joining, asking = unattended(second, "--join"), unattended(first, "--expect", "2", terminal=True)
+    asking.expect("Create the network lan?").type("").expect("Evacuate hosts").type("no").expect("Continue?").type("yes")
+    asking.ends(0, "--network lan")
+    joining.ends(0)
+    assert [parent(first, member) for member in (first, second)] == [bridge_of(first), bridge_of(second)]
+
+    joining = unattended(late, "--join")
+    unattended(second, "--expect", "3", "--yes").ends(1, f"{late.name}: it has no bridge", "covey admin bridge-config")
+    joining.ends(1)
+    add_bridge(cluster, late)
+    joining = unattended(late, "--join")
+    unattended(second, "--expect", "3", "--yes").ends(0)
+    joining.ends(0)
+    assert parent(first, late) == bridge_of(late)
+
+
+@test(120, cost="long")
+def form_without_terminal_creates_no_lan():
+    cluster = HostCluster(1, formed=False)
+    add_switch(cluster)
+    add_bridge(cluster, cluster[1])
+    Form(cluster[1], "--expect", "1").type("yes").ends(0, "The cluster is ready")
+    assert "/1.0/networks/lan" not in cluster[1].rest.get("/1.0/networks")
+
+
+@test(60, cost="long")
+def form_prints_bridge():
+    member = HostCluster(1, formed=False)[1]
+    member.shell("sh", "-ec", "ip link add lan0 up address 02:11:22:33:44:55 type veth peer name far0; ip link set far0 up;"
+                 "ip address add 192.0.2.11/24 dev lan0; ip route add default via 192.0.2.1")
+    before = member.interfaces()
+    for manager, vlans in (("ifupdown", "vid 30-39"), ("networkd", "VLAN=30-39"), ("netplan", "VLAN=30-39"),
+                           ("networkmanager", "bridge-port.vlans 20,30-39")):
+        text = member.covey("admin", "bridge-config", "--manager", manager, "--vlans", "20,30-39").stdout
+        assert all(word in text for word in ("lan0", "02:11:22:33:44:55", "192.0.2.11/24", "192.0.2.1", vlans)), text
+    assert member.interfaces() == before
+    for arguments, refusal in ((["none0"], "no interface"), (["lo"], "not a wired"), (["--vlans", "4095"], "--vlans"),
+                               (["--manager", "wicked"], "netplan"), (["--bridge", "a;b"], "--bridge")):
+        result = member.covey("admin", "bridge-config", *arguments, check=False)
+        assert result.returncode == 1 and refusal in result.stderr and not result.stdout, (arguments, result)
+
+
+if __name__ == "__main__":
+    main()
