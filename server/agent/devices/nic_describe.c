@@ -3,6 +3,7 @@
 #include "nat_targets.h"
 #include "nic_addresses.h"
 #include "nic_claims.h"
+#include "nic_lan.h"
 #include "nic_parents.h"
 #include "nic_script.h"
 #include "server/agent/network/networks.h"
@@ -35,30 +36,27 @@ static int check_vlans(const struct device_view *view, const struct device *devi
                           device->name, bridge);
 }
 
-static int find_parent(const struct device_view *view, const struct device *device, struct network_nic *out,
-                       struct error *err)
+static int check_parent(const struct device_view *view, const struct device *device, const struct network_nic *at,
+                        struct error *err)
 {
-    if (nic_parents__find(view, device, out, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (out->parent[0] == '\0') {
+    if (at->parent[0] == '\0') {
         return STATUS_OK;
     }
     /* A physical parent is missing from the host while the container has it. */
     const json_t *now = devices__now(view, device->name, nic_part.name);
-    bool taken = now != NULL && str_eq(out->kind, "physical") && str_eq(part_text(now, "parent"), out->parent);
-    if (!taken && !tool__interface(out->parent)) {
+    bool taken = now != NULL && str_eq(at->kind, "physical") && str_eq(part_text(now, "parent"), at->parent);
+    if (!taken && !tool__interface(at->parent)) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Failed to start device \"%s\": Parent device \"%.32s\" doesn't exist", device->name,
-                         out->parent);
+                         at->parent);
     }
-    if (str_eq(out->kind, "bridged") &&
-        access(arena_printf(view->arena, "/sys/class/net/%s/bridge", out->parent), F_OK) < 0) {
+    if (str_eq(at->kind, "bridged") &&
+        access(arena_printf(view->arena, "/sys/class/net/%s/bridge", at->parent), F_OK) < 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Failed to start device \"%s\": Parent device \"%s\" is not a bridge", device->name,
-                         out->parent);
+                         at->parent);
     }
-    return str_eq(out->kind, "bridged") ? check_vlans(view, device, out->parent, err) : STATUS_OK;
+    return str_eq(at->kind, "bridged") ? check_vlans(view, device, at->parent, err) : STATUS_OK;
 }
 
 /* A veth pair has 1500 unless it is told otherwise, and a bridge follows its smallest port; the kernel lets the other
@@ -400,7 +398,11 @@ static int complete_for_type(struct device_view *view, const struct device *devi
 int nics__describe(struct device_view *view, const struct device *device, struct error *err)
 {
     struct network_nic at;
-    if (find_parent(view, device, &at, err) != STATUS_OK ||
+    if (nic_parents__find(view, device, &at, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool on_lan = nic_lan__inherit_vlans(view, &device, &at);
+    if (check_parent(view, device, &at, err) != STATUS_OK ||
         (str_eq(at.kind, "sriov") && sriov__choose(view, device, &at, err) != STATUS_OK) ||
         nic_claims__check(view, device, &at, err) != STATUS_OK) {
         return (int)err->code;
@@ -462,6 +464,9 @@ int nics__describe(struct device_view *view, const struct device *device, struct
         add_acls(view, device, part, err) != STATUS_OK ||
         complete_for_type(view, device, &at, part, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (on_lan) {
+        nic_lan__complete(view, part);
     }
     return nic_addresses__describe(view, device, part, err);
 }

@@ -1,6 +1,7 @@
 /* See nic_parents.h. */
 #include "nic_parents.h"
 
+#include "nic_lan.h"
 #include "server/agent/network/host_links.h"
 #include "server/agent/system/link.h"
 
@@ -52,6 +53,7 @@ int nic_parents__find(const struct device_view *view, const struct device *devic
         snprintf(out->parent, sizeof out->parent, "%s", parent != NULL && !str_eq(nictype, "p2p") ? parent : "");
         snprintf(out->mtu, sizeof out->mtu, "%s", mtu != NULL ? mtu : "");
     }
+    nic_lan__attach(view, device, out);
     if (vlan != NULL && !str_eq(out->kind, "bridged")) { /* On a bridge, the VLAN is set on the port. */
         snprintf(out->vlan, sizeof out->vlan, "%s", vlan);
         out->gvrp = devices__flag(device, "gvrp", false);

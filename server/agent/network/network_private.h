@@ -149,10 +149,10 @@ int64_t repair__run(struct host *host, bool *restored);
 void repair__schedule_now(struct networks *all);
 void repair__stop(struct networks *all);
 
-/* ---- overlay_paths.c ---- */
+/* ---- paths.c ---- */
 /* Probes some paths between members if that is due, and returns the milliseconds until the next time, or -1. Call
  * without the lock. `due_ms` is the caller's memory, and starts as 0. */
-int64_t overlay__check_paths(struct host *host, int64_t *due_ms);
+int64_t paths__check(struct host *host, int64_t *due_ms);
 
 /* ---- failover_list.c, failover_service.c ---- */
 /* Makes the list of failover addresses match the rules and overlays. Those that it drops leave the kernel at once. */

@@ -463,7 +463,7 @@ static void *watcher_main(void *ud)
             host->config.addresses_changed();
         if (check_nics)
             all->repair.nics_pending = !restored || !restored(host);
-        wait = shorter(wait, overlay__check_paths(host, &paths_due_ms));
+        wait = shorter(wait, paths__check(host, &paths_due_ms));
         if (poll(fds, count, (int)wait) < 0 && errno != EINTR)
             core_panic(__FILE__, __LINE__, "poll failed: errno %d", errno);
         for (nfds_t i = 1; i < count; i++)

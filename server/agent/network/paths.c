@@ -210,7 +210,7 @@ static bool record_results(const struct networks *all, int64_t now_ms, struct pa
     return unconfirmed;
 }
 
-int64_t overlay__check_paths(struct host *host, int64_t *due_ms)
+int64_t paths__check(struct host *host, int64_t *due_ms)
 {
     struct networks *all = host->networks;
     const int64_t now_ms = time_mono_ms();

@@ -5,6 +5,7 @@
 #include "member_keys.h"
 #include "ovn_rules.h"
 #include "proto/core/hint.h"
+#include "server/model/devices/device_options.h"
 #include "server/model/keys/key_hints.h"
 #include "server/model/keys/peer_keys.h"
 #include "server/model/network_rules.h"
@@ -223,6 +224,11 @@ static bool are_ips(const char *value)
     return list_valid(value, NETWORK_LIST_MAX, ip_valid);
 }
 
+static bool are_vlans(const char *value)
+{
+    return device_option_check(&nic_options, "vlan.tagged", value, ERROR_IGNORED) == STATUS_OK;
+}
+
 /* Whether the zone exists is checked where the key is stored. */
 static bool is_zone(const char *value)
 {
@@ -277,6 +283,7 @@ static const struct value_type domain_list = {VALUE_STRING, "comma-separated dom
 static const struct value_type acl_list = {VALUE_STRING, "comma-separated ACL names", acl_list_valid};
 static const struct value_type acl_action = {VALUE_STRING, "allow, reject or drop", .choices = "allow reject drop"};
 static const struct value_type vlan_id = {VALUE_INTEGER, "a number from 1 to 4094", .min = 1, .max = 4094};
+static const struct value_type vlan_list = {VALUE_STRING, "numbers from 1 to 4094, like 5,10-20", are_vlans};
 static const struct value_type ip_address = {VALUE_STRING, "an IP address", ip_valid};
 static const struct value_type tunnel_protocol = {VALUE_STRING, "vxlan or gre", .choices = "vxlan gre"};
 static const struct value_type udp_port = {VALUE_INTEGER, "a number from 1 to 65535", .min = 1, .max = 65535};
@@ -399,10 +406,13 @@ static const struct config_key rows[] = {
      "Write unmatched traffic to instances to the kernel log, or to OVN's log.", .only = "bridge ovn"},
     {"security.acls.default.egress.logged", &boolean, "false", KEY_LIVE,
      "Write unmatched traffic from instances to the kernel log, or to OVN's log.", .only = "bridge ovn"},
-    {"parent", &interface_name, NULL, KEY_NEXT_START, "Host interface.", .only = "macvlan physical", .local = true,
-     .required = true},
+    {"parent", &interface_name, NULL, KEY_NEXT_START,
+     "Host interface. A physical network on a bridge is a LAN, whose NICs are ports of that bridge.",
+     .only = "macvlan physical", .local = true, .required = true},
     {"mtu", &mtu, NULL, KEY_NEXT_START, "MTU of the instances' interfaces.", .only = "macvlan physical"},
     {"vlan", &vlan_id, NULL, KEY_NEXT_START, "VLAN ID on `parent`.", .only = "macvlan physical"},
+    {"vlan.tagged", &vlan_list, NULL, KEY_NEXT_START,
+     "VLANs that the NICs of a LAN also receive, with their tags: `5,10-20`.", .only = "physical"},
     {"gvrp", &boolean, "false", KEY_NEXT_START, "Register the VLAN with GVRP.", .only = "macvlan physical"},
     {"network", &uplink_name, NULL, KEY_LIVE,
      "Uplink: a bridge or physical network of the project `default`, or `none`. Default: the only one that the "

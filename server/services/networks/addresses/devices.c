@@ -3,6 +3,7 @@
 
 #include "address_users.h"
 #include "external_subnets.h"
+#include "proto/core/hint.h"
 #include "server/core/base/features.h"
 #include "server/model/devices/application_nics.h"
 #include "server/model/devices/device_options.h"
@@ -10,6 +11,7 @@
 #include "server/model/networks/host_addresses.h"
 #include "server/model/networks/interface_names.h"
 #include "server/services/networks/delivery/rules.h"
+#include "server/services/networks/read/lans.h"
 #include "server/services/volumes/admission.h"
 
 #include <ctype.h>
@@ -174,10 +176,10 @@ static const char *find_acl_option(const struct device_settings *device)
     return NULL;
 }
 
-/* Hosts enforce the ACLs of bridged NICs, and know only those of the default project. `driver` is NULL for an unmanaged
- * parent. */
+/* Hosts enforce the ACLs of bridged NICs, and know only those of the default project. `managed_type` is the nictype of a
+ * managed network, or NULL. */
 static int check_host_acls(struct sql *sql, int64_t project, const struct device_settings *device,
-                           const struct network_driver *driver, struct arena *arena, struct error *err)
+                           const char *managed_type, struct arena *arena, struct error *err)
 {
     const struct stored_network bridge = {.driver = &bridge_driver, .project_id = HOST_NETWORKS_PROJECT_ID};
     const char *key = find_acl_option(device);
@@ -187,7 +189,7 @@ static int check_host_acls(struct sql *sql, int64_t project, const struct device
     if (key == NULL) {
         return STATUS_OK;
     }
-    nic_type = nic_type == NULL && driver != NULL ? driver->nic_type : nic_type;
+    nic_type = nic_type != NULL ? nic_type : managed_type;
     if (!str_eq(nic_type, "bridged")) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Option \"%s\" cannot be used with nictype \"%s\"", key,
                          nic_type != NULL ? nic_type : "");
@@ -263,6 +265,21 @@ static int check_static_settings(struct sql *sql, const struct device_settings *
     return STATUS_OK;
 }
 
+/* The network decides the VLANs, so that access to one network opens no other. */
+static int check_lan_nic(struct sql *sql, int64_t project, const struct device_settings *was,
+                         const struct device_settings *device, struct arena *arena, struct error *err)
+{
+    static const char *const keys[] = {"vlan", "vlan.tagged"};
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        if (new_option(was, device, keys[i]) != NULL) {
+            error_set(err, STATUS_INVALID_ARGUMENT,
+                      "Cannot use \"%s\" property in conjunction with \"network\" property", keys[i]);
+            return error_hint(err, "create a physical network with that key");
+        }
+    }
+    return new_option(was, device, "network") != NULL ? lans_check_access(sql, project, device, arena, err) : STATUS_OK;
+}
+
 static int refuse_missing(const char *name, struct error *err)
 {
     return error_because(err, CAUSE_NO_NETWORK, STATUS_INVALID_ARGUMENT,
@@ -296,7 +313,13 @@ static int check_nic(struct sql *sql, int64_t project, const struct device_setti
     if (network.driver != NULL && network.driver->logical) {
         return check_ovn_nic(sql, device, &network, arena, err);
     }
-    if (check_host_acls(sql, project, device, network.driver, arena, err) != STATUS_OK) {
+    bool is_lan = false;
+    if (named != NULL && lans_contain(sql, &network, &is_lan, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *managed_type = network.driver != NULL ? network.driver->nic_type : NULL;
+    if ((is_lan && check_lan_nic(sql, project, was, device, arena, err) != STATUS_OK) ||
+        check_host_acls(sql, project, device, is_lan ? "bridged" : managed_type, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     return check_filters(device, network.driver, err);

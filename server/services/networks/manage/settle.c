@@ -103,6 +103,14 @@ static int check_members_know_0_5(struct sql *sql, const struct network_change *
     return STATUS_OK;
 }
 
+static int check_members_know_lans(struct sql *sql, const struct network_change *change, struct error *err)
+{
+    if (settings_get(change->after, "vlan.tagged") != NULL && feature_require(sql, FEATURE_LANS, err) != STATUS_OK) {
+        return error_prefix(err, "Cannot set vlan.tagged yet");
+    }
+    return STATUS_OK;
+}
+
 static int settle_by_type(struct sql *sql, const struct network_change *change, struct arena *arena, struct error *err)
 {
     if (change->type == NETWORK_OVN) {
@@ -130,6 +138,7 @@ int network_settle(struct sql *sql, int64_t id, const struct settings *before, s
     if (acls_check(sql, &network, settings_get(&network.config, "security.acls"), arena, err) != STATUS_OK ||
         check_members_know_0_4(sql, &change, err) != STATUS_OK ||
         check_members_know_0_5(sql, &change, err) != STATUS_OK ||
+        check_members_know_lans(sql, &change, err) != STATUS_OK ||
         address_check_subnets(sql, &change, err) != STATUS_OK ||
         settle_by_type(sql, &change, arena, err) != STATUS_OK) {
         return (int)err->code;
