@@ -12,6 +12,8 @@ enum { FACT_SOURCES_MAX = 8192 }; /* bounds the members' work and messages; furt
 
 /* Stores a reference to the facts of each member in `out`, or NULL where there are none. Never blocks. */
 void members_facts(const uint64_t *members, size_t count, struct host_facts **out);
+/* Returns a number that changes whenever the facts of a member may have changed. Never blocks. */
+uint64_t members_facts_version(void);
 /* Replaces the sources on which the members report. Never blocks. */
 void members_name_sources(const struct host_fact *sources, size_t count);
 /* Whether they must be named again: this leader has not done so, or a refresh has added some a while ago. */

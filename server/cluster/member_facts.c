@@ -3,6 +3,7 @@
 
 #include "attach_peers.h"
 #include "members.h"
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -10,6 +11,8 @@ enum {
     ADDED_KEPT_MS = 60 * 1000, /* a source that a refresh has added stays, until its instance has been stored */
     NAMING_RETRY_MS = 5000,
 };
+
+static _Atomic uint64_t version;
 
 /* ---- messages ---- */
 
@@ -62,6 +65,7 @@ void attach__take_facts(struct peer *peer, const Covey__Internal__V1__MemberRepo
     }
     host_facts_unref(peer->facts.set);
     peer->facts.set = report->facts != NULL ? facts__unpack(report->facts) : NULL;
+    atomic_fetch_add(&version, 1);
     peer->facts.answer = report->facts != NULL ? report->facts->question : 0;
     pthread_cond_broadcast(&attach.reported);
 }
@@ -135,8 +139,14 @@ static bool all_have_answered(uint64_t question)
 
 /* ---- interface ---- */
 
+uint64_t members_facts_version(void)
+{
+    return atomic_load(&version);
+}
+
 void attach__own_facts_changed(void)
 {
+    atomic_fetch_add(&version, 1);
     pthread_mutex_lock(&attach.lock);
     pthread_cond_broadcast(&attach.reported);
     pthread_mutex_unlock(&attach.lock);
