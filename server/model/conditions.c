@@ -380,6 +380,14 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                            "replica, without its last changes.",
                                     .severity = WARNING_MODERATE,
                                     .periodic = true},
+    [WARNING_FAILOVER_UNFIT] = {.check = "failover-unfit",
+                                .name = "Member cannot take over instances",
+                                .fix = "Give {member} what the instances need, or change their devices.",
+                                .next =
+                                    "covey moves the replicas to a member that can run the instances, if there is one.",
+                                .severity = WARNING_MODERATE,
+                                .names_object = true,
+                                .periodic = true},
     [WARNING_FAILOVER_OFF] =
         {.check = "failover-off",
          .name = "Automatic failover is off",

@@ -83,13 +83,14 @@ enum warning_kind {
     WARNING_REPLICA_UNVERIFIED = 91,
     WARNING_SILENT_CHANGE = 92, /* a backup has found files that differ although their times show no write */
     WARNING_SCHEDULE_NEVER_FIRES = 95,
-    WARNING_BACKUP_FUTURE = 96,  /* a target has backups whose time lies in the future */
-    WARNING_BACKUP_EMPTIED = 97, /* a root or volume has become empty, and its last backup with contents is kept */
-    WARNING_BACKUP_FLAWED = 98,  /* the last backup of an object is inconsistent or incomplete */
-    WARNING_JOB_BLOCKS = 101,    /* a job keeps automatic work waiting */
-    WARNING_LOST_COPY = 102,     /* a `-lost` instance that no warning about its failover names */
-    WARNING_DISK_LOST = 103,     /* a pool was created again without the data of its instances and volumes */
-    WARNING_LAN = 104,           /* a member is not on the segment of a physical network */
+    WARNING_BACKUP_FUTURE = 96,   /* a target has backups whose time lies in the future */
+    WARNING_BACKUP_EMPTIED = 97,  /* a root or volume has become empty, and its last backup with contents is kept */
+    WARNING_BACKUP_FLAWED = 98,   /* the last backup of an object is inconsistent or incomplete */
+    WARNING_JOB_BLOCKS = 101,     /* a job keeps automatic work waiting */
+    WARNING_LOST_COPY = 102,      /* a `-lost` instance that no warning about its failover names */
+    WARNING_DISK_LOST = 103,      /* a pool was created again without the data of its instances and volumes */
+    WARNING_LAN = 104,            /* a member is not on the segment of a physical network */
+    WARNING_FAILOVER_UNFIT = 105, /* instances count on a member that could not run them */
     WARNING_KIND_END
 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };
