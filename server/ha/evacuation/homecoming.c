@@ -304,10 +304,24 @@ static void leave_again(struct transfer *transfer, struct held *held, struct err
                              arena_printf(&held->arena, "the start failed on %s: %s", transfer->name, err->text));
 }
 
+static int (*reclaim)(struct held *held, struct error *err);
+
+void homecoming_reclaims_with(int (*step)(struct held *held, struct error *err))
+{
+    reclaim = step;
+}
+
 int homecoming_run(struct transfer *transfer, struct held *held, struct error *err)
 {
     if (held->instance->member == transfer->member) {
         return STATUS_OK;
+    }
+    if (reclaim(held, err) != STATUS_OK) {
+        return name_instance(held, err);
+    }
+    if (held->instance->member == transfer->member) {
+        outcomes_entry(&transfer->outcomes, held->instance)->was_running = held_rests(held);
+        return !held_rests(held) || held_start(held, err) == STATUS_OK ? STATUS_OK : name_instance(held, err);
     }
     struct relocation relocation = {.held = held,
                                     .to = {.member = transfer->member, .restored = true},

@@ -17,6 +17,9 @@ int homecoming_restart(struct transfer *transfer, struct error *err);
 int homecoming_release_failed(struct transfer *transfer, struct error *err);
 /* Moves an instance back to the member. One that was running and does not start there is moved away again. */
 transfer_step homecoming_run;
+/* At startup: server/ha/replicas supplies the step before that move. An instance whose failover has never started gets
+ * its host's newer data back there, and is loaded again. */
+void homecoming_reclaims_with(int (*step)(struct held *held, struct error *err));
 
 /* ---- decisions that a plan shares; they note in the outcomes why an instance stays ---- */
 

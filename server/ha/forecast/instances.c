@@ -118,24 +118,44 @@ static void set_target(struct forecast *forecast, const struct subject *subject,
     subject->result->target = (char *)target->name;
 }
 
+/* A failover tries a member about which too little is known, but a forecast must not promise that it succeeds. */
+static const char *describe_doubt(const struct forecast *forecast, const struct placement_query *query)
+{
+    const struct placement_member *chosen = placement_member_of(query, query->member);
+    return chosen->fit.answer == FIT_UNKNOWN ? arena_printf(forecast->arena, " The start may fail (%s: %s).",
+                                                            chosen->name, fit_explain(&chosen->fit, forecast->arena))
+                                             : "";
+}
+
+static const char *describe_refusal(const struct forecast *forecast, const struct placement_query *query)
+{
+    for (size_t i = 0; i < query->count; i++) {
+        if (query->members[i].verdict == VERDICT_UNFIT) {
+            return arena_printf(forecast->arena, "No surviving member may run it (%s).",
+                                placement_list_refusals(query, forecast->arena));
+        }
+    }
+    return "No surviving member may run it.";
+}
+
 static const char *predict_shared(struct forecast *forecast, const struct subject *subject,
                                   struct placement_query *query, const char *remote_pools)
 {
-    const char *device = NULL;
-    if (evacuation_decide("", false, &subject->instance->expanded, remote_pools, &device) != EVACUATION_MIGRATE) {
-        return device != NULL ? arena_printf(forecast->arena, "Its device \"%s\" works only on this member.", device)
-                              : "Its cluster.evacuate setting keeps it on this member.";
+    const char *tie = failover_find_tie(subject->instance, remote_pools, forecast->arena);
+    if (tie != NULL) {
+        return arena_printf(forecast->arena, "It stays on this member, because %s.", tie);
     }
     placement_decide(query);
     if (query->member == 0) {
-        return "No surviving member may run it.";
+        return describe_refusal(forecast, query);
     }
     set_target(forecast, subject, query, query->member);
     if (scriptlet_configured()) {
         return "It is on shared storage, so it would move without losing data, but the placement scriptlet, which this "
                "forecast does not run, may choose another member or refuse the move.";
     }
-    return "It is on shared storage, so it would move without losing data.";
+    return arena_printf(forecast->arena, "It is on shared storage, so it would move without losing data.%s",
+                        describe_doubt(forecast, query));
 }
 
 /* Members fail over side by side, so their order decides which of two equally good members has fewer instances. */
@@ -176,7 +196,7 @@ static int mention_salvage(struct sql *sql, const struct forecast *forecast, con
     if (replica_choice_make(sql, &wish, &scratch, &choice, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (choice.chosen != NULL && choice.level == SALVAGE_COMPLETE) {
+    if (choice.chosen != NULL && choice.level == SALVAGE_COMPLETE && choice.flaws.count == 0) {
         subject->result->reason =
             arena_printf(forecast->arena, "%s You could promote its replica on %s, which has all its volumes.",
                          subject->result->reason, choice.chosen->replica->location);
@@ -196,8 +216,8 @@ static const char *predict_replicated(struct forecast *forecast, const struct su
                             replicas->usable == 0 ? replicas->problems : "earlier failovers would take the memory");
     }
     set_target(forecast, subject, &replicas->place, chosen->replica->member);
-    const char *remarks =
-        arena_printf(forecast->arena, "%s%s", describe_alternatives(forecast, replicas, chosen), replicas->left_behind);
+    const char *remarks = arena_printf(forecast->arena, "%s%s%s", describe_alternatives(forecast, replicas, chosen),
+                                       describe_doubt(forecast, &replicas->place), replicas->left_behind);
     if (chosen->lossless) {
         return arena_printf(forecast->arena, "It would continue from its replica on %s, which has its last changes.%s",
                             subject->result->target, remarks);

@@ -180,6 +180,7 @@ static int get_failure_forecast(struct rpc_call *call, const Covey__V1__GetFailu
     if (str_empty(request->members) && str_empty(request->failure_domain)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Name at least one cluster member or a failure domain");
     }
+    placement_refresh_all();
     begin_forecast(&forecast);
     if (mark_listed_members(&forecast, err) != STATUS_OK ||
         daemon_read(the_daemon, DB_LINEARIZABLE, mark_failure_domain, &forecast, NULL, err) != STATUS_OK) {

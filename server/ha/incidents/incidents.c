@@ -244,21 +244,31 @@ static const struct absence *explain_by_absence(const struct grouping *grouping,
 
 /* ---- other causes ---- */
 
-enum link { SAME_MEMBER, SAME_POOL };
+enum link {
+    SAME_MEMBER,
+    SAME_POOL,
+    SAME_SOURCE, /* the effect's description names the cause's member, and the first thing that the cause quotes */
+};
 
 /* No chain of rows leads back to its first kind. Of two causes, the one in the earlier row counts. */
 static const struct consequence {
     enum warning_kind cause;
     enum link link;
-    enum warning_kind effects[8];
+    enum warning_kind effects[9];
     bool only_escalated; /* the mildest form of the cause has no effects */
 } consequences[] = {
 #define INSTANCES_IN_POOL                                                                                              \
     WARNING_INSTANCE_NOT_RUNNING, WARNING_AUTOSTART, WARNING_MACHINE_STALLED, WARNING_RECOVERY_FILE, WARNING_VOLUME_FULL
     {WARNING_CEPH, SAME_POOL, {WARNING_POOL_FULL, WARNING_POOL_UNAVAILABLE, INSTANCES_IN_POOL}, true},
-    {WARNING_POOL_UNAVAILABLE, SAME_POOL, {WARNING_POOL_UNWRITABLE, INSTANCES_IN_POOL}},
-    {WARNING_POOL_FULL, SAME_POOL, {WARNING_POOL_UNWRITABLE, WARNING_SCHEDULE, INSTANCES_IN_POOL}, true},
-    {WARNING_POOL_UNWRITABLE, SAME_POOL, {WARNING_SCHEDULE, INSTANCES_IN_POOL}},
+    {WARNING_POOL_UNAVAILABLE, SAME_POOL, {WARNING_POOL_UNWRITABLE, WARNING_FAILOVER_UNFIT, INSTANCES_IN_POOL}},
+    {WARNING_POOL_FULL,
+     SAME_POOL,
+     {WARNING_POOL_UNWRITABLE, WARNING_SCHEDULE, WARNING_FAILOVER_UNFIT, INSTANCES_IN_POOL},
+     true},
+    {WARNING_POOL_UNWRITABLE, SAME_POOL, {WARNING_SCHEDULE, WARNING_FAILOVER_UNFIT, INSTANCES_IN_POOL}},
+    {WARNING_FAILOVER_UNFIT,
+     SAME_SOURCE,
+     {WARNING_REPLICA_UNUSABLE, WARNING_REPLICAS_IMPOSSIBLE, WARNING_REPLICAS_MISSING}},
     {WARNING_DISK_FULL, SAME_MEMBER, {WARNING_AUDIT}},
     {WARNING_FIREWALL, SAME_MEMBER, {WARNING_FORWARDING, WARNING_OVERLAY}},
     {WARNING_OVN_UNREACHABLE, SAME_MEMBER, {WARNING_OVN_STALLED}},
@@ -280,10 +290,20 @@ static bool has_effect(const struct consequence *row, enum warning_kind kind)
     return false;
 }
 
+static bool has_first_quote(const char *text, const char *quoting)
+{
+    const char *begin = strchr(quoting, '"'), *end = begin != NULL ? strchr(begin + 1, '"') : NULL;
+    return end != NULL && memmem(text, strlen(text), begin, (size_t)(end - begin) + 1) != NULL;
+}
+
 /* A cause without a location affects all members. */
 static bool is_linked(enum link link, const struct scene_condition *cause, const struct scene_condition *effect)
 {
     const char *location = cause->problem->location;
+    if (link == SAME_SOURCE) {
+        return !str_empty(location) && names_member(effect->problem->description, location) &&
+               has_first_quote(effect->problem->description, cause->problem->description);
+    }
     return (str_empty(location) || str_eq(location, effect->problem->location)) &&
            (link == SAME_MEMBER || (cause->pool != NULL && str_eq(cause->pool, effect->pool)));
 }

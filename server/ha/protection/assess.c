@@ -2,7 +2,6 @@
 #include "assess.h"
 
 #include "protection.h"
-#include "server/ha/evacuation/rules.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/model/storage/storage_keys.h"
 #include "server/services/backups/bucket.h"
@@ -58,16 +57,26 @@ static int assess_target(struct sql *sql, struct protection *out, struct arena *
 
 /* ---- failover ---- */
 
-static int assess_shared(struct sql *sql, struct protection *out, struct arena *arena, struct error *err)
+/* A review knows nothing about the hosts, and must stay cheap. */
+static int assess_shared(struct sql *sql, const struct online_members *online, struct protection *out,
+                         struct arena *arena, struct error *err)
 {
-    const struct spec *expanded = &out->instance->expanded;
-    const char *remote_pools = NULL, *device = NULL;
+    const char *remote_pools = NULL;
+    struct placement_query query;
     if (pools_remote(sql, arena, &remote_pools, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (evacuation_decide("", false, expanded, remote_pools, &device) != EVACUATION_MIGRATE) {
-        out->obstacle = evacuation_stay_reason("", false, expanded, device, arena);
+    out->obstacle = failover_find_tie(out->instance, remote_pools, arena);
+    if (out->obstacle != NULL || online->count == 0) {
+        return STATUS_OK;
     }
+    if (failover_query_load(sql, out->instance, &(struct followers){0}, online, NULL, &query, arena, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    failover_assume_all_back(&query);
+    placement_decide(&query);
+    out->obstacle = query.member == 0 ? placement_refusals(&query, arena) : NULL;
     return STATUS_OK;
 }
 
@@ -121,7 +130,7 @@ static int assess_failover(struct sql *sql, const struct online_members *online,
     }
     out->shared = shared > 0;
     out->automatic = threshold_s > 0 && members >= FAILOVER_MEMBERS_MIN;
-    return out->shared ? assess_shared(sql, out, arena, err) : assess_replicas(sql, online, out, arena, err);
+    return out->shared ? assess_shared(sql, online, out, arena, err) : assess_replicas(sql, online, out, arena, err);
 }
 
 /* ---- gaps ---- */
@@ -220,6 +229,32 @@ static void find_host_paths(struct protection *out, struct arena *arena)
     }
 }
 
+/* A failover takes an instance with replicas along that an evacuation leaves behind. */
+static int find_reboot_gap(struct sql *sql, struct protection *out, struct arena *arena, struct error *err)
+{
+    struct instance bound = *out->instance;
+    const char *remote_pools = NULL;
+    int64_t evacuates = 0;
+    const int status =
+        sql_get_int(sql, &evacuates, err, "SELECT count(*) FROM config WHERE key IN (?1, ?2) AND value = 'evacuate'",
+                    "ss", "cluster.shutdown_action", "core.shutdown_action");
+    if (status != STATUS_OK || evacuates == 0) {
+        return status;
+    }
+    if (pools_remote(sql, arena, &remote_pools, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    bound.expanded.devices =
+        volumes_other_devices(&bound.expanded.devices, out->followers.volumes, out->followers.count, arena);
+    const char *tie = failover_find_tie(&bound, remote_pools, arena);
+    if (tie != NULL) {
+        const char *text = arena_printf(
+            arena, "The evacuation before a reboot of its host stops it instead of moving it, because %s.", tie);
+        add_gap(out, (struct protection_gap){GAP_FAILOVER, "reboot", text}, arena);
+    }
+    return STATUS_OK;
+}
+
 /* The leader misses a member before the database says so. A review has no such list. */
 static bool is_missing(const struct online_members *online, uint64_t member)
 {
@@ -253,5 +288,5 @@ int protection__assess(struct sql *sql, const struct instance *instance, const s
         }
     }
     find_host_paths(out, arena);
-    return STATUS_OK;
+    return out->wanted_replicas > 0 ? find_reboot_gap(sql, out, arena, err) : STATUS_OK;
 }

@@ -37,8 +37,8 @@ struct protection {
     size_t gap_count;
 };
 
-/* Inside a transaction. `instance` may have keys that are not stored yet. `online` only adds which members cannot run
- * virtual machines; if it is all zero, the answer depends on nothing but the database. */
+/* Inside a transaction. `instance` may have keys that are not stored yet. `online` only adds what the members
+ * have reported about their hosts; if it is all zero, the answer depends on nothing but the database. */
 int protection__assess(struct sql *sql, const struct instance *instance, const struct online_members *online,
                        struct arena *arena, struct protection *out, struct error *err);
 

@@ -61,6 +61,9 @@ static int make_plan(struct protection_plan *plan, const char *id, struct error 
     if (plan->name_count == 0 || plan->name_count > PROTECTION_INSTANCES_MAX) {
         return error_invalid(err, "instances", "instances: must have between 1 and %d names", PROTECTION_INSTANCES_MAX);
     }
+    if (plan->request != NULL) {
+        placement_refresh_all();
+    }
     online_members(&plan->online, plan->arena);
     if ((plan->request != NULL && check_options(plan->request, plan->arena, err) != STATUS_OK) ||
         daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, plan, NULL, err) != STATUS_OK) {

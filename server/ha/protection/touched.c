@@ -105,7 +105,9 @@ static bool changes_target_access(const struct changed_row *row)
 
 static bool changes_failover(const struct changed_row *row)
 {
-    return str_eq(changed_row_text(row, ROW_SIDE_OLD, 1), FAILOVER_THRESHOLD_KEY);
+    const char *added = changed_row_text(row, ROW_SIDE_NEW, 1);
+    return str_eq(changed_row_text(row, ROW_SIDE_OLD, 1), FAILOVER_THRESHOLD_KEY) ||
+           str_eq(added, "cluster.shutdown_action") || str_eq(added, "core.shutdown_action");
 }
 
 /* A device's row is replaced whenever an option changes. */

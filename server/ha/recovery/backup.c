@@ -245,6 +245,10 @@ static int change_rows(struct restore *in, struct error *err)
     char *due = ask_text(in->db, "SELECT name FROM sqlite_master WHERE name = 'instances_due_starts'", NULL);
     status = status == STATUS_OK && due != NULL ? run(in->db, err, "DELETE FROM instances_due_starts", NULL, NULL, NULL) : status;
     free(due);
+    /* Their instances may have run since the backup. */
+    char *unused = ask_text(in->db, "SELECT name FROM sqlite_master WHERE name = 'unused_failovers'", NULL);
+    status = status == STATUS_OK && unused != NULL ? run(in->db, err, "UPDATE unused_failovers SET is_starting = 1", NULL, NULL, NULL) : status;
+    free(unused);
     /* Instances that keep running may have the limits of a later configuration. */
     char *changes = ask_text(in->db, "SELECT name FROM sqlite_master WHERE name = 'instances_changes'", NULL);
     if (status == STATUS_OK && changes != NULL) {

@@ -35,7 +35,9 @@ static int write_record(struct sql *sql, void *ud, struct buf *result, struct er
 /* Lists the members that are alive, although they do not serve yet. */
 static void living_members(struct online_members *out, struct arena *arena)
 {
+    online_members(out, arena); /* for what is known about their hosts */
     const struct view *view = view_get();
+    out->lost_count = out->unreachable_count = 0;
     out->ids = arena_alloc(arena, (view->message->n_members + 1) * sizeof *out->ids);
     out->count = 0;
     for (size_t i = 0; i < view->message->n_members; i++) {

@@ -2,6 +2,7 @@
 #include "candidates.h"
 
 #include "replicas.h"
+#include "server/ha/evacuation/rules.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/move/relocate.h"
 #include "server/services/placement/turn.h"
@@ -95,4 +96,21 @@ int replicas_query_load(struct sql *sql, const struct instance *instance, const 
         return (int)err->code;
     }
     return load_facts(sql, instance, &followers, (struct placement_assumptions){0}, query, arena, err);
+}
+
+const char *failover_find_tie(const struct instance *instance, const char *remote_pools, struct arena *arena)
+{
+    const char *device = NULL;
+    return evacuation_decide("", false, &instance->expanded, remote_pools, &device) != EVACUATION_MIGRATE
+               ? evacuation_stay_reason("", false, &instance->expanded, device, arena)
+               : NULL;
+}
+
+void failover_assume_all_back(struct placement_query *query)
+{
+    for (size_t i = 0; i < query->count; i++) {
+        query->members[i].online = true;
+        query->members[i].lost = false;
+        query->members[i].state = MEMBER_CREATED;
+    }
 }

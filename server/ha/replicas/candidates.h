@@ -13,5 +13,10 @@ int failover_query_load(struct sql *sql, const struct instance *instance, const 
 /* For the members that may hold its replicas. */
 int replicas_query_load(struct sql *sql, const struct instance *instance, const struct online_members *online,
                         struct placement_query *query, struct arena *arena, struct error *err);
+/* For an instance in a shared pool: why it stays on a lost member, whatever the others could run; or NULL. The rule is
+ * that of an evacuation. Pure. */
+const char *failover_find_tie(const struct instance *instance, const char *remote_pools, struct arena *arena);
+/* After a load: treats all members as online and in service, to tell lasting obstacles from passing ones. */
+void failover_assume_all_back(struct placement_query *query);
 
 #endif

@@ -116,7 +116,7 @@ static int keep_lost_copy(struct sql *sql, const struct volume *volume, int64_t 
     return status;
 }
 
-/* The volume keeps the snapshots of which the new member has copies. */
+/* The volume keeps the snapshots of which the new member has copies, and the other members keep their copies of those. */
 static int take_snapshots(struct sql *sql, const struct replica_parts *parts, const struct replica_part *copy,
                           struct error *err)
 {
@@ -130,6 +130,9 @@ static int take_snapshots(struct sql *sql, const struct replica_parts *parts, co
                      " creation_date, expiry_date, settings) SELECT ?1, name, description, ?3, creation_date,"
                      " expiry_date, settings FROM storage_volumes_snapshots WHERE id = ?2",
                      "iis", part->of, part->snapshot, part->volume) != STATUS_OK ||
+            sql_exec(sql, err,
+                     "UPDATE instances_replicas_parts SET snapshot_id = ?3 WHERE instance_id = ?1 AND snapshot_id = ?2",
+                     "iii", part->instance, part->snapshot, sql_last_id(sql)) != STATUS_OK ||
             replica_part_claim(sql, part, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -237,7 +240,9 @@ void change_volumes_finish(const struct changed_volumes *changed, const struct c
     for (size_t i = 0; i < changed->followers.count; i++) {
         struct taken_volume taken = {.arena = arena, .id = changed->followers.volumes[i].id};
         struct error why = ERROR_INIT;
-        volume_lifecycle(requestor, "storage-volume-created", &changed->left[i], NULL, NULL);
+        if (changed->left != NULL) {
+            volume_lifecycle(requestor, "storage-volume-created", &changed->left[i], NULL, NULL);
+        }
         int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_taken, &taken, NULL, &why);
         if (status == STATUS_OK) {
             const struct volume *volume = taken.volume;

@@ -7,7 +7,7 @@
 
 struct changed_volumes {
     struct followers followers; /* load them before the lost copy exists, which has the same profiles */
-    struct volume *left;        /* for each, the volume that keeps the lost member's copy */
+    struct volume *left;        /* for each, the volume that keeps the lost member's copy; NULL if none is created */
     int64_t left_instance;      /* the instance that attaches those */
 };
 

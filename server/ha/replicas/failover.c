@@ -2,31 +2,74 @@
  * (failover_switch.c). Both kinds share one start order. A new leader starts those that have arrived but do not run. */
 #include "failover.h"
 
+#include "server/cluster/agents.h"
 #include "server/cluster/failover_mark.h"
 #include "server/cluster/members.h"
 #include "server/ha/evacuation/departure.h"
 #include "server/services/instances/machines/state_files.h"
+#include "server/services/instances/run/power.h"
 #include "server/services/pools/remote.h"
 #include "server/services/pools/rules.h"
+#include "server/services/volumes/unused_failover.h"
 #include "verify.h"
 
-enum { PLACES_MAX = 8 }; /* members that are tried for an instance that fails to start */
+enum {
+    PLACES_MAX = 8, /* members to which an instance that fails to start is moved, after its replicas were tried */
+    RELEASE_MS = 10 * 1000, /* for the member on which it has failed */
+};
 
 /* ---- one instance; transfer->ud is the model of its struct failover_switch ---- */
+
+static int write_switch(struct relocation *relocation, db_write_fn write, struct error *err)
+{
+    struct failover_switch *over = relocation->ud;
+    char id[37];
+    uuid_new(id); /* every run performs the step again */
+    if (op_write(relocation->held->op, arena_printf(over->arena, "take-%s", id), write, over, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    relocation->state.no_target = !over->done;
+    return STATUS_OK;
+}
 
 static int switch_to_replica(struct relocation *relocation, struct error *err)
 {
     struct failover_switch *over = relocation->ud;
-    char id[37];
     replicas_probe(relocation->held->instance->project, relocation->held->instance->name);
     online_members(&over->online, over->arena);
-    uuid_new(id); /* every run performs the step again */
-    if (op_write(relocation->held->op, arena_printf(over->arena, "take-%s", id), failover_switch_write, over, NULL,
-                 err) != STATUS_OK) {
+    if (write_switch(relocation, failover_switch_write, err) != STATUS_OK) {
         return (int)err->code;
     }
-    relocation->state.no_target = !over->done;
     crash_point("takeover:over");
+    return STATUS_OK;
+}
+
+int failover_release(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                     struct arena *arena, struct error *err)
+{
+    Covey__Internal__V1__InstanceSpec named = *spec;
+    named.pool = NULL; /* the pool may be the reason of the failure */
+    return agent_forget_instance(to_agent_as_leader(instance->member, arena, RELEASE_MS), &named, NULL, err);
+}
+
+static int switch_to_next_replica(struct relocation *relocation, struct error *err)
+{
+    struct failover_switch *over = relocation->ud;
+    struct held *held = relocation->held;
+    online_members(&over->online, over->arena);
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, failover_next_read, over, NULL, err);
+    relocation->state.no_target = over->member == 0;
+    if (status != STATUS_OK || over->member == 0) {
+        return status;
+    }
+    if (failover_release(held->instance, held->spec, &held->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("takeover:released");
+    if (write_switch(relocation, failover_next_write, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("takeover:next");
     return STATUS_OK;
 }
 
@@ -39,25 +82,20 @@ static int announce_replica(struct relocation *relocation, struct error *err)
     return STATUS_OK;
 }
 
-static int take_replicated(const struct transfer *transfer, struct held *held, struct error *err)
+static enum relocation_result take_replica(const struct transfer *transfer, struct held *held, relocation_hook *commit,
+                                           struct error *err)
 {
     struct failover_switch over = *(const struct failover_switch *)transfer->ud;
     struct relocation relocation = {.held = held,
                                     .to = {.abandoned = true},
                                     .state = {.method = METHOD_REPLICA, .starts = true},
-                                    .commit = switch_to_replica,
+                                    .commit = commit,
                                     .finish = announce_replica,
                                     .ud = &over};
     over.arena = op_arena(held->op);
     over.instance = held->id;
     over.operation = op_uuid(held->op);
-    return relocation_status(relocation_run(&relocation, err), err);
-}
-
-static bool is_pinned(const struct instance *instance, const char *remote_pools)
-{
-    const char *blocking = NULL;
-    return evacuation_decide("", false, &instance->expanded, remote_pools, &blocking) != EVACUATION_MIGRATE;
+    return relocation_run(&relocation, err);
 }
 
 static int take_shared(struct transfer *transfer, struct held *held, struct error *err)
@@ -67,7 +105,7 @@ static int take_shared(struct transfer *transfer, struct held *held, struct erro
     if (held_mark_home(held, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!gone && is_pinned(held->instance, transfer->remote_pools)) {
+    if (!gone && failover_find_tie(held->instance, transfer->remote_pools, &held->arena) != NULL) {
         return STATUS_OK; /* it stays, as it would in an evacuation */
     }
     const enum relocation_result result = departure_move(transfer, held, NULL, 0, err);
@@ -85,45 +123,144 @@ static int take_shared(struct transfer *transfer, struct held *held, struct erro
     return relocation_status(result, err);
 }
 
-/* After a failed start, with its reason in `err`. Other members may have a network that this one lacks. The instance
- * stays on the last one that was tried. */
-static int start_elsewhere(struct transfer *transfer, struct held *held, struct error *err)
+/* ---- after a failed start; `err` has its reason, and gets that of each further one ---- */
+
+static bool needs_another_member(const struct transfer *transfer, struct held *held, int status,
+                                 const struct error *err)
 {
-    uint64_t tried[PLACES_MAX];
-    for (size_t count = 1; count <= PLACES_MAX; count++) {
+    return status != STATUS_OK && !relocation_resumes_after(err) && held->instance->member != transfer->member &&
+           power_should_run(held->instance->power.state) &&
+           power_host_is_stopped(held->instance->member, held->spec, &held->arena);
+}
+
+/* Returns false if the attempt has left the instance where it was. Otherwise *status and `err` get its result. */
+static bool adopt_attempt(const struct held *held, uint64_t before, enum relocation_result result,
+                          const struct error *why, int *status, struct error *err)
+{
+    if (result == RELOCATION_STAYED || (result == RELOCATION_FAILED && held->instance->member == before)) {
+        return false;
+    }
+    *err = *why;
+    *status = relocation_status(result, err);
+    return true;
+}
+
+static void log_failed_start(const struct held *held, const struct error *why)
+{
+    log_warn("replicas.start", "instance=%s member=%s error=\"%s\"", held->instance->name, held->instance->member_name,
+             why->text);
+}
+
+/* Each switch excludes a member, so this ends. */
+static int start_from_other_replicas(struct transfer *transfer, struct held *held, struct error *err)
+{
+    int status = (int)err->code;
+    do {
         struct error why = ERROR_INIT;
-        tried[count - 1] = held->instance->member;
-        log_warn("replicas.start", "instance=%s member=%s error=\"%s\"", held->instance->name,
-                 held->instance->member_name, err->text);
-        const enum relocation_result result = departure_move(transfer, held, tried, count, &why);
-        if (result == RELOCATION_STAYED ||
-            (result == RELOCATION_FAILED && held->instance->member == tried[count - 1])) {
+        const uint64_t before = held->instance->member;
+        log_failed_start(held, err);
+        if (!adopt_attempt(held, before, take_replica(transfer, held, switch_to_next_replica, &why), &why, &status,
+                           err)) {
             break;
         }
+    } while (needs_another_member(transfer, held, status, err));
+    return status;
+}
+
+struct failed_members {
+    struct held *held;
+    struct unused_failover record;
+};
+
+static int read_failed_members(struct sql *sql, void *ud, struct error *err)
+{
+    struct failed_members *in = ud;
+    return unused_failover_load(sql, in->held->id, &in->held->arena, &in->record, err);
+}
+
+/* Members without a replica may have what the others lack. The instance stays on the last one that was tried. A move to
+ * the lost member, if that has returned, would start the older data there. */
+static int start_elsewhere(struct transfer *transfer, struct held *held, struct error *err)
+{
+    struct failed_members in = {.held = held};
+    struct error why = ERROR_INIT;
+    int status = (int)err->code;
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_failed_members, &in, NULL, &why) != STATUS_OK) {
         *err = why;
-        if (result != RELOCATION_FAILED) {
-            return relocation_status(result, err);
+        return (int)err->code;
+    }
+    size_t count = in.record.failed_count;
+    uint64_t *tried = arena_alloc(&held->arena, (count + 1 + PLACES_MAX) * sizeof *tried);
+    for (size_t i = 0; i < count; i++) {
+        tried[i] = in.record.failed[i];
+    }
+    if (in.record.may_return) {
+        tried[count++] = in.record.member;
+    }
+    for (size_t moves = 0; moves < PLACES_MAX && needs_another_member(transfer, held, status, err); moves++) {
+        const uint64_t before = held->instance->member;
+        why = (struct error)ERROR_INIT;
+        tried[count++] = before;
+        if (!adopt_attempt(held, before, departure_move(transfer, held, tried, count, &why), &why, &status, err)) {
+            break;
         }
+        if (status != STATUS_OK) {
+            log_failed_start(held, err);
+        }
+    }
+    if (status == STATUS_OK || relocation_resumes_after(err)) {
+        return status;
     }
     return error_prefix(err, "Failed to start instance \"%s\" in project \"%s\"", held->instance->name,
                         held->instance->project);
 }
 
+static int write_location(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct held *held = ud;
+    const struct failover_switch *model = ((const struct transfer *)held->ud)->ud;
+    return failover_warning_follow(sql, held->id, (struct failover_origin){model->from, model->gone}, &held->arena,
+                                   err);
+}
+
+/* The next leader repeats this if the write has failed with its leader. */
+static void report_location(struct held *held)
+{
+    struct error err = ERROR_INIT;
+    if (daemon_write(the_daemon, NULL, write_location, held, NULL, NULL, NULL, &err) != STATUS_OK) {
+        log_warn("replicas.report", "instance=%s error=\"%s\"", held->instance->name, err.text);
+    }
+}
+
+static int recover_start(struct transfer *transfer, struct held *held, struct error *err)
+{
+    int status = start_from_other_replicas(transfer, held, err);
+    if (needs_another_member(transfer, held, status, err)) {
+        /* Copying it to other members must not hold up the instances that can start. */
+        status = transfer_defer(transfer) ? STATUS_OK : start_elsewhere(transfer, held, err);
+    }
+    return status;
+}
+
 static int take_one(struct transfer *transfer, struct held *held, struct error *err)
 {
+    const bool has_arrived = held->instance->member != transfer->member;
     int status = STATUS_OK;
-    if (held->instance->member == transfer->member) {
-        const bool shared = held->spec->pool != NULL && pool_driver_remote(held->spec->pool->driver);
-        status = shared ? take_shared(transfer, held, err) : take_replicated(transfer, held, err);
+    if (!has_arrived && held->spec->pool != NULL && pool_driver_remote(held->spec->pool->driver)) {
+        status = take_shared(transfer, held, err);
+    } else if (!has_arrived) {
+        status = relocation_status(take_replica(transfer, held, switch_to_replica, err), err);
     } else if (held->instance->member_state == MEMBER_CREATED && held_rests(held)) {
         status = held_start(held, err);
     }
-    if (status == STATUS_OK || relocation_resumes_after(err) || held->instance->member == transfer->member ||
-        !held_rests(held)) {
-        return status;
+    const bool has_failed = needs_another_member(transfer, held, status, err);
+    if (has_failed) {
+        status = recover_start(transfer, held, err);
     }
-    /* Copying it to other members must not hold up the instances that can start. */
-    return transfer_defer(transfer) ? STATUS_OK : start_elsewhere(transfer, held, err);
+    if (has_failed || (has_arrived && op_taken_up(held->op))) {
+        report_location(held);
+    }
+    return status;
 }
 
 /* An instance that has arrived belongs to its users again, and the reconciler sees to a start that is still due. */
@@ -210,6 +347,7 @@ static int take_all(struct failover *failover, struct error *err)
         return (int)err->code;
     }
     add_instances(failover, arrived, count);
+    placement_refresh_all(); /* an outdated "no" must not keep an instance down */
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_remaining, failover, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -269,7 +407,8 @@ static int release_marks(struct sql *sql, uint64_t member, struct arena *arena, 
     for (size_t i = 0; i < count; i++) {
         struct instance *instance = NULL;
         if (instance_load_id(sql, shared[i], arena, &instance, err) != STATUS_OK ||
-            (!is_pinned(instance, remote_pools) && instance_came_home(sql, shared[i], member, err) != STATUS_OK)) {
+            (failover_find_tie(instance, remote_pools, arena) == NULL &&
+             instance_came_home(sql, shared[i], member, err) != STATUS_OK)) {
             return (int)err->code;
         }
     }

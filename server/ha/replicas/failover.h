@@ -36,6 +36,9 @@ int failover_run(struct op *op, struct error *err);
 /* In an operation, after the leases of wanted->from have ended: locks wanted->instance, switches it to a replica and
  * starts it. `arena`, `operation` and `online` need not be set. May be repeated. */
 int failover_promote(struct op *op, const struct failover_switch *wanted, struct error *err);
+/* Makes the member forget an instance that has failed to start. Fails unless the member confirms that it is stopped. */
+int failover_release(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                     struct arena *arena, struct error *err);
 /* In the write that creates a failover: gives the member the failover mark, and releases the instances that an
  * interrupted evacuation or restore has marked as staying there. */
 int failover_prepare(struct sql *sql, uint64_t member, struct error *err);
@@ -54,6 +57,9 @@ int shared_fence(uint64_t member, bool gone, struct arena *arena, struct error *
 int shared_take_blocked(uint64_t member, struct arena *arena, struct error *err);
 /* The transaction of shared_take_blocked(): gives the member's instances in shared pools to `heir`. */
 int shared_reassign(struct sql *sql, uint64_t member, uint64_t heir, struct arena *arena, struct error *err);
+
+/* ---- reclaim.c ---- */
+void reclaim_register(void);
 
 /* ---- blocked.c ---- */
 /* A failover while an upgrade blocks the cluster. The instances are switched, and start once their members serve. */
@@ -82,6 +88,10 @@ struct failover_switch {
 /* A db_write_fn that switches the instance to a replica. FAILED_PRECONDITION if no member with a replica is suitable.
  */
 int failover_switch_write(struct sql *sql, void *ud, struct buf *result, struct error *err);
+/* The same after a failed start: switches to the newest replica that has not been tried. Does nothing if there is none,
+ * or if the present copy may have run or been changed. The read only sets `member`, to 0 in those cases. */
+int failover_next_write(struct sql *sql, void *ud, struct buf *result, struct error *err);
+int failover_next_read(struct sql *sql, void *ud, struct error *err);
 /* The condition on `instances i` for a dead member's instances that have replicas elsewhere. ?1 is the member, and ?2
  * whether it is gone for good. If it is not, instances that an evacuation has left there stay. */
 #define TO_BE_TAKEN                                                                                                    \

@@ -3,6 +3,7 @@
 #include "failover.h"
 
 #include "lost_copy.h"
+#include "replica_exchange.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/saved_state.h"
@@ -10,6 +11,7 @@
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/snapshots/references.h"
+#include "server/services/volumes/unused_failover.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -35,8 +37,8 @@ static int keep_lost_copy(struct sql *sql, const struct switchover *work, struct
 
 /* ---- the instance on its new member ---- */
 
-/* The instance keeps the snapshots of which the new member has replicas. Replicas of its other snapshots become
- * orphans, which the leader's sweep removes. */
+/* The instance keeps the snapshots of which the new member has replicas, and the other members keep their replicas of
+ * those. Replicas of its other snapshots become orphans, which the leader's sweep removes. */
 static int take_snapshots(struct sql *sql, const struct switchover *work, struct error *err)
 {
     int status = STATUS_OK;
@@ -59,6 +61,11 @@ static int take_snapshots(struct sql *sql, const struct switchover *work, struct
         }
         if (status == STATUS_OK) {
             status = sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", one->id);
+        }
+        if (status == STATUS_OK) {
+            status = sql_exec(
+                sql, err, "UPDATE instances_replicas SET snapshot_id = ?3 WHERE instance_id = ?1 AND snapshot_id = ?2",
+                "iii", work->now->id, one->snapshot, copy);
         }
     }
     return status;
@@ -88,12 +95,11 @@ static int adapt_to_replica(struct sql *sql, const struct switchover *work, stru
     return sql_exec(sql, err, "UPDATE instances SET storage_pool_id = ?2 WHERE id = ?1", "ii", next->id, next->pool_id);
 }
 
-static int switch_to_replica(struct sql *sql, struct switchover *work, struct error *err)
+static int take_root(struct sql *sql, const struct switchover *work, struct error *err)
 {
     const struct instance *now = work->now;
     const struct replica *chosen = work->chosen;
-    if (adapt_to_replica(sql, work, err) != STATUS_OK || take_snapshots(sql, work, err) != STATUS_OK ||
-        saved_state_fail_over(sql, now, err) != STATUS_OK ||
+    if (saved_state_fail_over(sql, now, err) != STATUS_OK ||
         sql_exec(sql, err, "UPDATE instances SET node_id = ?2, volume = ?3, operation = ?4 WHERE id = ?1", "iiss",
                  now->id, (int64_t)chosen->member, chosen->volume,
                  work->in->operation != NULL ? work->in->operation : "") != STATUS_OK ||
@@ -109,6 +115,84 @@ static int switch_to_replica(struct sql *sql, struct switchover *work, struct er
                    NULL /* the first origin stays until the instance has returned there */
                ? config_put(sql, now->id, EVACUATION_ORIGIN, now->member_name, err)
                : instance_came_home(sql, now->id, chosen->member, err);
+}
+
+static int switch_to_replica(struct sql *sql, const struct switchover *work, struct error *err)
+{
+    if (keep_lost_copy(sql, work, err) != STATUS_OK || adapt_to_replica(sql, work, err) != STATUS_OK ||
+        take_snapshots(sql, work, err) != STATUS_OK || take_root(sql, work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return change_volumes_attach_in_snapshots(sql, &work->in->volumes, err);
+}
+
+/* ---- the record that the instance has not run since ---- */
+
+static int record_failover(struct sql *sql, const struct switchover *work, struct error *err)
+{
+    const struct failover_switch *in = work->in;
+    const struct changed_volumes *changed = &in->volumes;
+    /* The source of a held replica may be damaged. */
+    struct unused_failover record = {.instance = in->instance,
+                                     .lost = changed->left_instance,
+                                     .member = in->from,
+                                     .taken_ns = work->chosen->taken_ns,
+                                     .is_lossless = work->choice.chosen->lossless,
+                                     .may_return = !in->gone && work->chosen->state != REPLICA_HELD,
+                                     .volume_count = changed->followers.count};
+    record.volumes = arena_alloc(in->arena, (record.volume_count + 1) * sizeof *record.volumes);
+    for (size_t i = 0; i < record.volume_count; i++) {
+        record.volumes[i] = (struct unused_volume){changed->followers.volumes[i].id, changed->left[i].id};
+    }
+    return unused_failover_store(sql, &record, err);
+}
+
+/* The instance has left the member of its failover without having run there. */
+static int record_further_switch(struct sql *sql, const struct switchover *work, struct unused_failover *record,
+                                 struct error *err)
+{
+    struct failover_switch *in = work->in;
+    const bool is_older = work->chosen->taken_ns < record->taken_ns;
+    record->failed = arena_grow(in->arena, record->failed, record->failed_count, sizeof *record->failed);
+    record->failed[record->failed_count++] = work->now->member;
+    if (is_older) {
+        record->taken_ns = work->chosen->taken_ns;
+        record->is_lossless = false;
+    }
+    if (unused_failover_store(sql, record, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct failover_origin origin = {record->member, in->gone && record->member == in->from};
+    return is_older ? failover_warning_renew(sql, in, origin, record, work->choice.chosen, err)
+                    : failover_warning_follow(sql, in->instance, origin, in->arena, err);
+}
+
+/* After a promotion, the administrator has chosen this copy. */
+static int record_switch(struct sql *sql, const struct switchover *work, struct error *err)
+{
+    const struct failover_switch *in = work->in;
+    struct unused_failover earlier;
+    if (in->target != 0 || in->operation == NULL || !power_should_run(work->now->power.state)) {
+        return unused_failover_delete(sql, in->instance, err);
+    }
+    if (unused_failover_load(sql, in->instance, in->arena, &earlier, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return earlier.may_return && !earlier.is_starting ? record_further_switch(sql, work, &earlier, err)
+                                                      : record_failover(sql, work, err);
+}
+
+/* ---- the first switch ---- */
+
+static void adopt_choice(struct switchover *work)
+{
+    struct failover_switch *in = work->in;
+    work->chosen = work->choice.chosen->replica;
+    in->was = work->now;
+    in->left_behind = work->choice.assessment.left_behind;
+    in->member = work->chosen->member;
+    in->flaws = work->choice.flaws;
+    in->volumes = (struct changed_volumes){.followers = work->choice.volumes};
 }
 
 static int check_removal(struct sql *sql, const struct switchover *work, struct error *err)
@@ -164,17 +248,79 @@ int failover_switch_write(struct sql *sql, void *ud, struct buf *result, struct 
             "No member that has a replica of instance \"%s\" can run it at the moment (%s)", work.now->name,
             work.choice.assessment.problems != NULL ? work.choice.assessment.problems : "the replica was deleted");
     }
-    work.chosen = chosen->replica;
-    in->was = work.now;
-    in->left_behind = work.choice.assessment.left_behind;
-    in->member = work.chosen->member;
-    in->flaws = work.choice.flaws;
-    in->volumes.followers = work.choice.volumes;
-    if (check_removal(sql, &work, err) != STATUS_OK || keep_lost_copy(sql, &work, err) != STATUS_OK ||
-        switch_to_replica(sql, &work, err) != STATUS_OK ||
-        change_volumes_attach_in_snapshots(sql, &in->volumes, err) != STATUS_OK ||
+    adopt_choice(&work);
+    if (check_removal(sql, &work, err) != STATUS_OK || switch_to_replica(sql, &work, err) != STATUS_OK ||
         (in->operation != NULL && due_start_put(sql, in->instance, in->operation, err) != STATUS_OK) ||
-        failover_warning_raise(sql, in, chosen, err) != STATUS_OK) {
+        failover_warning_raise(sql, in, chosen, err) != STATUS_OK || record_switch(sql, &work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->done = true;
+    return STATUS_OK;
+}
+
+/* ---- after a failed start ---- */
+
+/* work->choice.chosen stays NULL if there is no next replica, or no proof that the present copy is unused. */
+static int choose_next(struct sql *sql, struct switchover *work, struct unused_failover *record, struct error *err)
+{
+    const struct failover_switch *in = work->in;
+    const int status = unused_failover_load(sql, in->instance, in->arena, record, err);
+    if (status != STATUS_OK || record->instance == 0 || record->is_starting) {
+        return status;
+    }
+    if (instance_load_id(sql, in->instance, in->arena, &work->now, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct replica_wish wish = {
+        .instance = work->now, .online = &in->online, .failed = record->failed, .failed_count = record->failed_count};
+    return power_should_run(work->now->power.state) ? replica_choice_make(sql, &wish, in->arena, &work->choice, err)
+                                                    : STATUS_OK;
+}
+
+int failover_next_read(struct sql *sql, void *ud, struct error *err)
+{
+    struct switchover work = {.in = ud};
+    struct unused_failover record;
+    const int status = choose_next(sql, &work, &record, err);
+    work.in->member = work.choice.chosen != NULL ? work.choice.chosen->replica->member : 0;
+    return status;
+}
+
+/* A copy that has more than the next replica stays as a `-lost` instance. */
+static int leave_failed_copy(struct sql *sql, const struct switchover *work, const struct unused_failover *record,
+                             struct error *err)
+{
+    struct failover_switch *in = work->in;
+    if (work->chosen->taken_ns >= record->taken_ns && work->choice.chosen->missing_snapshots == 0) {
+        return replica_exchange(sql, work->now, &work->choice, err) == STATUS_OK ? take_root(sql, work, err)
+                                                                                 : (int)err->code;
+    }
+    if (switch_to_replica(sql, work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    sentences_add(&in->flaws,
+                  arena_printf(in->arena, "A newer replica did not start on %s, and is now instance \"%s\"",
+                               work->now->member_name, in->left),
+                  in->arena);
+    return STATUS_OK;
+}
+
+int failover_next_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct failover_switch *in = ud;
+    struct switchover work = {.in = in};
+    struct unused_failover record;
+    in->done = false;
+    const int status = choose_next(sql, &work, &record, err);
+    if (status != STATUS_OK || work.choice.chosen == NULL) {
+        return status;
+    }
+    adopt_choice(&work);
+    in->report = arena_printf(in->arena, "Instance \"%s\" did not start on %s, and moved to its replica on %s",
+                              work.now->name, work.now->member_name, work.chosen->location);
+    if (leave_failed_copy(sql, &work, &record, err) != STATUS_OK ||
+        due_start_put(sql, in->instance, in->operation, err) != STATUS_OK ||
+        record_further_switch(sql, &work, &record, err) != STATUS_OK) {
         return (int)err->code;
     }
     in->done = true;

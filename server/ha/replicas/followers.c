@@ -49,6 +49,7 @@ int followers_placement_load(struct sql *sql, const struct followers *followers,
                              struct arena *arena, struct error *err)
 {
     const struct device_set others = volumes_other_devices(query->devices, followers->volumes, followers->count, arena);
+    query->all_devices = query->all_devices != NULL ? query->all_devices : query->devices;
     query->devices = arena_memdup(arena, &others, sizeof others);
     int status = placement_load(sql, query, arena, err);
     for (size_t i = 0; i < query->count && status == STATUS_OK; i++) {

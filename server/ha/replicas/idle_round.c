@@ -54,7 +54,7 @@ static int load_check(struct sql *sql, struct batch *batch, struct due_instance 
                     "i", due->id) != STATUS_OK) {
         return (int)err->code;
     }
-    if (check->possible && instance->member == batch->member && targets.count == targets.wanted &&
+    if (check->possible && instance->member == batch->member && targets.suitable_count == targets.wanted &&
         (size_t)holders == targets.count) {
         batch->checked[batch->check_count++] = due;
     }

@@ -4,8 +4,13 @@
 #include "proto/core/time_text.h"
 #include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
+#include "server/services/volumes/unused_failover.h"
+
+#include <string.h>
 
 #define NS_PER_S INT64_C(1000000000)
+#define MOVED_TO "\" moved to " /* between the names of the instance and of its member, which have no spaces */
+#define RETURNS " Unless you start or change it first, it continues with that data when its host returns."
 
 /* Returns ` and volume "a"`, ` and volumes "a", "b"` or "". */
 static const char *name_left_volumes(const struct changed_volumes *volumes, struct arena *arena)
@@ -51,7 +56,7 @@ static const char *describe_gaps(const struct failover_switch *over, const struc
 static const char *describe(const struct failover_switch *over, const struct replica_status *chosen, int64_t loss_s)
 {
     struct arena *arena = over->arena;
-    const char *moved = arena_printf(arena, "Instance \"%s\" moved to %s with %s", over->was->name,
+    const char *moved = arena_printf(arena, "Instance \"%s" MOVED_TO "%s with %s", over->was->name,
                                      chosen->replica->location, describe_data(over, chosen, loss_s));
     if (over->gone) {
         return chosen->lossless
@@ -103,6 +108,83 @@ int failover_warning_raise(struct sql *sql, struct failover_switch *over, const 
                     " AND i.project_id = ?4 AND i.name = ?5",
                     "iisis", (int64_t)warning.kind, (int64_t)was->member, warning.entity_url, was->project_id,
                     over->left);
+}
+
+int failover_warning_renew(struct sql *sql, const struct failover_switch *over, struct failover_origin origin,
+                           const struct unused_failover *record, const struct replica_status *chosen, struct error *err)
+{
+    struct failover_switch first = *over;
+    struct instance was = *over->was, *lost = NULL;
+    struct replica_status older = *chosen;
+    first.volumes = (struct changed_volumes){
+        .left = arena_alloc(over->arena, (record->volume_count + 1) * sizeof *first.volumes.left)};
+    for (size_t i = 0; i < record->volume_count; i++) {
+        struct volume *volume = NULL;
+        if (volume_load(sql, record->volumes[i].lost, over->arena, &volume, ERROR_IGNORED) == STATUS_OK) {
+            first.volumes.left[first.volumes.followers.count++] = *volume; /* a user may have deleted one */
+        }
+    }
+    if (instance_load_id(sql, record->lost, over->arena, &lost, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    was.member = origin.member;
+    was.member_name = lost->member_name;
+    first.was = &was;
+    first.left = lost->name;
+    first.gone = origin.gone;
+    older.lossless = false;
+    return failover_warning_raise(sql, &first, &older, err);
+}
+
+#define OF_ORIGIN " WHERE type_code = ?1 AND entity = ?2 AND coalesce(node_id, 0) = ?3 AND status <> ?4"
+
+/* Returns the text with this member's name, and with or without the promise of the return. */
+static const char *update_text(const char *text, const char *member, bool returns, struct arena *arena)
+{
+    const char *name = strstr(text, MOVED_TO), *promise = strstr(text, RETURNS);
+    const char *rest = name != NULL ? strchr(name + strlen(MOVED_TO), ' ') : NULL;
+    if (rest == NULL) {
+        return text;
+    }
+    const int rest_length = promise != NULL ? (int)(promise - rest) : (int)strlen(rest);
+    return arena_printf(arena, "%.*s" MOVED_TO "%s%.*s%s%s", (int)(name - text), text, member, rest_length, rest,
+                        returns && rest[rest_length - 1] != '.' ? "." : "", returns ? RETURNS : "");
+}
+
+int failover_warning_follow(struct sql *sql, int64_t instance, struct failover_origin origin, struct arena *arena,
+                            struct error *err)
+{
+    struct instance *now = NULL;
+    struct unused_failover record;
+    AUTO(free_memory) char *text = NULL;
+    if (instance_load_id(sql, instance, arena, &now, err) != STATUS_OK ||
+        unused_failover_load(sql, instance, arena, &record, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *url = instance_url(arena, "instances", now->project, now->name);
+    const int64_t member = origin.gone ? 0 : (int64_t)origin.member;
+    if (sql_get_text(sql, &text, err, "SELECT coalesce(max(last_message), '') FROM warnings" OF_ORIGIN, "isii",
+                     (int64_t)WARNING_REPLICA_STARTED, url, member, (int64_t)WARNING_RESOLVED) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool returns =
+        record.may_return && !record.is_starting && record.member == origin.member && !str_empty(now->power.error);
+    return sql_exec(sql, err, "UPDATE warnings SET last_message = ?5" OF_ORIGIN " AND last_message <> ?5", "isiis",
+                    (int64_t)WARNING_REPLICA_STARTED, url, member, (int64_t)WARNING_RESOLVED,
+                    update_text(text, now->member_name, returns, arena));
+}
+
+int failover_warning_withdraw(struct sql *sql, const struct instance *instance, const struct instance *lost,
+                              struct arena *arena, struct error *err)
+{
+    const struct warning warning = {.kind = WARNING_REPLICA_STARTED,
+                                    .member = lost->member,
+                                    .project = instance->project,
+                                    .entity_url = instance_url(arena, "instances", instance->project, instance->name)};
+    if (warning_resolve(sql, &warning, time_unix_ns(), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "DELETE FROM warnings_lost_copies WHERE instance_id = ?1", "i", lost->id);
 }
 
 /* Without lost writes, the warning ends with the restore of the former member: no instance elsewhere names it as

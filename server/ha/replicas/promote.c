@@ -181,6 +181,7 @@ int promote_instance_replica(struct rpc_call *call, const Request *request, Cove
     in.promotion.host_is_off = request->host_is_off;
     in.promotion.as_is = request->as_is;
     replicas_probe(project, request->instance);
+    placement_refresh_all();
     online_members(&in.online, in.arena);
     const int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_promotion, &in, NULL, err);
     if (request->dry_run) {

@@ -7,20 +7,26 @@
 #include "server/ha/evacuation/readiness.h"
 #include <pthread.h>
 #include <stdlib.h>
+#include <string.h>
 #include <uthash.h>
 
 enum {
     PAUSE_MS_MIN = 5000,
     PAUSE_DOUBLINGS_MAX = 6, /* about five minutes; on dir pools, each attempt freezes the instance */
     FAILING_ATTEMPTS = 3,
+    REPLACEMENT_DELAY_MS = 20 * 1000,
 };
+
+/* A bridge may be missing for a moment while its host reloads its network, and a new replica is a full copy. */
+#define REPLACEMENT "a replica is on a member that could not run the instance"
 
 int repair_find(struct sql *sql, const struct instance *instance, const struct online_members *online,
                 const struct replica_assessment *assessment, const char **need, struct arena *arena, struct error *err)
 {
     const size_t wanted = replicas_wanted(instance);
     struct placement_query query;
-    size_t holders = 0, others = 0;
+    size_t holders = 0, others = 0, unfit = 0;
+    const char *unfit_need = NULL;
     *need = NULL;
     if (replicas_query_load(sql, instance, online, &query, arena, err) != STATUS_OK) {
         return (int)err->code;
@@ -28,6 +34,12 @@ int repair_find(struct sql *sql, const struct instance *instance, const struct o
     placement_decide_in_turn(&query, &(uint64_t){0});
     for (const struct placement_member *member = query.members; member < query.members + query.count; member++) {
         const struct replica_status *status = replica_status_on(assessment, member->id);
+        if (member->verdict == VERDICT_UNFIT && status != NULL) {
+            unfit++;
+            if (status->needs_update && member->fit.need->kind != SOURCE_POOL) {
+                unfit_need = arena_printf(arena, "%s: the replica is out of date", member->name);
+            }
+        }
         if (member->verdict >= VERDICT_REFUSED) {
             continue;
         }
@@ -37,6 +49,12 @@ int repair_find(struct sql *sql, const struct instance *instance, const struct o
             *need = status->problem != NULL ? status->problem
                                             : arena_printf(arena, "%s: the replica is out of date", member->name);
         }
+    }
+    if (*need == NULL && holders < wanted) {
+        *need = unfit_need;
+    }
+    if (*need == NULL && holders < wanted && others > 0 && holders + unfit >= wanted) {
+        *need = REPLACEMENT;
     }
     if (*need == NULL && holders < wanted && others > 0) {
         *need = arena_printf(arena, "%zu of %zu possible replicas exist", holders,
@@ -81,7 +99,8 @@ void repair_request(const struct instance *instance, const char *need, bool upda
         repair->need = xstrdup(need);
         repair->failures = 0;
         repair->requested = false;
-        repair->next_ms = 0;
+        repair->next_ms =
+            strstr(need, REPLACEMENT) != NULL ? time_mono_ms() + speedup_shorten(REPLACEMENT_DELAY_MS) : 0;
     }
     if (!updating && repair->requested) {
         const unsigned doublings = repair->failures < PAUSE_DOUBLINGS_MAX ? repair->failures : PAUSE_DOUBLINGS_MAX;

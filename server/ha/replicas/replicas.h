@@ -80,6 +80,21 @@ struct failover_switch;
 /* Inside the write of a failover, after the switch. */
 int failover_warning_raise(struct sql *sql, struct failover_switch *over, const struct replica_status *chosen,
                            struct error *err);
+struct failover_origin { /* identifies the warning of an instance */
+    uint64_t member;     /* that has failed */
+    bool gone;           /* it is removed for good */
+};
+struct unused_failover;
+/* Inside a write that has switched the instance on to an older replica. */
+int failover_warning_renew(struct sql *sql, const struct failover_switch *over, struct failover_origin origin,
+                           const struct unused_failover *record, const struct replica_status *chosen,
+                           struct error *err);
+/* Inside a write, after a failed start: makes the warning name the member that has the instance now. */
+int failover_warning_follow(struct sql *sql, int64_t instance, struct failover_origin origin, struct arena *arena,
+                            struct error *err);
+/* Inside the write in which the instance gets the data of `lost` back. */
+int failover_warning_withdraw(struct sql *sql, const struct instance *instance, const struct instance *lost,
+                              struct arena *arena, struct error *err);
 int failover_warnings_resolve(struct error *err); /* those that have ended; may write */
 
 /* ---- sweep.c ---- */

@@ -95,9 +95,17 @@ static int try_replica(struct sql *sql, const struct replica_wish *wish, const s
         return (int)err->code;
     }
     trial.chosen = replica_choose(&trial.assessment, replica->member);
-    if (trial.chosen != NULL) {
-        *out = trial;
+    if (trial.chosen == NULL) {
+        return STATUS_OK;
     }
+    const struct placement_member *host = placement_member_of(&trial.assessment.place, replica->member);
+    if (host->fit.answer == FIT_NO) {
+        sentences_add(
+            &trial.flaws,
+            arena_printf(arena, "The instance cannot start while %s %s", host->name, fit_explain(&host->fit, arena)),
+            arena);
+    }
+    *out = trial;
     return STATUS_OK;
 }
 
@@ -120,6 +128,12 @@ int replica_choice_make(struct sql *sql, const struct replica_wish *wish, struct
     *out = (struct replica_choice){.next = *wish->instance};
     if (replicas_assess(sql, wish->instance, wish->online, NULL, arena, &out->assessment, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    for (size_t i = 0; i < wish->failed_count; i++) {
+        struct placement_member *failed = placement_member_of(&out->assessment.place, wish->failed[i]);
+        if (failed != NULL) {
+            failed->excluded = VERDICT_START_FAILED;
+        }
     }
     out->chosen = replica_choose(&out->assessment, wish->member);
     if (out->chosen != NULL) {

@@ -9,7 +9,7 @@
 
 enum salvage_level {
     SALVAGE_NONE,     /* a usable replica */
-    SALVAGE_COMPLETE, /* a sound one with all volumes, although some of them no longer follow the instance */
+    SALVAGE_COMPLETE, /* a sound one with all volumes, although some no longer follow, or its host lacks a device */
     SALVAGE_AS_IS,    /* one that lacks volumes, differs from its source, or is in the instance's former pool */
 };
 
@@ -18,6 +18,8 @@ struct replica_wish {
     const struct online_members *online;
     uint64_t member; /* whose replica is wanted, or 0 */
     enum salvage_level level_max;
+    const uint64_t *failed; /* members on which the instance has failed to start; only with SALVAGE_NONE */
+    size_t failed_count;
 };
 
 struct replica_choice {
@@ -26,7 +28,7 @@ struct replica_choice {
     enum salvage_level level;            /* the lowest at which one does */
     struct followers volumes;            /* that fail over too */
     struct instance next;                /* the instance with the pool and devices that it gets */
-    struct sentences flaws;              /* what SALVAGE_AS_IS accepts */
+    struct sentences flaws;              /* what that level accepts */
 };
 int replica_choice_make(struct sql *sql, const struct replica_wish *wish, struct arena *arena,
                         struct replica_choice *out, struct error *err);

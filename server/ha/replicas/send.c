@@ -471,7 +471,7 @@ static int write_surplus_dropped(struct sql *sql, void *ud, struct buf *result, 
             last_contents_check_member(&in->contents, in->replicas[i].member, ERROR_IGNORED) != STATUS_OK ||
             members_contain(in->targets.members, in->targets.count, in->replicas[i].member);
         const bool own = in->replicas[i].member == in->instance->member; /* the instance has moved there */
-        status = stays || (in->targets.count < in->targets.wanted && !own)
+        status = stays || (in->targets.suitable_count < in->targets.wanted && !own)
                      ? status
                      : replicas_drop(sql, &(struct replica_filter){.id = in->replicas[i].id}, err);
     }
@@ -564,6 +564,9 @@ static int send_to_targets(struct sending *in, struct error *err)
         if (send_to(in, in->targets.members[i], &why) != STATUS_OK &&
             (first.code == STATUS_OK || transfer_will_resume(&why) || why.code == STATUS_CANCELLED)) {
             first = why;
+            if (in->targets.refusals[i] != NULL) {
+                error_prefix(&first, "%s", in->targets.refusals[i]);
+            }
         }
     }
     *err = first;
@@ -613,15 +616,25 @@ static int send_all(struct sending *in, struct error *err)
     return (int)err->code;
 }
 
+static int load_state(struct sending *in, struct error *err)
+{
+    online_members(&in->online, op_arena(in->op));
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_state, in, NULL, err);
+    if (status != STATUS_OK || !in->targets.lacks_facts) {
+        return status;
+    }
+    placement_refresh_all();
+    online_members(&in->online, op_arena(in->op));
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_state, in, NULL, err);
+}
+
 /* A move may have brought the instance to the member of a replica, so the update must not be left to the schedule. */
 int replicas_send(struct op *op, const Covey__V1__InstanceReplicasRequest *request, const char *uuid, struct error *err)
 {
     for (int attempt = 1;; attempt++) {
         struct sending in = {.op = op, .request = request, .uuid = uuid, .may_repeat = attempt < ATTEMPTS_MAX};
         uuid_new(in.source);
-        online_members(&in.online, op_arena(op));
-        if (daemon_read(the_daemon, DB_LINEARIZABLE, read_state, &in, NULL, err) != STATUS_OK ||
-            send_all(&in, err) != STATUS_OK) {
+        if (load_state(&in, err) != STATUS_OK || send_all(&in, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (!in.repeat) {

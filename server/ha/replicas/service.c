@@ -88,6 +88,7 @@ static void bind(struct daemon *daemon)
     promote_register();
     lost_members_bind();
     stale_runs_register();
+    reclaim_register();
     replicas_sweep_register();
     rpc_bind("covey.v1.Replicas", bindings, sizeof bindings / sizeof *bindings, NULL);
     rpc_bind("covey.internal.v1.Replicas", between_members, sizeof between_members / sizeof *between_members, NULL);

@@ -110,11 +110,7 @@ int replicas_shortage(struct sql *sql, const struct instance *instance, const st
     if (status == STATUS_OK && count_suitable(&now, &scratch) < wanted) {
         struct placement_query later = now; /* when all members are back in service */
         later.members = arena_memdup(&scratch, now.members, now.count * sizeof *now.members);
-        for (size_t i = 0; i < later.count; i++) {
-            later.members[i].online = true;
-            later.members[i].lost = false;
-            later.members[i].state = MEMBER_CREATED;
-        }
+        failover_assume_all_back(&later);
         out->lasting = count_suitable(&later, &scratch) < wanted;
         struct placement_query *query = out->lasting ? &later : &now;
         const size_t possible = count_suitable(query, &scratch);

@@ -8,6 +8,7 @@
 #include "repair.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
+#include "server/cluster/facts.h"
 #include "server/cluster/members.h"
 #include "server/core/base/features.h"
 #include "server/core/base/keys.h"
@@ -19,7 +20,10 @@
 #include "server/core/warnings/warnings.h"
 #include "server/model/keys/key_table.h"
 #include "server/services/instances/run/power.h"
+#include "server/services/pools/remote.h"
+#include "server/services/pools/rules.h"
 #include "suspension.h"
+#include "unfit.h"
 #include "verify.h"
 #include <inttypes.h>
 #include <stdatomic.h>
@@ -28,7 +32,8 @@
 
 enum {
     SWEEP_MS = 5000,
-    ANSWER_MS = 2000, /* for the member of an instance whose replicas are to be deleted */
+    FACTS_MS = 15 * 1000, /* until the members have reported to a new leader */
+    ANSWER_MS = 2000,     /* for the member of an instance whose replicas are to be deleted */
 };
 
 struct warned { /* a warning about missing replicas */
@@ -56,6 +61,8 @@ struct sweep {
     struct condition *conditions;
     size_t condition_count;
     int64_t orphans, orphan_parts;
+    struct unfit_survey unfit;
+    bool heals; /* cluster.healing_threshold is set */
     bool has_replicas;
 };
 
@@ -143,6 +150,7 @@ static int check_instance(struct sql *sql, struct sweep *in, const struct instan
     }
     if (replicas_assess(sql, one, &in->online, NULL, scratch, &assessment, err) != STATUS_OK ||
         note_emptied(sql, in, one, &assessment, err) != STATUS_OK ||
+        unfit_check_replicated(sql, &in->unfit, one, &assessment, scratch, err) != STATUS_OK ||
         planned_shutdown_load(sql, one->member, &shutdown, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -204,6 +212,26 @@ static int load_warned(struct sql *sql, struct sweep *in, struct error *err)
     return sql_done(s, err);
 }
 
+/* Only healing promises these instances a failover. */
+static int check_shared(struct sql *sql, struct sweep *in, const struct instance *instances, size_t count,
+                        struct error *err)
+{
+    const char *remote_pools = NULL;
+    int status = pools_remote(sql, &in->arena, &remote_pools, err);
+    for (const struct instance *one = instances; one != instances + count && status == STATUS_OK; one++) {
+        const struct device_settings *root = root_device(&one->expanded.devices);
+        const char *pool = root != NULL ? settings_get(&root->options, "pool") : NULL;
+        AUTO(arena_clear) struct arena scratch;
+        arena_init(&scratch);
+        if (one->phase == PHASE_CREATED && pool != NULL &&
+            strstr(remote_pools, arena_printf(&scratch, " %s ", pool)) != NULL &&
+            failover_find_tie(one, remote_pools, &scratch) == NULL) {
+            status = unfit_check_shared(sql, &in->unfit, one, &scratch, err);
+        }
+    }
+    return status;
+}
+
 static int read_sweep(struct sql *sql, void *ud, struct error *err)
 {
     static const char any[] = "SELECT (SELECT count(*) FROM instances_config WHERE key = '" REPLICA_MEMBERS "') +"
@@ -212,7 +240,7 @@ static int read_sweep(struct sql *sql, void *ud, struct error *err)
     struct sweep *in = ud;
     struct instance *instances = NULL;
     size_t count = 0;
-    int64_t used = 0;
+    int64_t used = 0, shared = 0;
     bool known = false;
     int status = feature_check(sql, FEATURE_REPLICAS, &known, err);
     if (status != STATUS_OK || !known) {
@@ -221,11 +249,13 @@ static int read_sweep(struct sql *sql, void *ud, struct error *err)
     if (replica_parts_orphans(sql, &in->orphan_parts, err) != STATUS_OK ||
         replicas_orphans(sql, &in->orphans, err) != STATUS_OK || load_warned(sql, in, err) != STATUS_OK ||
         sql_get_int(sql, &used, err, any, "") != STATUS_OK ||
-        (used > 0 &&
+        (in->heals && sql_get_int(sql, &shared, err, "SELECT count(*) FROM storage_pools o WHERE o." POOL_REMOTE, "") !=
+                          STATUS_OK) ||
+        (used + shared > 0 &&
          instances_load(sql, &(struct instance_filter){0}, true, &in->arena, &instances, &count, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+    for (size_t i = 0; i < count && used > 0 && status == STATUS_OK; i++) {
         struct arena scratch; /* the facts about all members, for one instance */
         arena_init(&scratch);
         if (replicas_wanted(&instances[i]) == 0) {
@@ -235,7 +265,7 @@ static int read_sweep(struct sql *sql, void *ud, struct error *err)
         }
         arena_clear(&scratch);
     }
-    return status;
+    return status == STATUS_OK && shared > 0 ? check_shared(sql, in, instances, count, err) : status;
 }
 
 static int replicas_give_up(struct sql *sql, const struct instance *instance, struct arena *arena, struct error *err)
@@ -335,20 +365,46 @@ static int clean_up(struct sweep *in, struct error *err)
     return failover_warnings_resolve(err);
 }
 
+/* sweep_lock held. A new leader must not end a condition before the members have reported their hosts. */
+static bool awaits_facts(const struct sweep *in)
+{
+    static uint64_t term;
+    static int64_t term_began_ms;
+    bool is_missing = false;
+    if (term != daemon_term(the_daemon)) {
+        term = daemon_term(the_daemon);
+        term_began_ms = time_mono_ms();
+    }
+    for (size_t i = 0; i < in->online.host_count; i++) {
+        is_missing = is_missing || in->online.hosts[i].facts == NULL;
+    }
+    return is_missing && time_mono_ms() - term_began_ms < FACTS_MS;
+}
+
 static int look(struct sweep *in, struct error *err)
 {
     static const enum warning_kind kinds[] = {WARNING_REPLICA_UNUSABLE, WARNING_FAILOVER_SUSPENDED,
                                               WARNING_FAILOVER_OFF, WARNING_REPLICA_EMPTIED};
     pthread_mutex_lock(&sweep_lock);
     online_members(&in->online, &in->arena);
+    in->unfit = (struct unfit_survey){.arena = &in->arena, .online = &in->online};
+    in->heals = config_int("cluster.healing_threshold") != 0;
     const int status = daemon_read(the_daemon, DB_LOCAL, read_sweep, in, NULL, err); /* the operations read again */
-    if (in->has_replicas && config_int("cluster.healing_threshold") == 0) {
+    if (in->has_replicas && !in->heals) {
         add_condition(in, (struct condition){.kind = WARNING_FAILOVER_OFF,
                                              .cause = "Instances have replicas, but none would fail over "
                                                       "automatically, because cluster.healing_threshold is not set."});
     }
     for (size_t i = 0; i < sizeof kinds / sizeof *kinds && status == STATUS_OK; i++) {
         conditions_replace(kinds[i], true, in->conditions, in->condition_count);
+    }
+    for (size_t i = 0; i < in->unfit.count; i++) {
+        add_condition(in, unfit_condition(&in->unfit, i));
+    }
+    if (awaits_facts(in)) {
+        atomic_store(&changed, true);
+    } else if (status == STATUS_OK) {
+        conditions_replace(WARNING_FAILOVER_UNFIT, true, in->conditions, in->condition_count);
     }
     pthread_mutex_unlock(&sweep_lock);
     return status;
@@ -358,7 +414,9 @@ int replicas_check(struct error *err)
 {
     struct sweep in = {0};
     arena_init(&in.arena);
+    placement_refresh_all();
     replicas_probe_all();
+    replicas_review_impossible();
     const int status = look(&in, err);
     if (status == STATUS_OK) {
         clean_up(&in, ERROR_IGNORED); /* the doctor also works while nothing can be written */
@@ -395,15 +453,18 @@ static void request_updates(const struct sweep *in)
 static void sweep_replicas(void)
 {
     static int64_t last_minute;
-    static uint64_t last_term;
+    static uint64_t last_term, last_facts;
+    const uint64_t facts = members_facts_version();
     const int64_t minute_before = last_minute;
     const struct timetable_round round = timetable_advance(&last_minute, time_unix_ns());
-    if (!atomic_exchange(&changed, false) && last_minute == minute_before && last_term == daemon_term(the_daemon)) {
+    if (!atomic_exchange(&changed, false) && last_minute == minute_before && last_term == daemon_term(the_daemon) &&
+        last_facts == facts) {
         return;
     }
     struct error err = ERROR_INIT;
     struct sweep in = {.round = &round};
     last_term = daemon_term(the_daemon);
+    last_facts = facts;
     arena_init(&in.arena);
     replicas_review_impossible();
     if (look(&in, &err) == STATUS_OK && clean_up(&in, &err) == STATUS_OK) {

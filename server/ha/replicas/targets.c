@@ -8,6 +8,34 @@ size_t replicas_wanted(const struct instance *instance)
     return text != NULL && parse_i64(text, 0, REPLICAS_MAX, &wanted) == 0 ? (size_t)wanted : 0;
 }
 
+/* Those that are known to be able to run the instance come first. */
+static size_t list_offers(const struct placement_query *place, uint64_t **out, struct arena *arena)
+{
+    struct scriptlet_candidate *offers = NULL;
+    const size_t count = placement_offers(place, &offers, arena);
+    size_t listed = 0;
+    *out = arena_alloc(arena, (count + 1) * sizeof **out);
+    for (size_t turn = 0; turn < 2 * count; turn++) {
+        const uint64_t id = offers[turn % count].id;
+        if ((placement_member_of(place, id)->fit.cause == FIT_NO_CAUSE) == (turn < count)) {
+            (*out)[listed++] = id;
+        }
+    }
+    return listed;
+}
+
+static void add_unfit_holders(const struct placement_query *place, const uint64_t *holders, size_t holder_count,
+                              struct replica_targets *out, struct arena *arena)
+{
+    for (size_t i = 0; i < place->count && out->count < REPLICAS_MAX; i++) {
+        const struct placement_member *member = &place->members[i];
+        if (member->verdict == VERDICT_UNFIT && members_contain(holders, holder_count, member->id)) {
+            out->refusals[out->count] = placement_refusal(place, member->id, arena);
+            out->members[out->count++] = member->id;
+        }
+    }
+}
+
 int replica_targets_choose(struct sql *sql, const struct instance *instance, const struct online_members *online,
                            struct arena *arena, struct replica_targets *out, struct error *err)
 {
@@ -20,17 +48,23 @@ int replica_targets_choose(struct sql *sql, const struct instance *instance, con
         replicas_query_load(sql, instance, online, &place, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct scriptlet_candidate *offers = NULL;
+    uint64_t *offered = NULL;
     placement_decide(&place);
-    const size_t count = placement_offers(&place, &offers, arena);
-    uint64_t *offered = arena_alloc(arena, (count + 1) * sizeof *offered);
+    const size_t count = list_offers(&place, &offered, arena);
     uint64_t *holders = arena_alloc(arena, (replica_count + 1) * sizeof *holders);
-    for (size_t i = 0; i < count; i++) {
-        offered[i] = offers[i].id;
-    }
     for (size_t i = 0; i < replica_count; i++) {
         holders[i] = replicas[i].member;
     }
     out->count = replicas_choose(offered, count, holders, replica_count, out->wanted, out->members);
-    return out->count < out->wanted ? replicas_shortage(sql, instance, online, &out->shortage, arena, err) : STATUS_OK;
+    out->suitable_count = out->count;
+    for (size_t i = 0; i < out->count; i++) {
+        const struct placement_member *member = placement_member_of(&place, out->members[i]);
+        out->lacks_facts |= member->fit.cause == FIT_UNREPORTED && member->facts != NULL &&
+                            !members_contain(holders, replica_count, member->id);
+    }
+    if (out->count == out->wanted) {
+        return STATUS_OK;
+    }
+    add_unfit_holders(&place, holders, replica_count, out, arena);
+    return replicas_shortage(sql, instance, online, &out->shortage, arena, err);
 }

@@ -6,8 +6,13 @@
 
 struct replica_targets {
     size_t wanted, count;
+    /* The members after these could not run the instance. They keep their replicas current until enough others have
+     * one, because their data still protects the instance. */
+    size_t suitable_count;
+    const char *refusals[REPLICAS_MAX]; /* for each of those, "MEMBER: why"; otherwise NULL */
+    bool lacks_facts; /* a member that would get its first replica has not been asked about a device yet */
     uint64_t members[REPLICAS_MAX];
-    struct replica_shortage shortage; /* if there are fewer than wanted */
+    struct replica_shortage shortage; /* if fewer than wanted are suitable */
 };
 
 /* Inside a transaction. */

@@ -108,29 +108,6 @@ static int find_merge_fault(struct sql *sql, const struct subject *in, const str
     return sql_done(rows, err);
 }
 
-static int find_pool_fault(struct sql *sql, const struct subject *in, uint64_t member, const char **fault,
-                           struct error *err)
-{
-    const struct device_set *devices = &in->instance->expanded.devices;
-    for (size_t i = 0; i < devices->count && *fault == NULL; i++) {
-        const struct condition pool = {.object = CONDITION_POOL,
-                                       .name = settings_get(&devices->items[i].options, "pool")};
-        if (str_empty(pool.name)) {
-            continue;
-        }
-        int64_t active = 0;
-        if (sql_get_int(sql, &active, err,
-                        "SELECT count(*) FROM warnings WHERE type_code IN (?1, ?2) AND node_id = ?3 AND entity = ?4"
-                        " AND status <> ?5 AND (type_code = ?1 OR part = '')",
-                        "iiisi", (int64_t)WARNING_POOL_UNAVAILABLE, (int64_t)WARNING_POOL_UNWRITABLE, (int64_t)member,
-                        condition_url(&pool, in->arena), (int64_t)WARNING_RESOLVED) != STATUS_OK) {
-            return (int)err->code;
-        }
-        *fault = active > 0 ? arena_printf(in->arena, "the storage pool \"%s\" does not work", pool.name) : NULL;
-    }
-    return STATUS_OK;
-}
-
 /* The files of an instance that has failed may be damaged, and @never keeps the replicas as they are. */
 static bool is_updated_automatically(const struct subject *in)
 {
@@ -170,8 +147,7 @@ static int assess_replica(struct sql *sql, const struct subject *in, struct repl
     }
     status->needs_update = fault != NULL || replica->state == REPLICA_OUTDATED || (can_be_exact && !exact);
     assess_date(in, status);
-    if (check_snapshots(sql, in, status, err) != STATUS_OK ||
-        find_pool_fault(sql, in, replica->member, &fault, err) != STATUS_OK) {
+    if (check_snapshots(sql, in, status, err) != STATUS_OK) {
         return (int)err->code;
     }
     assess_age(in, status);
@@ -181,10 +157,11 @@ static int assess_replica(struct sql *sql, const struct subject *in, struct repl
     const bool is_at_rest = in->knows_changes && status->has_stop && !status->lacks_change && !in->instance->stateful;
     status->lossless =
         (status->final && replica->state != REPLICA_DAMAGED) || (is_at_rest && replica->state == REPLICA_GOOD);
-    status->faulty = fault != NULL;
+    const struct placement_member *member = placement_member_of(&in->out->place, replica->member);
+    status->faulty = fault != NULL || (member->fit.answer == FIT_NO && member->fit.cause == FIT_POOL_BROKEN);
     if (fault != NULL) {
         status->problem = arena_printf(in->arena, "%s: %s", replica->location, fault);
-    } else if (placement_member_of(&in->out->place, replica->member)->verdict >= VERDICT_REFUSED) {
+    } else if (member->verdict >= VERDICT_REFUSED) {
         return replicas_refusal(sql, in->instance, &in->out->place, replica->member, &status->problem, in->arena, err);
     }
     return STATUS_OK;
@@ -284,6 +261,7 @@ static int assess(struct sql *sql, struct subject in, const struct online_member
         failover_query_load(sql, instance, &in.followers, online, assumed, &out->place, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
+    out->place.waives_sources = in.salvages; /* an administrator can change the device afterwards */
     placement_decide(&out->place);
     for (size_t i = 0; i < out->count; i++) {
         if (assess_replica(sql, &in, &out->items[i], err) != STATUS_OK) {

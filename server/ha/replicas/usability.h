@@ -45,7 +45,7 @@ struct replica_assessment {
 int replicas_assess(struct sql *sql, const struct instance *instance, const struct online_members *online,
                     const struct placement_assumptions *assumed, struct arena *arena, struct replica_assessment *out,
                     struct error *err);
-/* The same if exactly these volumes fail over, and damage does not count (salvage.h). */
+/* The same if exactly these volumes fail over, and neither damage nor a missing device counts (salvage.h). */
 struct followers;
 int replicas_assess_salvage(struct sql *sql, const struct instance *instance, const struct online_members *online,
                             const struct followers *volumes, struct arena *arena, struct replica_assessment *out,

@@ -216,7 +216,8 @@ int volumes_attach_begin(const Covey__Internal__V1__InstanceSpec *spec, uint64_t
         return (int)err->code;
     }
     for (size_t i = 0; i < in.count; i++) {
-        if (!in.disks[i].volume->remote && content_change_record_attachment(in.disks[i].id, err) != STATUS_OK) {
+        if (!in.disks[i].volume->remote &&
+            content_change_record_attachment(in.disks[i].id, spec->uuid, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

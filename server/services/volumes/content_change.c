@@ -5,6 +5,7 @@
 #include "replica_rows.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/features.h"
+#include "unused_failover.h"
 #include "volumes.h"
 
 typedef Covey__Internal__V1__RecordChangeRequest RecordChangeRequest;
@@ -21,7 +22,8 @@ int content_change_load(struct sql *sql, int64_t instance, int64_t *changed_ns, 
 /* One walk over the affected instances. A read finds out whether it is worth a write. */
 struct marking {
     bool writes;
-    bool found; /* an instance needs the mark */
+    bool found;           /* an instance needs the mark */
+    const char *attacher; /* the UUID of an instance that attaches a volume, or NULL */
 };
 
 enum which_instances { ANY_INSTANCE, STOPPED_INSTANCE };
@@ -80,10 +82,32 @@ static int mark_instance(struct sql *sql, struct marking *marking, int64_t insta
     return needs && marking->writes ? store_mark(sql, instance, err) : STATUS_OK;
 }
 
+static int end_unused_failover(struct sql *sql, struct marking *marking, int64_t instance, struct error *err)
+{
+    marking->found = marking->found || instance != 0;
+    return instance != 0 && marking->writes ? unused_failover_delete(sql, instance, err) : STATUS_OK;
+}
+
+/* An instance that has failed to start after its failover should run, but its files change like a stopped one's. */
+static int mark_root(struct sql *sql, struct marking *marking, int64_t instance, enum which_instances which,
+                     struct error *err)
+{
+    int64_t unused = 0;
+    if (unused_failover_find(sql, instance, &unused, err) != STATUS_OK ||
+        end_unused_failover(sql, marking, unused, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return mark_instance(sql, marking, instance, which, err);
+}
+
 /* An instance that has detached the volume may attach it again before its next update. */
 static int mark_copy_holders(struct sql *sql, struct marking *marking, int64_t volume, struct error *err)
 {
-    int status = STATUS_OK;
+    int64_t unused = 0;
+    if (unused_failover_find_volume(sql, volume, marking->attacher, &unused, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = end_unused_failover(sql, marking, unused, err);
     for (int64_t instance = 0; status == STATUS_OK;) {
         status = sql_get_int(sql, &instance, err,
                              "SELECT coalesce(min(instance_id), 0) FROM instances_replicas_parts"
@@ -119,12 +143,12 @@ static int mark_volume(struct sql *sql, struct marking *marking, int64_t row, st
 
 int content_change_mark_instance(struct sql *sql, int64_t instance, struct error *err)
 {
-    return mark_instance(sql, &(struct marking){.writes = true}, instance, ANY_INSTANCE, err);
+    return mark_root(sql, &(struct marking){.writes = true}, instance, ANY_INSTANCE, err);
 }
 
 int content_change_mark_if_stopped(struct sql *sql, int64_t instance, struct error *err)
 {
-    return mark_instance(sql, &(struct marking){.writes = true}, instance, STOPPED_INSTANCE, err);
+    return mark_root(sql, &(struct marking){.writes = true}, instance, STOPPED_INSTANCE, err);
 }
 
 int content_change_mark_volume(struct sql *sql, int64_t volume, struct error *err)
@@ -154,7 +178,7 @@ static int mark_reported_instance(struct sql *sql, struct recording *in, struct 
                     "sss", in->report->project, in->report->instance, in->report->root) != STATUS_OK) {
         return (int)err->code;
     }
-    return instance != 0 ? mark_instance(sql, &in->marking, instance, ANY_INSTANCE, err) : refuse_replaced(err);
+    return instance != 0 ? mark_root(sql, &in->marking, instance, ANY_INSTANCE, err) : refuse_replaced(err);
 }
 
 /* A change of a copy that a failover has left behind must not be acknowledged. */
@@ -185,7 +209,7 @@ static int mark_recorded(struct sql *sql, void *ud, struct error *err)
     if (in->report != NULL) {
         return mark_reported(sql, in, err);
     }
-    return in->instance != 0 ? mark_instance(sql, &in->marking, in->instance, ANY_INSTANCE, err)
+    return in->instance != 0 ? mark_root(sql, &in->marking, in->instance, ANY_INSTANCE, err)
                              : mark_copy_holders(sql, &in->marking, in->attached_volume, err);
 }
 
@@ -208,9 +232,9 @@ int content_change_record_instance(int64_t instance, struct error *err)
     return record((struct recording){.instance = instance}, err);
 }
 
-int content_change_record_attachment(int64_t volume, struct error *err)
+int content_change_record_attachment(int64_t volume, const char *uuid, struct error *err)
 {
-    return record((struct recording){.attached_volume = volume}, err);
+    return record((struct recording){.marking.attacher = uuid, .attached_volume = volume}, err);
 }
 
 int content_change_serve(struct rpc_call *call, const RecordChangeRequest *request, Covey__V1__Empty **response,

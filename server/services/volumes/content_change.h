@@ -4,7 +4,9 @@
  * its member until then.
  *
  * Record a change after it has taken effect and before it is acknowledged. An update that has begun earlier then counts
- * as older, and any later one reads the new content. An instance without replicas costs no write. */
+ * as older, and any later one reads the new content. An instance without replicas costs no write.
+ *
+ * A change also ends the record of unused_failover.h. */
 #ifndef COVEY_SERVER_VOLUMES_CONTENT_CHANGE_H
 #define COVEY_SERVER_VOLUMES_CONTENT_CHANGE_H
 
@@ -25,8 +27,9 @@ int content_change_mark_volume(struct sql *sql, int64_t volume, struct error *er
 
 /* On the leader: content_change_mark_instance() in a write of its own. */
 int content_change_record_instance(int64_t instance, struct error *err);
-/* On the leader, before a running instance attaches the volume: marks the stopped ones whose replicas have a copy. */
-int content_change_record_attachment(int64_t volume, struct error *err);
+/* On the leader, before the instance with this UUID runs with the volume: marks the stopped ones whose replicas have a
+ * copy. */
+int content_change_record_attachment(int64_t volume, const char *uuid, struct error *err);
 /* On any member, after a client's change of files. Does nothing if the leader is older than 0.5. */
 int content_change_report(const Covey__Internal__V1__RecordChangeRequest *change, struct error *err);
 /* The leader's handler of that report. */

@@ -5,6 +5,7 @@
 #include "server/services/instances/handlers.h"
 #include "server/services/instances/instance.h"
 #include "server/services/volumes/content_change.h"
+#include "server/services/volumes/unused_failover.h"
 
 static int find_reachable(struct rpc_call *call, const char *project, const char *name, struct instance **instance,
                           Covey__Internal__V1__InstanceSpec **spec, struct error *err)
@@ -42,7 +43,8 @@ static int confirm_change(struct rpc_call *call, const struct instance *instance
     if (now->member != instance->member || !str_eq(now->volume, instance->volume)) {
         return refuse_moving(err);
     }
-    return power_should_run(now->power.state) ? STATUS_OK : content_change_record_instance(now->id, err);
+    return power_should_run(now->power.state) ? unused_failover_note_change(now->id, err)
+                                              : content_change_record_instance(now->id, err);
 }
 
 int get_instance_metadata(struct rpc_call *call, const Covey__V1__GetInstanceMetadataRequest *request,

@@ -48,7 +48,7 @@ static int read_is_recovery(struct sql *sql, void *ud, struct error *err)
     struct failed_start *in = ud;
     return sql_get_int(sql, &in->is_recovery, err,
                        "SELECT count(*) FROM operations WHERE uuid = ?1 AND type IN (?2, ?3)", "sii",
-                       in->spec.operation, (int64_t)KIND_HEAL, (int64_t)KIND_RESTORE);
+                       in->spec.operation, (int64_t)KIND_TAKEOVER, (int64_t)KIND_RESTORE);
 }
 
 /* The reconciler's pauses belong to the record, so a repeated start must not replace it. */

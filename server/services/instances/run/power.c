@@ -12,6 +12,7 @@
 #include "server/services/networks/delivery/drain.h"
 #include "server/services/transfer/route.h"
 #include "server/services/volumes/replica_rows.h"
+#include "server/services/volumes/unused_failover.h"
 #include "unhealthy.h"
 #include <inttypes.h>
 
@@ -118,6 +119,9 @@ int power_apply(struct sql *sql, struct power_change *change, struct error *err)
     if (status == STATUS_OK) {
         status = apply_to(sql, change, &now, err);
     }
+    if (status == STATUS_OK && (change->event == POWER_START || change->event == POWER_STARTED)) {
+        status = unused_failover_delete(sql, change->instance, err); /* a user wants this copy, or it has run */
+    }
     arena_clear(&arena);
     return status;
 }
@@ -217,6 +221,14 @@ int power_ask_host(uint64_t member, const Covey__Internal__V1__InstanceSpec *spe
     }
     *out = power_find_report(list, spec->project, spec->name);
     return STATUS_OK;
+}
+
+bool power_host_is_stopped(uint64_t member, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena)
+{
+    Covey__V1__InstanceState *state = NULL;
+    return agent_get_instance_state(to_agent(member, arena, INSTANCE_STATE_WAIT_MS), spec, &state, ERROR_IGNORED) ==
+               STATUS_OK &&
+           state->status_code == CODE_STOPPED;
 }
 
 struct catching_up {

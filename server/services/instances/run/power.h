@@ -42,6 +42,8 @@ int power_write_once(struct op *op, struct power_change *request, struct error *
 /* Asks the member about a stopped instance. */
 int power_ask_host(uint64_t member, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
                    struct power_report *out, struct error *err);
+/* Whether the member itself reports the instance as stopped now. The leader's own record lags behind a failed start. */
+bool power_host_is_stopped(uint64_t member, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena);
 /* The two halves of power_ask_host(), for many instances. */
 int power_list_host(uint64_t member, struct arena *arena, Covey__Internal__V1__ListInstancesResponse **out,
                     struct error *err);

@@ -31,6 +31,7 @@
 #include "server/services/instances/policy/start_protection.h"
 #include "server/services/transfer/copied_sources.h"
 #include "server/services/volumes/attach.h"
+#include "server/services/volumes/unused_failover.h"
 #include <inttypes.h>
 #include <string.h>
 
@@ -253,7 +254,7 @@ static int write_not_ready(struct sql *sql, void *ud, struct buf *result, struct
 }
 
 /* The host may first have to change the owner of every file. The operation shows the progress. */
-static int call_start(struct op *op, uint64_t member, Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
+static int send_start(struct op *op, uint64_t member, Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
                       const Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
 {
     const int64_t timeout_ms = runtimes_can_save(instance_type_of(spec->type)) ? SAVED_STATE_MS : INSTANCE_START_MS;
@@ -272,6 +273,28 @@ static int call_start(struct op *op, uint64_t member, Covey__Internal__V1__Insta
             return status;
         }
     }
+}
+
+/* After any other error, the request or the response may have been lost. */
+static bool is_refusal(const struct error *why)
+{
+    return !why->not_leader && why->code != STATUS_UNKNOWN && why->code != STATUS_UNAVAILABLE &&
+           why->code != STATUS_DEADLINE_EXCEEDED && why->code != STATUS_CANCELLED && why->code != STATUS_ABORTED;
+}
+
+static int call_start(struct op *op, const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec,
+                      struct arena *arena, const Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
+{
+    bool is_unused = false;
+    if (unused_failover_begin_start(instance->id, &is_unused, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = send_start(op, instance->member, spec, arena, out, err);
+    if (status != STATUS_OK && is_unused && is_refusal(err) && power_host_is_stopped(instance->member, spec, arena)) {
+        crash_point("start:refused");
+        unused_failover_confirm_failure(instance->id, ERROR_IGNORED); /* without it, the copy counts as used */
+    }
+    return status;
 }
 
 static int try_start(struct op *op, const struct start_attempt *attempt, struct start_record *in, struct arena *arena,
@@ -293,10 +316,10 @@ static int try_start(struct op *op, const struct start_attempt *attempt, struct 
     if (volumes_attach_begin(spec, instance->member, instance->job, arena, &volumes, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = call_start(op, instance->member, spec, arena, &in->started, err);
+    const int status = call_start(op, instance, spec, arena, &in->started, err);
     if (status == STATUS_FAILED_PRECONDITION && shared_volumes_bring(spec, instance->member, arena)) {
         *err = (struct error)ERROR_INIT;
-        return call_start(op, instance->member, spec, arena, &in->started, err);
+        return call_start(op, instance, spec, arena, &in->started, err);
     }
     return status == STATUS_FAILED_PRECONDITION ? missing_volume_hint(instance, arena, err) : status;
 }
