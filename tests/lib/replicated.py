@@ -6,9 +6,9 @@ SECONDS = 90
 HEALING = {"cluster.offline_threshold": "10", "cluster.healing_threshold": "10"}
 
 
-def start_cluster(config: dict[str, str]) -> Cluster:
+def start_cluster(config: dict[str, str], count: int = 3) -> Cluster:
     speed_up(4)
-    cluster = Cluster(3, config=config)
+    cluster = Cluster(count, config=config)
     wait_until(lambda: list(cluster.roles().values()).count("voter") == 3, SECONDS, "three voters")
     cluster.import_image()
     return cluster

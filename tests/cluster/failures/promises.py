@@ -23,4 +23,9 @@ def promises_hold_after_hidden_changes_and_flawed_backups():
          "clean_target", "expire_superseded")
 
 
+@test(1200, cost="long")
+def promises_hold_after_failed_starts():
+    take("fail_starts", "write", "fail_starts", "night")
+
+
 main()

@@ -139,13 +139,13 @@ def usage(member):
     return member.rest.get("/1.0/projects/default/state")["resources"]["instances"]["Usage"]
 
 
-def needs_a_link(rest, first, other):
-    """An instance that starts on two of three members; the third is the one that placement prefers."""
-    for member in (first, other):
-        member.run(["ip", "link", "add", "only0", "type", "veth", "peer", "name", "only1"])
+def needs_a_free_name(rest, first, other, third):
+    """An instance that starts on two of three members; the third is the one that placement prefers. Its host has an
+    interface with the NIC's host_name, which only the start finds out."""
+    third.run(["ip", "link", "add", "taken0", "type", "veth", "peer", "name", "taken1"])
     for name in ("filler1", "filler2"):
         rest.post(f"/1.0/instances?target={other.name}", {"name": name, "source": {"type": "none"}})
-    devices = {"eth0": {"type": "nic", "nictype": "physical", "parent": "only0"}}
+    devices = {"eth0": {"type": "nic", "nictype": "p2p", "host_name": "taken0"}}
     rest.post(f"/1.0/instances?target={first.name}", {
         "name": "picky", "source": {"type": "image", "alias": "busybox"}, "config": {"replica.members": "2"},
         "devices": devices})
@@ -195,7 +195,7 @@ def replicas_take_over():
     cluster.wait_online()  # the lease needs only two of the members
 
     # Its member is partitioned, so both sides are alive and either could run the instance.
-    needs_a_link(rest, first, next(one for one in cluster if one not in (first, leader)))
+    needs_a_free_name(rest, first, next(one for one in cluster if one not in (first, leader)), leader)
     second = lost(cluster, first, cluster.cut)
     assert run(second, "c1", "cat /root/data") == "one\n"
     assert [one["name"] for one in second.rest.get("/1.0/instances/c1/snapshots?recursion=1")] == ["s0"]

@@ -2,12 +2,14 @@
 import contextlib
 import shutil
 
+import harness
 from harness import Member
 from overlay_cluster import OUTSIDE
 from random_session import require
+from start_faults import StartFault
 
 from . import change_steps, checks, steps, targets
-from .world import DAY, SECONDS, attached_volumes, read_contents, step
+from .world import DAY, SECONDS, attached_volumes, is_lost_copy, read_contents, step
 
 
 @step(1.5)
@@ -157,24 +159,19 @@ def delete_part(world, instance):
 
 def delete_lost_copies(world):
     for record in world.records():
-        if record["name"].endswith("-lost"):
+        if is_lost_copy(record):
             world.covey(f"delete {record['name']} --project {record['project']} --force")
     for pool in world.hosts.file_pools:
         for one in world.rest.get(f"/1.0/storage-pools/{pool}/volumes/custom?recursion=1"):
-            if one["name"].endswith("-lost"):
+            if is_lost_copy(one):
                 world.covey(f"storage volume delete {pool} {one['name']} --target {one['location']}")
 
 
-@step(1)
-def lose_host(world, instance):
+@contextlib.contextmanager
+def host_away(world, name):
     """Each instance that was promised a failover gets one, with data as recent as promised. A stopped one loses
-    nothing, even if it was changed a moment ago."""
-    require(not world.faults)
-    name = instance.member
+    nothing. After the block, the host is back and restored."""
     host, residents = world.hosts.named(name), [one for one in world.instances if one.member == name]
-    world.wait_for_operations()
-    if world.dice.random() < 0.4:
-        change_steps.stop_and_change(world, instance)
     stopped = [one for one in residents if not one.running]
     host.run(["sync", "--file-system", *host.pool_paths.values()])  # those that stay keep their last writes
     promises = {one: checks.read_promises(world, one)[0] for one in residents}
@@ -198,10 +195,60 @@ def lose_host(world, instance):
         wrong = checks.broken_promise(one, promises[one], contents)
         assert not wrong or promises[one].outcome != "automatic", f"the failover of {one.name}: {wrong}"
         steps.adopt_contents(world, one, begin)
+    yield
     world.hosts.boot(host)
     world.wait_for_members()
     world.away.clear()
     world.covey(f"cluster restore {name} --force")
+
+
+@step(1)
+def lose_host(world, instance):
+    """The instance may have been stopped and changed a moment ago."""
+    require(not world.faults)
+    world.wait_for_operations()
+    if world.dice.random() < 0.4:
+        change_steps.stop_and_change(world, instance)
+    with host_away(world, instance.member):
+        pass
+    delete_lost_copies(world)
+
+
+@step(1)
+def fail_starts(world, instance):
+    """The starts of a failover fail once or everywhere. An instance that has not run, and that nobody has changed, gets
+    its last writes back. Any other keeps its data. The other data is in the `-lost` copy."""
+    require(not world.faults)
+    if not instance.running:
+        world.covey(f"start {instance}")
+        world.locate()
+    change_steps.update_replicas(world, instance)
+    require(steps.can_fail_over(world, instance) and not world.shares_volume(instance))
+    home, others = instance.member, [one for one in world.hosts if one.name != instance.member]
+    fault = StartFault(f"{harness.CURRENT.dir}/{world.new_name('fault')}", world.hosts)
+    world.rest.patch(instance.url(), {"config": {"raw.lxc": fault.raw_lxc}})
+    steps.write(world, instance)
+    world.wait_for_operations()
+    latest = {device: disk.content for device, disk in instance.disks.items()}
+    case = world.dice.choice(["everywhere", "everywhere", "changed", "once"])
+    world.note(f"  the start fails: {case}")
+    if case == "once":
+        fault.fail_once()
+    else:
+        fault.fail_on(others)
+    with host_away(world, home):
+        assert instance.running == (case == "once"), f"{instance.name} was started on {fault.starts()}"
+        if case == "changed":
+            steps.write(world, instance)
+        older = {device: disk.content for device, disk in instance.disks.items()}
+        begin = world.clock.now()
+    world.eventually("its return", lambda: world.locate() or instance.member != home)
+    found = {one["name"]: read_contents(world.rest, one) for one in world.records()
+             if one["project"] == instance.project and one["name"] in (instance.name, f"{instance.name}-lost")}
+    own, lost = (latest, older) if case == "everywhere" else (older, latest)
+    assert found == {instance.name: own, f"{instance.name}-lost": lost}, f"expected {own} and {lost}, but found {found}"
+    steps.adopt_contents(world, instance, begin)
+    world.covey(f"config unset {instance} raw.lxc")
     delete_lost_copies(world)
 
 

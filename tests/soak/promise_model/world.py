@@ -3,6 +3,7 @@ import contextlib
 import datetime
 import os
 import pathlib
+import re
 import struct
 import time
 import urllib.parse
@@ -66,6 +67,10 @@ class Clock:
         return time.gmtime(self.now() + self.error + after_days * DAY).tm_mday == 1
 
 
+def is_lost_copy(record):
+    return re.search(r"-lost\d*$", record["name"]) is not None
+
+
 def read_content(rest, disk_url):
     reply = rest.request("GET", f"{disk_url}&path=/v", timeout=SECONDS)
     assert reply.code in (200, 404), f"{disk_url}: {reply.body}"
@@ -126,15 +131,16 @@ class World(Session):
         return self.rest.get("/1.0/instances?recursion=1&all-projects=true")
 
     def locate(self):
-        """Takes the names, places and attachments of the model's disks from covey. The copies that a failover has
-        left behind, and those that a check has restored, are deleted before this runs."""
+        """Takes the names, places and attachments of the model's disks from covey. The copies that a check has
+        restored are deleted before this runs."""
         listed = [one | {"pool": pool} for pool in self.hosts.file_pools
                   for one in self.rest.get(f"/1.0/storage-pools/{pool}/volumes/custom?recursion=1")
-                  if "/" not in one["name"] and one["location"] not in self.away]
+                  if "/" not in one["name"] and one["location"] not in self.away and not is_lost_copy(one)]
         for volume in self.volumes:
             for one in [one for one in listed if one["config"].get("user.model") == volume.uid]:
                 volume.name, volume.pool, volume.member = one["name"], one["pool"], one["location"]
-        records = {one["config"].get("user.model"): one for one in self.records() if one["location"] not in self.away}
+        records = {one["config"].get("user.model"): one for one in self.records()
+                   if one["location"] not in self.away and not is_lost_copy(one)}
         for instance in self.instances:
             if record := records.get(instance.uid):
                 instance.name, instance.project, instance.member = record["name"], record["project"], record["location"]

@@ -236,6 +236,16 @@ static void full_pool_explains_its_instances(void **state)
     assert_true(advises(incident, "covey start a"));
 }
 
+static void unfit_member_explains_only_its_replicas(void **state)
+{
+    add(WARNING_FAILOVER_UNFIT, "node2", "", "node2 has no bridge \"br0\" for device \"eth0\"");
+    add(WARNING_REPLICA_UNUSABLE, "", "/1.0/instances/a", "(node2: has no bridge \"br0\" for device \"eth1\")");
+    expect(1, 0);
+    add(WARNING_REPLICA_UNUSABLE, "", "/1.0/instances/b", "(node2: the replica differs from its source)");
+    add(WARNING_REPLICA_UNUSABLE, "", "/1.0/instances/c", "(node22: has no bridge \"br0\" for device \"eth0\")");
+    expect(3, 0);
+}
+
 static void long_lists_count_the_rest(void **state)
 {
     take_node2_away(100);
@@ -264,6 +274,7 @@ int main(void)
         TEST(lost_quorum_explains_the_silent_members),
         TEST(same_fault_on_several_members_is_one_entry),
         TEST(full_pool_explains_its_instances),
+        TEST(unfit_member_explains_only_its_replicas),
         TEST(long_lists_count_the_rest),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -33,6 +33,25 @@ def copy_keeps_a_volume_from_following(cluster):
     first.covey("config", "unset", "cluster.healing_threshold")
 
 
+@fault("failover-unfit")
+def bridge_of_a_replica_is_removed(cluster):
+    first, other = cluster[1], cluster[2]
+    first.covey("config", "set", "cluster.healing_threshold=60")
+    for member in (first, other):
+        member.run(["ip", "link", "add", "brlan", "up", "type", "bridge"])
+    create(first, "shop", "--network", "brlan", count=1)
+    settle(first)
+    yield
+    other.run(["ip", "link", "delete", "brlan"])
+    yield Finding("failover-unfit", 'has no bridge "brlan"', "instance shop", member=other)
+    other.run(["ip", "link", "add", "brlan", "up", "type", "bridge"])
+    yield
+    first.covey("delete", "shop")
+    for member in (first, other):
+        member.run(["ip", "link", "delete", "brlan"])
+    first.covey("config", "unset", "cluster.healing_threshold")
+
+
 @fault("failover-suspended")
 def forced_shutdown_suspends_the_failover(cluster):
     first, home = cluster[1], cluster[3]
