@@ -34,10 +34,31 @@ static void cover_volume(struct survey *survey, int64_t id, bool fails_over)
 
 /* ---- backups ---- */
 
-static struct newest_backup find_backup(const struct holding *object, struct arena *arena)
+#define IS_RESTORED(table)                                                                                             \
+    "SELECT count(*) FROM " table " WHERE id = ?1 AND creation_date <= ?2 AND NOT EXISTS (SELECT 1 FROM " table        \
+    " WHERE id = ?3)"
+
+/* A restored object has a new ID, but the name and the creation time of its original, which no longer exists. */
+static int find_backup(struct sql *sql, const struct holding *object, struct arena *arena, struct newest_backup *out,
+                       struct error *err)
 {
-    return inventory_find_newest(object->pool != NULL ? STORED_VOLUME : STORED_INSTANCE, object->id, object->name,
-                                 arena);
+    const struct stored_name name = {.kind = object->pool != NULL ? STORED_VOLUME : STORED_INSTANCE,
+                                     .project = object->project,
+                                     .pool = object->pool,
+                                     .name = object->name};
+    int64_t original = 0, is_restored = 0;
+    *out = inventory_find_newest(name.kind, object->id, object->name, arena);
+    const struct newest_backup named = out->target == NULL ? inventory_find_by_name(&name, &original, arena) : *out;
+    if (out->target != NULL || named.target == NULL) {
+        return STATUS_OK;
+    }
+    if (sql_get_int(sql, &is_restored, err,
+                    object->pool != NULL ? IS_RESTORED("storage_volumes") : IS_RESTORED("instances"), "iii", object->id,
+                    named.created_ms * NS_PER_MS, original) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = is_restored != 0 ? named : *out;
+    return STATUS_OK;
 }
 
 /* Leaves *advice as it is if the object has no backup. */
@@ -45,12 +66,13 @@ static int advise_backup(struct sql *sql, struct survey *survey, const struct ho
                          const char **advice, struct error *err)
 {
     struct arena *arena = &survey->scratch;
-    const struct newest_backup backup = find_backup(object, arena);
+    struct newest_backup backup;
     char created[TIME_TEXT_SIZE];
     struct instance *instance = NULL;
     int64_t seconds = 0;
-    if (backup.target == NULL) {
-        return STATUS_OK;
+    const int status = find_backup(sql, object, arena, &backup, err);
+    if (status != STATUS_OK || backup.target == NULL) {
+        return status;
     }
     if (lost_host_loss_s(sql, survey->out->member, backup.created_ms * NS_PER_MS, &seconds, err) != STATUS_OK ||
         (object->pool == NULL && instance_load_id(sql, object->id, arena, &instance, err) != STATUS_OK)) {
@@ -102,7 +124,9 @@ static int advise_replica(struct sql *sql, struct survey *survey, const struct i
     struct sharers sharers = {0};
     int64_t seconds = 0;
     bool fenced = false;
-    if (lost_host_fences(sql, instance, &fenced, err) != STATUS_OK ||
+    struct newest_backup backup;
+    if (find_backup(sql, object, arena, &backup, err) != STATUS_OK ||
+        lost_host_fences(sql, instance, &fenced, err) != STATUS_OK ||
         lost_host_loss_s(sql, instance->member, replica_date_ns(replica), &seconds, err) != STATUS_OK ||
         replica_choice_sharers(sql, choice, &sharers, arena, err) != STATUS_OK) {
         return (int)err->code;
@@ -113,7 +137,6 @@ static int advise_replica(struct sql *sql, struct survey *survey, const struct i
     for (size_t i = 0; i < choice->flaws.count; i++) {
         cost = arena_printf(arena, "%s %s.", cost, choice->flaws.items[i]);
     }
-    const struct newest_backup backup = find_backup(object, arena);
     if (!choice->chosen->lossless && backup.created_ms * NS_PER_MS > replica_date_ns(replica)) {
         cost = arena_printf(arena, "%s Its backup in %s is newer.", cost, backup.target);
     }
@@ -199,11 +222,12 @@ static int examine_volume(struct sql *sql, struct survey *survey, struct holding
 enum { COLUMN_ID, COLUMN_PROJECT, COLUMN_POOL, COLUMN_NAME, COLUMN_SHARED, COLUMN_COMPLETE, COLUMN_REPLICATED };
 #define SELECT_OBJECTS                                                                                                 \
     "SELECT i.id, p.name, '', i.name, o." POOL_REMOTE ", i.phase = " SQL_PHASE_CREATED ","                             \
-    " EXISTS (SELECT 1 FROM instances_replicas r WHERE r.instance_id = i.id), 0 AS is_volume FROM instances i"         \
+    " EXISTS (SELECT 1 FROM instances_replicas r WHERE r.instance_id = i.id), 0 AS is_volume,"                         \
+    " ?2 AND i.power IN ('off', 'stopped') AS can_wait FROM instances i"                                               \
     " JOIN projects p ON p.id = i.project_id LEFT JOIN storage_pools o ON o.id = i.storage_pool_id"                    \
-    " WHERE i.node_id = ?1 UNION ALL SELECT v.id, p.name, o.name, v.name, o." POOL_REMOTE ", 1, 0, 1"                  \
+    " WHERE i.node_id = ?1 UNION ALL SELECT v.id, p.name, o.name, v.name, o." POOL_REMOTE ", 1, 0, 1, 0"               \
     " FROM storage_volumes v JOIN projects p ON p.id = v.project_id JOIN storage_pools o ON o.id = v.storage_pool_id"  \
-    " WHERE v.node_id = ?1 AND v.type = " SQL_VOLUME_CUSTOM " ORDER BY is_volume, 2, 3, 4"
+    " WHERE v.node_id = ?1 AND v.type = " SQL_VOLUME_CUSTOM " ORDER BY is_volume, can_wait, 2, 3, 4"
 
 static int examine(struct sql *sql, struct survey *survey, struct sql_stmt *row, struct holding *object,
                    struct error *err)
@@ -224,7 +248,11 @@ static int examine(struct sql *sql, struct survey *survey, struct sql_stmt *row,
     if (object->pool != NULL) {
         return examine_volume(sql, survey, object, err);
     }
-    const bool has_copy = sql_int(row, COLUMN_REPLICATED) != 0 || find_backup(object, &survey->scratch).target != NULL;
+    struct newest_backup backup;
+    if (find_backup(sql, object, &survey->scratch, &backup, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool has_copy = sql_int(row, COLUMN_REPLICATED) != 0 || backup.target != NULL;
     return has_copy ? examine_instance(sql, survey, object, err) : STATUS_OK;
 }
 
@@ -233,7 +261,7 @@ int holdings_read(struct sql *sql, struct holdings *out, struct error *err)
     struct survey survey = {.out = out};
     *out = (struct holdings){.arena = out->arena, .member = out->member, .advice_max = out->advice_max};
     online_members(&survey.online, out->arena);
-    struct sql_stmt *row = sql_query(sql, SELECT_OBJECTS, "i", (int64_t)out->member);
+    struct sql_stmt *row = sql_query(sql, SELECT_OBJECTS, "ii", (int64_t)out->member, (int64_t)(out->advice_max != 0));
     while (!out->is_cut && sql_next(row)) {
         struct holding object;
         arena_init(&survey.scratch);

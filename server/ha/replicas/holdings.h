@@ -24,7 +24,7 @@ struct holding {
 struct holdings { /* everything lives in `arena` */
     struct arena *arena;
     uint64_t member;
-    size_t advice_max; /* the list ends when this many have advice; 0 = no limit */
+    size_t advice_max; /* the list begins with running instances, and ends when this many have advice; 0 = no limit */
 
     struct holding *items; /* the instances and then the volumes, by project and name */
     size_t count;

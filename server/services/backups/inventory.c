@@ -35,9 +35,16 @@ struct entry {
     UT_hash_handle hh;
 };
 
+struct named_backup { /* the newest whole backup under a name, of whichever object */
+    char *name;       /* see name_key() */
+    int64_t id, created_ms;
+    UT_hash_handle hh;
+};
+
 struct target {
     char *name;
     struct entry *entries;
+    struct named_backup *by_name;
     char *unlisted, *future_key;
     size_t future_count;
     json_t *settings;     /* with which it was listed; NULL before that */
@@ -70,8 +77,26 @@ static void entry_destroy(struct entry *entry)
     free(entry);
 }
 
+static char *name_key(const struct stored_name *name)
+{
+    return xasprintf("%s/%s/%s", name->project, name->kind == STORED_VOLUME ? name->pool : "", name->name);
+}
+
+static void forget_names(struct target *target)
+{
+    struct named_backup *one = target->by_name;
+    HASH_CLEAR(hh, target->by_name);
+    while (one != NULL) {
+        struct named_backup *next = one->hh.next;
+        free(one->name);
+        free(one);
+        one = next;
+    }
+}
+
 static void target_destroy(struct target *target)
 {
+    forget_names(target);
     struct entry *entry = target->entries;
     HASH_CLEAR(hh, target->entries);
     while (entry != NULL) {
@@ -232,11 +257,32 @@ static void take_earlier_backup(struct target *target, const struct stored *back
     }
 }
 
+static void take_name(struct target *target, const struct stored_name *name)
+{
+    struct named_backup *one = NULL;
+    char *key = name_key(name);
+    HASH_FIND_STR(target->by_name, key, one);
+    if (one == NULL) {
+        one = xcalloc(1, sizeof *one);
+        one->name = xstrdup(key);
+        HASH_ADD_KEYPTR(hh, target->by_name, one->name, strlen(one->name), one);
+    }
+    if (name->created_ms > one->created_ms) {
+        one->created_ms = name->created_ms;
+        one->id = name->id;
+    }
+    free(key);
+}
+
 static void take_backup(struct target *target, const struct catalog_read *read, const struct stored *backup)
 {
     if (backup->is_future) {
         target->future_count++;
         replace_text(&target->future_key, backup->key);
+    }
+    const bool is_object = backup->name.kind == STORED_INSTANCE || backup->name.kind == STORED_VOLUME;
+    if (is_object && backup->is_newest && backup->is_whole && !backup->is_future) {
+        take_name(target, &backup->name);
     }
     const bool is_own = backup->name.kind == STORED_DATABASE || backup->name.epoch == read->epoch;
     if (!is_own && backup->is_newest && backup->is_whole && !backup->is_future) {
@@ -274,6 +320,7 @@ static void take_catalog(struct target *target, const struct catalog_read *read)
         replace_text(&entry->last_contents, NULL);
     }
     target->future_count = 0;
+    forget_names(target);
     for (size_t i = 0; i < read->catalog.count; i++) {
         take_backup(target, read, &read->catalog.backups[i]);
     }
@@ -453,6 +500,24 @@ struct newest_backup inventory_find_newest(enum stored_kind kind, int64_t id, co
         }
     }
     pthread_mutex_unlock(&known.lock);
+    return newest;
+}
+
+struct newest_backup inventory_find_by_name(const struct stored_name *name, int64_t *id, struct arena *arena)
+{
+    struct newest_backup newest = {0};
+    char *key = name_key(name);
+    pthread_mutex_lock(&known.lock);
+    for (const struct target *target = known.targets; target != NULL; target = target->hh.next) {
+        const struct named_backup *one = NULL;
+        HASH_FIND_STR(target->by_name, key, one);
+        if (one != NULL && one->created_ms > newest.created_ms) {
+            newest = (struct newest_backup){arena_strdup(arena, target->name), one->created_ms};
+            *id = one->id;
+        }
+    }
+    pthread_mutex_unlock(&known.lock);
+    free(key);
     return newest;
 }
 

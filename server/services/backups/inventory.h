@@ -37,6 +37,9 @@ struct newest_backup {
 };
 /* Looks in all targets. A backup from before a recovery of the database counts if it has both this ID and this name. */
 struct newest_backup inventory_find_newest(enum stored_kind kind, int64_t id, const char *name, struct arena *arena);
+/* The same for any object that had this kind, project, pool and name, and sets *id to that object's. It knows only the
+ * backups that a catalog has listed. */
+struct newest_backup inventory_find_by_name(const struct stored_name *name, int64_t *id, struct arena *arena);
 
 struct future_backups {
     const char *target;

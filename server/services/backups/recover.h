@@ -22,6 +22,7 @@
 #include "lost_objects.h"
 #include "restore.h"
 #include "server/services/instances/create/create.h"
+#include "server/services/snapshots/rows.h"
 
 enum recovery_action {
     RECOVERY_OMIT, /* the instance loses the devices that attach the volume */
@@ -73,6 +74,11 @@ struct recovery_instance {
     struct transfer transfer;
 };
 
+struct empty_snapshot { /* its member has no data for it */
+    const struct snapshot_table *table;
+    struct snapshot_row row;
+};
+
 struct recovery {
     struct arena *arena;
     const Covey__V1__RecoverBackupRequest *request;
@@ -106,6 +112,8 @@ struct recovery {
     const char *member_name;
     struct online_members online;
     struct lost_objects lost;
+    struct empty_snapshot *empty_snapshots;
+    size_t empty_count;
     Covey__V1__RecoveryNote **notes;
     size_t note_count;
     size_t decided_notes; /* these stay when recovery__store() runs again */
@@ -155,6 +163,8 @@ int recovery__plan_request(struct rpc_call *call, struct recovery *recovery, Cov
                            struct error *err);
 
 /* ---- recover_lost.c ---- */
+/* Whether the member is not among `online`, and the operation does not wait for it. */
+bool recovery__is_lost(const struct recovery *recovery, uint64_t member);
 /* Inside a transaction: sets `lost`. */
 int recovery__find_lost(struct sql *sql, struct recovery *recovery, struct error *err);
 /* The steps of lost_objects.h, if anything is lost. Each write gives up before it decides or stores. */
@@ -162,6 +172,16 @@ int recovery__give_up(struct sql *sql, struct recovery *recovery, struct error *
 int recovery__fence(struct recovery *recovery, struct job **job, struct error *err);
 /* After the decisions: a restore that was meant for a lost host must not replace what has returned or failed over. */
 int recovery__check_not_back(const struct recovery *recovery, struct error *err);
+
+/* ---- recover_snapshots.c ---- */
+/* Sets `empty_snapshots` for a restore in place. Blocks on the members. */
+int recovery__find_empty_snapshots(struct recovery *recovery, struct error *err);
+/* Inside a transaction: whether the instance or volume has a snapshot of this name, which is not one of those. */
+int recovery__has_snapshot(struct sql *sql, const struct recovery *recovery, const struct snapshot_table *table,
+                           int64_t object, const char *name, bool *has, struct error *err);
+/* Inside a write: deletes the rows of those that belong to the object, and adds a note with its `name`. */
+int recovery__drop_empty_snapshots(struct sql *sql, struct recovery *recovery, const struct snapshot_table *table,
+                                   int64_t object, const char *name, struct error *err);
 
 /* ---- recover_identity.c: inside a write ---- */
 /* Before the lost objects are given up: reads what their successors keep. */

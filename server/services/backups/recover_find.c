@@ -52,6 +52,29 @@ int recovery__list_all(struct recovery *recovery, struct error *err)
 
 /* ---- the object ---- */
 
+/* With host_is_off, the request is about a lost volume, and its target is only the place for the result. */
+static int find_lost_volume(struct sql *sql, struct recovery *recovery, struct error *err)
+{
+    struct stored_name *wanted = &recovery->wanted;
+    const struct volume_filter filter = {.pool = wanted->pool, .project = wanted->project, .name = wanted->name};
+    struct volume *volumes = NULL;
+    size_t count = 0;
+    const int status = volumes_load(sql, &filter, recovery->arena, &volumes, &count, err);
+    for (size_t i = 0; i < count; i++) {
+        if (!recovery__is_lost(recovery, volumes[i].member)) {
+            continue;
+        }
+        if (wanted->id != 0) {
+            error_set(err, STATUS_FAILED_PRECONDITION, "More than one offline member has a volume named \"%s\"",
+                      wanted->name);
+            return error_hint(err, "name the backup by its key, which \"covey backup list %s\" shows",
+                              recovery->bucket.name);
+        }
+        wanted->id = volumes[i].id;
+    }
+    return status == STATUS_NOT_FOUND ? STATUS_OK : status;
+}
+
 static int read_wanted_id(struct sql *sql, void *ud, struct error *err)
 {
     struct recovery *recovery = ud;
@@ -65,8 +88,13 @@ static int read_wanted_id(struct sql *sql, void *ud, struct error *err)
         wanted->id = status == STATUS_OK ? instance->id : 0;
         return status == STATUS_NOT_FOUND ? STATUS_OK : status;
     }
-    if (target_resolve(the_daemon, recovery->request->target, &filter.member, err) != STATUS_OK) {
+    wanted->id = 0;
+    if (target_resolve(the_daemon, recovery->request->target, &filter.member, err) != STATUS_OK ||
+        (recovery->request->host_is_off && find_lost_volume(sql, recovery, err) != STATUS_OK)) {
         return (int)err->code;
+    }
+    if (wanted->id != 0) {
+        return STATUS_OK;
     }
     const int status = volumes_load(sql, &filter, recovery->arena, &volumes, &count, err);
     wanted->id = count > 0 ? volumes[0].id : 0;
@@ -78,6 +106,9 @@ static int read_wanted_id(struct sql *sql, void *ud, struct error *err)
 
 int recovery__identify(struct recovery *recovery, struct error *err)
 {
+    if (recovery->request->host_is_off) {
+        online_members(&recovery->online, recovery->arena);
+    }
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_wanted_id, recovery, NULL, err);
 }
 

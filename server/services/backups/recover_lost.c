@@ -13,7 +13,7 @@ void recovery_gives_up_with(const struct give_up_steps *steps)
 }
 
 /* An operation that has begun to restore onto a member waits for it, because nobody has agreed to give it up. */
-static bool is_lost(const struct recovery *recovery, uint64_t member)
+bool recovery__is_lost(const struct recovery *recovery, uint64_t member)
 {
     for (size_t i = 0; i < recovery->online.count; i++) {
         if (recovery->online.ids[i] == member) {
@@ -34,7 +34,7 @@ static int find_instance(struct sql *sql, struct recovery *recovery, bool *exist
         return status;
     }
     *exists = status == STATUS_OK;
-    if (*exists && is_lost(recovery, found->member) &&
+    if (*exists && recovery__is_lost(recovery, found->member) &&
         recovery__is_backup_of(root->backup, root->old.from.created_ns, found->id, found->created_ns)) {
         recovery->lost.instance = found;
         recovery->lost.member = found->member;
@@ -55,7 +55,8 @@ static int find_volume(struct sql *sql, struct recovery *recovery, struct recove
     }
     for (size_t i = 0; i < count; i++) {
         const struct volume *one = &found[i];
-        if (!one->remote && (lost->member != 0 ? one->member == lost->member : is_lost(recovery, one->member)) &&
+        if (!one->remote &&
+            (lost->member != 0 ? one->member == lost->member : recovery__is_lost(recovery, one->member)) &&
             recovery__is_backup_of(part->backup, part->origin_ns, one->id, one->created_ns)) {
             lost->member = one->member;
             lost->member_name = one->member_name;

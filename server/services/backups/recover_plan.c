@@ -7,10 +7,12 @@
 #include "server/core/base/rehearsal.h"
 #include "server/core/base/timestamp.h"
 #include "server/services/instances/admission/admission.h"
+#include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/rules.h"
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/snapshots.h"
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
@@ -165,14 +167,12 @@ static int choose_root_snapshots(struct sql *sql, struct recovery *recovery, str
     root->volume = new_id(recovery->arena);
     root->snapshot_volumes = arena_alloc(recovery->arena, (from->count + 1) * sizeof *root->snapshot_volumes);
     for (size_t i = 0; i < from->count; i++) {
-        int64_t taken = 0;
-        if (root->present != NULL &&
-            sql_get_int(sql, &taken, err,
-                        "SELECT count(*) FROM instances_snapshots WHERE instance_id = ?1 AND name = ?2", "is",
-                        root->present->id, from->snapshots[i]->name) != STATUS_OK) {
+        bool taken = false;
+        if (root->present != NULL && recovery__has_snapshot(sql, recovery, &instance_snapshot_table, root->present->id,
+                                                            from->snapshots[i]->name, &taken, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (taken == 0) {
+        if (!taken) {
             root->snapshot_volumes[count] = new_id(recovery->arena);
             from->snapshots[count++] = from->snapshots[i];
         }
@@ -200,7 +200,8 @@ static int find_holder(struct sql *sql, const struct planning *in, uint64_t *mem
         size_t count = 0;
         struct volume_filter place = {.pool = part->former_pool, .name = part->former_name};
         follow_rename(recovery, &place);
-        if (recovery__find_volumes(sql, recovery, place, &found, &count, err) != STATUS_OK) {
+        /* Once a volume has been given up, the others of its name are unrelated. */
+        if (part->lost_id == 0 && recovery__find_volumes(sql, recovery, place, &found, &count, err) != STATUS_OK) {
             return (int)err->code;
         }
         /* Unless the user asks for them, only a volume on the former member can be the instance's own. */
@@ -237,6 +238,30 @@ static int place_instance(struct sql *sql, const struct planning *in, struct err
     return STATUS_OK;
 }
 
+/* For a volume alone: prefers its former member and then this one, unless a volume there has the name of a lost one. */
+static int place_volume(struct sql *sql, const struct planning *in, struct error *err)
+{
+    struct recovery *recovery = in->recovery;
+    const struct recovery_volume *part = &recovery->volumes[0];
+    const struct online_members *online = &recovery->online;
+    recovery->member = answers(online, in->former) ? in->former : daemon_id(the_daemon);
+    for (size_t i = 0; part->lost_id != 0 && i <= online->count; i++) {
+        const struct volume_filter place = {.pool = part->former_pool,
+                                            .name = recovery->name,
+                                            .member = i == 0 ? recovery->member : online->ids[i - 1]};
+        struct volume *found = NULL;
+        size_t count = 0;
+        if (recovery__find_volumes(sql, recovery, place, &found, &count, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (count == 0 && answers(online, place.member)) {
+            recovery->member = place.member;
+            break;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int choose_member(struct sql *sql, const struct planning *in, struct error *err)
 {
     struct recovery *recovery = in->recovery;
@@ -251,8 +276,8 @@ static int choose_member(struct sql *sql, const struct planning *in, struct erro
     if (recovery->member == 0 && recovery->root != NULL) {
         return place_instance(sql, in, err);
     }
-    if (recovery->member == 0) {
-        recovery->member = answers(&recovery->online, in->former) ? in->former : daemon_id(the_daemon);
+    if (recovery->member == 0 && place_volume(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (!has_id(recovery->online.ids, recovery->online.count, recovery->member)) {
         const struct view *view = view_get();
@@ -391,14 +416,12 @@ static int compose_volume(struct sql *sql, struct recovery *recovery, struct rec
     struct volume_import *import = &part->import;
     size_t count = 0;
     for (size_t i = 0; i < import->snapshot_count; i++) {
-        int64_t taken = 0;
-        if (part->present != NULL &&
-            sql_get_int(sql, &taken, err,
-                        "SELECT count(*) FROM storage_volumes_snapshots WHERE storage_volume_id = ?1 AND name = ?2",
-                        "is", part->present->id, import->snapshots[i].name) != STATUS_OK) {
+        bool taken = false;
+        if (part->present != NULL && recovery__has_snapshot(sql, recovery, &volume_snapshot_table, part->present->id,
+                                                            import->snapshots[i].name, &taken, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (taken == 0) {
+        if (!taken) {
             import->snapshots[count] = import->snapshots[i];
             import->snapshots[count++].volume = new_id(recovery->arena);
         }
@@ -573,7 +596,7 @@ int recovery__plan(struct recovery *recovery, struct error *err)
     if (target_resolve(the_daemon, recovery->request->target, &in.target, err) != STATUS_OK ||
         (recovery->root != NULL ? prepare_creation(recovery, err) : volume_name_check(recovery->name, err)) !=
             STATUS_OK ||
-        run_trial(&in, err) != STATUS_OK) {
+        recovery__find_empty_snapshots(recovery, err) != STATUS_OK || run_trial(&in, err) != STATUS_OK) {
         return (int)err->code;
     }
     return check_volume_idle(recovery, err);

@@ -3,6 +3,7 @@
 #include "recover.h"
 
 #include "covey/internal/v1/backup_fetch.pb-c.h"
+#include "inventory.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/admission/nics.h"
@@ -414,6 +415,16 @@ static int switch_over(struct run *run, struct error *err)
     return store_with_volumes_locked(run, err);
 }
 
+/* Until its next backup, the advice about a restored object finds this one by its name, which only a catalog has. */
+static void make_backup_known(const struct recovery *recovery)
+{
+    const struct stored_name *name = &recovery->backup->name;
+    int64_t id = 0;
+    if (!recovery->is_copy && inventory_find_by_name(name, &id, recovery->arena).created_ms < name->created_ms) {
+        inventory_note_change();
+    }
+}
+
 static int plan_and_restore(struct run *run, struct error *err)
 {
     struct recovery *recovery = &run->recovery;
@@ -421,6 +432,7 @@ static int plan_and_restore(struct run *run, struct error *err)
         return (int)err->code;
     }
     show_plan(run->op, recovery__show(recovery));
+    make_backup_known(recovery);
     for (size_t i = 0; i < recovery->volume_count; i++) {
         struct recovery_volume *part = &recovery->volumes[i];
         if (recovery__restores(part) && fill_volume(run, part, err) != STATUS_OK) {

@@ -7,11 +7,13 @@
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/policy/delete_protection.h"
 #include "server/services/instances/policy/protection_keys.h"
+#include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/snapshots/snapshot_restore.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/content_change.h"
 #include "server/services/volumes/handlers.h"
 #include "server/services/volumes/replica_rows.h"
+#include "server/services/volumes/snapshots.h"
 
 static const char *operation_of(const struct recovery *recovery)
 {
@@ -79,7 +81,8 @@ static int replace_volume(struct sql *sql, struct recovery *recovery, struct rec
     part->next.id = now->id;
     admission.current = now;
     keep_protection(recovery, part, now);
-    if (volume_admit(sql, &admission, err) != STATUS_OK ||
+    if (recovery__drop_empty_snapshots(sql, recovery, &volume_snapshot_table, now->id, now->name, err) != STATUS_OK ||
+        volume_admit(sql, &admission, err) != STATUS_OK ||
         volume_replace(sql, now, part->next.volume, operation_of(recovery), err) != STATUS_OK ||
         volume_store_config(sql, now->id, &part->next.config, err) != STATUS_OK) {
         return (int)err->code;
@@ -246,7 +249,8 @@ static int replace_instance(struct sql *sql, struct recovery *recovery, struct e
     }
     const Covey__V1__InstanceSnapshot was = earlier_settings(recovery, now);
     const char *kept = NULL;
-    if (instance_restore_settings(sql, now, &was, recovery->arena, &kept, err) != STATUS_OK ||
+    if (recovery__drop_empty_snapshots(sql, recovery, &instance_snapshot_table, now->id, now->name, err) != STATUS_OK ||
+        instance_restore_settings(sql, now, &was, recovery->arena, &kept, err) != STATUS_OK ||
         replicas_mark(sql, &(struct replica_filter){.instance = now->id}, REPLICA_OUTDATED, err) != STATUS_OK ||
         content_change_mark_instance(sql, now->id, err) != STATUS_OK ||
         copy_add(sql, instance_owner(now), VOLUME_ROOT, now->member, former->volume, "", err) != STATUS_OK) {

@@ -83,6 +83,46 @@ def pool_is_recreated_on_a_new_disk():
 
 
 @test(300, cost="long")
+def restore_after_a_lost_disk_replaces_empty_snapshots():
+    needs_covey("LXD cannot create a pool again")
+    cluster = Cluster(1)
+    cluster.import_image()
+    member = cluster[1]
+    old, new, nas = (os.path.join(member.test.dir, name) for name in ("old", "new", "nas"))
+    for directory in old, new, nas:
+        os.mkdir(directory)
+    member.covey("storage", "create", "data", "dir", f"source={old}", "--target", member.name)
+    member.covey("storage", "create", "data", "dir")
+    member.covey("backup", "target", "add", "offsite", nas, "format=archive")
+    member.covey("init", "busybox", "web", "--storage", "data")
+    member.covey("storage", "volume", "create", "data", "files")
+    member.covey("storage", "volume", "attach", "data", "files", "web", "/files")
+
+    def take_snapshots(name):
+        member.covey("snapshot", "create", "web", name)
+        member.covey("storage", "volume", "snapshot", "data", "files", name)
+
+    def snapshots():
+        return [[url.split("?")[0].rsplit("/", 1)[1] for url in member.rest.get(f"/1.0/{owner}/snapshots")]
+                for owner in ("instances/web", "storage-pools/data/volumes/custom/files")]
+    take_snapshots("early")
+    member.covey("backup", "create", "offsite", "web")
+    take_snapshots("late")
+    restore = ("backup", "restore", "offsite", "web", "--in-place", "--yes")
+    member.covey(*restore)
+    assert snapshots() == [["early", "late"]] * 2
+
+    lose(old, "lost-data", member)
+    member.covey("storage", "create", "data", "dir", f"source={new}", "--recreate", "--target", member.name)
+    result = member.covey(*restore)
+    assert "no data for 2 snapshots of web" in result.stdout + result.stderr, result
+    assert snapshots() == [["early"]] * 2
+    member.covey("backup", "create", "offsite", "web")
+    member.covey("snapshot", "restore", "web", "early")
+    member.covey("storage", "volume", "restore", "data", "files", "early")
+
+
+@test(300, cost="long")
 def pool_is_recreated_in_a_new_loop_file():
     needs_covey("LXD cannot create a pool again")
     cluster = Cluster(1)
