@@ -440,6 +440,8 @@ static int remove_write(struct sql *sql, void *ud, struct buf *result, struct er
          " CASE p.name WHEN 'default' THEN '' ELSE '?project=' || url_value(p.name) END"
          " FROM instances i JOIN projects p ON p.id = i.project_id WHERE i.node_id = ?1)", "i"},
         {"DELETE FROM instances WHERE node_id = ?1", "i"},
+        /* The instances that have left it are at home where they are. */
+        {"DELETE FROM instances_config WHERE key = 'volatile.evacuate.origin' AND value = (SELECT name FROM nodes WHERE id = ?1)", "i"},
     };
     for (size_t i = 0; i < sizeof member_steps / sizeof *member_steps && status == STATUS_OK; i++) {
         status = sql_exec(sql, err, member_steps[i].text, member_steps[i].types, id, (int64_t)daemon_id(the_daemon));

@@ -15,6 +15,7 @@
 #include "volumes.h"
 #include <dirent.h>
 #include <errno.h>
+#include <libgen.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
@@ -84,6 +85,22 @@ char *links__read_run(const char *run)
     const ssize_t length = access(path, F_OK) == 0 ? readlink(path, target, sizeof target) : -1;
     free(path);
     return length > 0 ? xasprintf("%.*s", (int)length, target) : NULL;
+}
+
+bool links_name_is_stale(const struct host *host, const char *key)
+{
+    char target[PATH_MAX] = "", *run = runtime_directory(host, key), *path = xasprintf("%s/rootfs", run);
+    struct stat st;
+    bool is_stale = false;
+    if (readlink(path, target, sizeof target - 1) > 0) { /* POOL/containers/ID/rootfs */
+        const char *roots = dirname(dirname(target));
+        char *named = xasprintf("%s/%s", roots, key);
+        is_stale = stat(roots, &st) == 0 && lstat(named, &st) < 0 && errno == ENOENT;
+        free(named);
+    }
+    free(path);
+    free(run);
+    return is_stale;
 }
 
 static void set_root(const struct host *host, const struct pool *pool, const char *id, const char *name)

@@ -11,6 +11,9 @@ void links__set_root(struct host *host, const InstanceSpec *spec);
 void links__set_run(const char *run, const char *rootfs);
 /* Returns the target of that link, which the caller frees, or NULL if the link or its target is missing. */
 char *links__read_run(const char *run);
+/* Whether the root volume of the instance with this key has been deleted, or has got another name, as a `-lost` copy
+ * does. False if its pool is not available. Only for reports. */
+bool links_name_is_stale(const struct host *host, const char *key);
 #define LINKS_ANY_VOLUME "any"
 /* Removes the link of the volume that was at this path. With the name LINKS_ANY_VOLUME, removes all dangling links for
  * that directory. */

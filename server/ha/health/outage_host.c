@@ -2,6 +2,7 @@
 #include "outage_report.h"
 
 #include "server/agent/registry/statuses.h"
+#include "server/agent/storage/links.h"
 #include "server/ha/replicas/watchdog.h"
 #include "server/services/instances/boot/outcomes.h"
 #include "server/services/instances/instance.h"
@@ -12,8 +13,9 @@
 
 #define LEASE_PREFIX "until "
 
-/* Returns NULL for an instance that is stopped for a reason of its own. `flag` is the watchdog's, or 0. */
-static const char *state_of(const Covey__Internal__V1__InstanceStatus *instance, char flag)
+/* Returns NULL for an instance that is stopped for a reason of its own. The host also knows the names of replicas, which
+ * have never started, and of instances that were replaced in its absence. `flag` is the watchdog's, or 0. */
+static const char *state_of(const Covey__Internal__V1__InstanceStatus *instance, const char *key, char flag)
 {
     if (instance->status_code == CODE_ERROR) {
         return "unknown";
@@ -24,7 +26,8 @@ static const char *state_of(const Covey__Internal__V1__InstanceStatus *instance,
     if (flag == 'k') {
         return "fenced";
     }
-    return instance->final_stop || instance->halted ? NULL : "stopped";
+    const bool is_due = instance->started && !instance->final_stop && !instance->halted;
+    return is_due && !links_name_is_stale(the_daemon->host, key) ? "stopped" : NULL;
 }
 
 static int64_t lease_left_s(const char *watched)
@@ -83,7 +86,7 @@ int outage_list_host_instances(struct rpc_call *call, const Covey__V1__Empty *re
     out->lease_left_s = lease_left_s(watched);
     for (size_t i = 0; i < count; i++) {
         char *container = host_container_name(all[i]->project, all[i]->name);
-        const char *state = state_of(all[i], watchdog_flag(watched, container));
+        const char *state = state_of(all[i], container, watchdog_flag(watched, container));
         free(container);
         if (state != NULL) {
             add_instance(out, all[i]->project, all[i]->name, state, arena);

@@ -4,6 +4,7 @@
 
 #include "proto/core/url.h"
 #include "server/core/base/timestamp.h"
+#include "server/ha/evacuation/rules.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -70,10 +71,22 @@ static bool has_movable_instances(const struct scene_member *member)
     return member->replicated.count > 0 || member->shared.count > 0;
 }
 
-static bool is_failover_ahead(const struct scene *scene, const struct scene_member *member)
+static bool has_healing_majority(const struct scene *scene, struct arena *arena)
 {
+    struct healing_member *heard = arena_alloc(arena, (scene->member_count + 1) * sizeof *heard);
+    for (size_t i = 0; i < scene->member_count; i++) {
+        heard[i] = (struct healing_member){.silence_ms = scene->members[i].online ? 0 : -1};
+    }
+    return healing_majority(heard, scene->member_count, 1);
+}
+
+static bool is_failover_ahead(const struct story *story)
+{
+    const struct scene *scene = story->scene;
+    const struct scene_member *member = story->member;
     const int64_t due_ns = member->seen_ns + (scene->healing_threshold_s + FAILOVER_BEGINS_S) * NS_PER_S;
-    return scene->healing_threshold_s > 0 && !member->failed_over && scene->now_ns < due_ns;
+    return scene->healing_threshold_s > 0 && !member->failed_over && scene->now_ns < due_ns &&
+           has_healing_majority(scene, story->arena);
 }
 
 static void tell_failover(struct story *story)
@@ -90,7 +103,7 @@ static void tell_failover(struct story *story)
                                             member->name, member->name));
     } else if (member->online || stranded == NULL || !has_movable_instances(member)) {
         return;
-    } else if (is_failover_ahead(scene, member)) {
+    } else if (is_failover_ahead(story)) {
         story__add_next(story, arena_printf(story->arena,
                                             "When %s has been silent for %s, covey starts the instances that have "
                                             "usable replicas or shared storage on other members.",
@@ -237,7 +250,7 @@ static void drop_general_advice(Covey__V1__Incident *incident, const char *url)
 static void advise_ways_back(struct story *story)
 {
     const struct scene_member *member = story->member;
-    const bool heals = member->failing_over || is_failover_ahead(story->scene, member);
+    const bool heals = member->failing_over || is_failover_ahead(story);
     for (size_t i = 0; i < member->way_count; i++) {
         const struct way_back *way = &member->ways[i];
         if (!way->is_automatic || !heals) {

@@ -206,6 +206,10 @@ static const char *state_replica_age(const struct report *in, Covey__V1__LossCos
             found = one;
         }
     }
+    if (found != NULL && found->lossless) {
+        cost->data_loss_seconds = 0;
+        return "no changes";
+    }
     cost->age_unknown = found != NULL && found->in_future;
     cost->data_loss_seconds = age_s;
     return describe_age(cost, in->arena);

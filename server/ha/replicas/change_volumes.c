@@ -1,6 +1,7 @@
 /* See change_volumes.h. */
 #include "change_volumes.h"
 
+#include "give_up.h"
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/quota.h"
@@ -80,7 +81,13 @@ static int redirect_lost_users(struct sql *sql, struct volume was, struct volume
         if (users[i].instance != 0 && instance_load_id(sql, users[i].instance, arena, &user, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (user == NULL || settings_get(&user->own.config, QUOTA_LEFT) == NULL) {
+        const bool is_lost_copy = user != NULL && settings_get(&user->own.config, QUOTA_LEFT) != NULL;
+        /* Any other user that still runs there would write to the lost copy. */
+        if (user != NULL && !is_lost_copy && user->member == was.member &&
+            stale_run_record(sql, user, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (!is_lost_copy) {
             continue;
         }
         spec_overlay(&own, &user->own, arena);

@@ -5,9 +5,12 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/features.h"
+#include "server/core/base/quota.h"
 #include "server/core/scheduler/reconcile.h"
 #include "server/model/sql_values.h"
+#include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/run/lost_start.h"
+#include "server/services/volumes/devices.h"
 
 #include <stdatomic.h>
 
@@ -30,22 +33,43 @@ struct stale_runs {
     Covey__Internal__V1__InstanceSpec *specs; /* with only their names */
     size_t count;
     int64_t last_id;
+    int64_t *lost_copies; /* their IDs */
+    size_t lost_count;
 };
 
-/* A name that the member has received again belongs to that new instance. */
+static int lacks_volume(struct sql *sql, int64_t id, struct arena *arena, bool *lacks, struct error *err)
+{
+    struct instance *instance = NULL;
+    const char *name = NULL;
+    if (instance_load_id(sql, id, arena, &instance, err) != STATUS_OK ||
+        volumes_lacking(sql, instance->project_id, instance->member, &instance->expanded.devices, arena, &name, err) !=
+            STATUS_OK) {
+        return (int)err->code;
+    }
+    *lacks = name != NULL;
+    return STATUS_OK;
+}
+
+/* A name that the member has received again belongs to that new instance. An instance that has stayed there is killed
+ * only if its volume has left. */
 static int read_runs(struct sql *sql, void *ud, struct error *err)
 {
     struct stale_runs *runs = ud;
     struct sql_stmt *row = sql_query(
         sql,
-        "SELECT r.id, r.project, r.name, EXISTS (SELECT 1 FROM instances i JOIN projects p ON p.id = i.project_id"
-        " WHERE p.name = r.project AND i.name = r.name AND i.node_id = ?1 AND i.phase = " SQL_PHASE_CREATED ")"
-        " OR EXISTS (SELECT 1 FROM live_moves m WHERE m.target_id = ?1 AND m.project = r.project AND m.name = r.name)"
+        "SELECT r.id, r.project, r.name, (SELECT i.id FROM instances i JOIN projects p ON p.id = i.project_id"
+        " WHERE p.name = r.project AND i.name = r.name AND i.node_id = ?1 AND i.phase = " SQL_PHASE_CREATED "),"
+        " EXISTS (SELECT 1 FROM live_moves m WHERE m.target_id = ?1 AND m.project = r.project AND m.name = r.name)"
         " FROM nodes_stale_runs r WHERE r.node_id = ?1 ORDER BY r.id",
         "i", (int64_t)runs->member);
     while (sql_next(row)) {
         runs->last_id = sql_int(row, 0);
-        if (sql_int(row, 3) == 0) {
+        bool is_stale = sql_int(row, 3) == 0;
+        if (!is_stale && lacks_volume(sql, sql_int(row, 3), runs->arena, &is_stale, err) != STATUS_OK) {
+            sql_done(row, ERROR_IGNORED);
+            return (int)err->code;
+        }
+        if (is_stale && sql_int(row, 4) == 0) {
             Covey__Internal__V1__InstanceSpec spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
             spec.project = arena_strdup(runs->arena, sql_text(row, 1));
             spec.name = arena_strdup(runs->arena, sql_text(row, 2));
@@ -89,7 +113,7 @@ static int kill_runs(const struct stale_runs *runs, const Covey__Internal__V1__L
             continue;
         }
         log_warn("replicas.stale",
-                 "instance=%s project=%s text=\"it was replaced or given up, so its old run is killed\"",
+                 "instance=%s project=%s text=\"it or its volume was replaced or given up, so its old run is killed\"",
                  request.spec->name, request.spec->project);
         if (agent_stop_instance(to_agent_as_leader(runs->member, runs->arena, 0), &request, NULL, &why) != STATUS_OK) {
             *err = why;
@@ -97,6 +121,31 @@ static int kill_runs(const struct stale_runs *runs, const Covey__Internal__V1__L
         }
     }
     return status;
+}
+
+static int read_lost_copies(struct sql *sql, void *ud, struct error *err)
+{
+    struct stale_runs *runs = ud;
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT i.id FROM instances i JOIN instances_config c ON c.instance_id = i.id"
+                                     " WHERE i.node_id = ?1 AND c.key = '" QUOTA_LEFT "'",
+                                     "i", (int64_t)runs->member);
+    while (sql_next(row)) {
+        runs->lost_copies = arena_grow(runs->arena, runs->lost_copies, runs->lost_count, sizeof *runs->lost_copies);
+        runs->lost_copies[runs->lost_count++] = sql_int(row, 0);
+    }
+    return sql_done(row, err);
+}
+
+/* The host still links their volumes by the former names. */
+static void rename_lost_copies(struct stale_runs *runs)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_lost_copies, runs, NULL, ERROR_IGNORED) != STATUS_OK) {
+        return;
+    }
+    for (size_t i = 0; i < runs->lost_count; i++) {
+        instance_names_follow(runs->lost_copies[i]);
+    }
 }
 
 static int end_runs(struct stale_runs *runs, struct error *err)
@@ -107,6 +156,7 @@ static int end_runs(struct stale_runs *runs, struct error *err)
         kill_runs(runs, host, err) != STATUS_OK) {
         return (int)err->code;
     }
+    rename_lost_copies(runs);
     return daemon_write(the_daemon, NULL, write_ended, runs, NULL, NULL, NULL, err);
 }
 

@@ -292,4 +292,23 @@ def without_quorum_a_machine_starts():
     wait_for_running(host, "router", "late")
 
 
+@test(400, cost="long")
+def without_quorum_a_lost_volume_is_not_used():
+    first, second, home = create_cluster(3)
+    first.covey("config", "set", "cluster.offline_threshold=6")
+    launch(home, "dns", "--volume", "zones:/data")
+    wait_for_list(home, "dns")
+    power_off(home)
+    wait_until(lambda: first.members()[home.name]["status"] != "Online", SECONDS, "an offline member")
+    first.covey("cluster", "give-up", home.name, "default/zones", "--host-is-off", "--yes")
+    others = first, second
+    power_off(*others)
+    home.start(wait=False)
+    wait_for_running(home, "dns")
+    for member in others:
+        member.start(wait=False)
+    wait_for_takeover(home)
+    wait_for_running(home)
+
+
 main()

@@ -170,4 +170,38 @@ def no_quorum_names_fenced_instances():
     await_running(first, "shop")
 
 
+@test(400, cost="long")
+def no_quorum_report_names_only_instances():
+    """A host also knows the names of its replicas, and of instances that were given up in its absence."""
+    needs_covey("LXD has no status")
+    cluster = replicated.start_cluster({"cluster.offline_threshold": "6"})
+    first, second, home = cluster
+    replicated.create(first, "guest", count=2)
+    first.covey("start", "guest")
+    for name in "one", "two":
+        replicated.shell(first, "guest", f"touch /{name}")
+        replicated.wait_for_updates(first)
+        first.covey("replica", "update", "guest")
+    first.covey("stop", "--force", "guest")
+    for name in "kept", "deleted", "given-up":
+        first.covey("launch", "busybox", name, "--target", home.name)
+    leftovers.power_off(home)
+    wait_until(lambda: first.members()[home.name]["status"] != "Online", SECONDS, "an offline member")
+    for name in "deleted", "given-up":
+        first.covey("cluster", "give-up", home.name, name, "--host-is-off", "--yes")
+    home.start()
+    await_running(first, "kept")
+    first.covey("delete", "deleted-lost")
+    first.covey("start", "given-up-lost")
+    first.covey("stop", "--force", "given-up-lost")
+
+    for member in cluster:
+        leftovers.power_off(member)
+    home.start(wait=False)
+    await_effects(home, {"stopped": ["kept"]})
+    for member in first, second:
+        member.start(wait=False)
+    await_running(home, "kept")
+
+
 main()

@@ -4,6 +4,7 @@
 #include "server/cluster/failover_mark.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/run/lifecycle.h"
+#include "server/services/volumes/devices.h"
 
 typedef Covey__Internal__V1__ReportStartResponse Verdict;
 
@@ -35,6 +36,7 @@ static int read_verdict(struct sql *sql, void *ud, struct error *err)
     struct instance *instance = NULL;
     struct error why = ERROR_INIT;
     bool is_evacuated = false;
+    const char *lacking = NULL;
     in->instance = NULL;
     covey__internal__v1__report_start_response__init(in->verdict);
     const int status = instance_load(sql, entry->project, entry->name, in->arena, &instance, &why);
@@ -47,8 +49,14 @@ static int read_verdict(struct sql *sql, void *ud, struct error *err)
         in->verdict->final_stop = true;
         return STATUS_OK;
     }
-    if (member_in_maintenance(sql, instance->member, &is_evacuated, err) != STATUS_OK) {
+    if (member_in_maintenance(sql, instance->member, &is_evacuated, err) != STATUS_OK ||
+        volumes_lacking(sql, instance->project_id, instance->member, &instance->expanded.devices, in->arena, &lacking,
+                        err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (lacking != NULL) { /* it would write to the lost copy */
+        in->verdict->stop_reason = arena_printf(in->arena, "its volume %s was given up or replaced", lacking);
+        return STATUS_OK;
     }
     if (should_run(instance) && !is_evacuated) {
         in->instance = instance;

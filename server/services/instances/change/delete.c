@@ -3,6 +3,7 @@
 #include "proto/core/hint.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/features.h"
+#include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/create/create.h"
@@ -340,8 +341,9 @@ int delete_instance(struct rpc_call *call, const Covey__V1__DeleteInstanceReques
     struct deletion in = {.caller = rpc_caller(call)};
     const char *project = project_or_default(request->project);
     int checks = instance_find(project, request->name, arena, &instance, &spec, err);
-    if (checks == STATUS_OK) {
-        checks = instance_reachable(instance, err);
+    if (checks == STATUS_OK && instance_reachable(instance, err) != STATUS_OK) {
+        checks = error_hint(err, "if that host is lost, an administrator can run \"covey cluster give-up %s %s%s\"",
+                            instance->member_name, instance->name, project_option(instance->project, arena));
     }
     if (checks == STATUS_OK && code_alive(instance_live_status(instance, spec, arena))) {
         checks = error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is running");
