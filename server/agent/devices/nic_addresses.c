@@ -164,6 +164,28 @@ static void add_own_settings(const struct device *device, json_t *part, bool has
     }
 }
 
+static bool is_application(const struct device_view *view)
+{
+    char *path = runtime_file(view->host, view->key, APPLICATION_DIRECTORY);
+    const bool found = access(path, F_OK) == 0;
+    free(path);
+    return found;
+}
+
+/* Returns why the NIC would not get its address, or NULL. A filter has a use for an address that the instance sets
+ * itself. So may a NIC that names the bridge as `parent`, whose addresses were never compared with the network. */
+static const char *find_obstacle(const struct device_view *view, const struct device *device,
+                                 const struct network_subnets *network, size_t family, const struct subnet *address)
+{
+    const struct subnet *subnet = &network->subnets[family];
+    const bool is_filtered = devices__flag(device, families[family].filter, false);
+    const bool is_managed = device_get(device, "network") != NULL;
+    if (!network->has_dhcp[family] && (subnet->family == 0 || !is_application(view))) {
+        return is_managed && !is_filtered ? "cannot be assigned, because DHCP for it is off in" : NULL;
+    }
+    return !subnet_contains(subnet, address) && (is_managed || !is_filtered) ? "is not within the subnet of" : NULL;
+}
+
 int nic_addresses__check_fixed(const struct device_view *view, const struct device *device, const json_t *nic,
                                struct error *err)
 {
@@ -176,26 +198,18 @@ int nic_addresses__check_fixed(const struct device_view *view, const struct devi
     for (size_t i = 0; i < 2; i++) {
         const char *text = device_get(device, families[i].address);
         struct subnet address;
-        /* On a bridge that is named as `parent`, the address may only be meant for the filter. */
-        if (text == NULL || address_parse(text, &address) != 0 || network.subnets[i].family == 0 ||
-            subnet_contains(&network.subnets[i], &address) || str_eq(part_text(now, i == 0 ? "ipv4" : "ipv6"), text) ||
-            (device_get(device, "network") == NULL && devices__flag(device, families[i].filter, false))) {
+        if (text == NULL || address_parse(text, &address) != 0 ||
+            str_eq(part_text(now, i == 0 ? "ipv4" : "ipv6"), text)) {
             continue;
         }
-        error_set(err, STATUS_FAILED_PRECONDITION,
-                  "Failed to start device \"%s\": Address %s is not within the subnet of network \"%s\"", device->name,
-                  text, name);
-        return error_hint(err, "change or unset %s of this NIC", families[i].address);
+        const char *obstacle = find_obstacle(view, device, &network, i, &address);
+        if (obstacle != NULL) {
+            error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": Address %s %s network \"%s\"",
+                      device->name, text, obstacle, name);
+            return error_hint(err, "change the network, or change or unset %s of this NIC", families[i].address);
+        }
     }
     return STATUS_OK;
-}
-
-static bool is_application(const struct device_view *view)
-{
-    char *path = runtime_file(view->host, view->key, APPLICATION_DIRECTORY);
-    const bool found = access(path, F_OK) == 0;
-    free(path);
-    return found;
 }
 
 int nic_addresses__describe(struct device_view *view, const struct device *device, json_t *nic, struct error *err)

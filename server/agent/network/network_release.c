@@ -1,6 +1,6 @@
 /* Releases the DHCP leases of a NIC that is gone, or renews that of one that arrives, by sending the messages that the
- * NIC would have sent, because nothing else may write the lease file of a running dnsmasq. dnsmasq ignores a message about
- * an address outside its present subnet, so a lease that must end is then deleted from the file while dnsmasq is stopped. */
+ * NIC would have sent, because nothing else may write the lease file of a running dnsmasq. dnsmasq ignores a message
+ * about an address outside its present subnet. Such a lease is deleted from the file while dnsmasq is stopped. */
 #include "network_private.h"
 #include <arpa/inet.h>
 #include <errno.h>
@@ -133,6 +133,7 @@ static bool read_leases_once(const char *path, struct buf *text)
  * yet. A file without the NIC is therefore read again when dnsmasq is idle. */
 static bool read_leases(int pid, const char *path, const char *mark, struct buf *text)
 {
+    covey_assert(mark != NULL);
     if (read_leases_once(path, text) && text->data[text->len - 1] == '\n' && strcasestr(text->data, mark) != NULL) {
         return true;
     }

@@ -22,6 +22,8 @@ static void describe(const struct network *network, struct arena *arena, struct 
             out->subnets[i].family = 0;
             continue;
         }
+        out->has_dhcp[i] = i == 0 ? network__bool(network, "ipv4.dhcp")
+                                  : network__bool(network, "ipv6.dhcp") && network__bool(network, "ipv6.dhcp.stateful");
         subnet_text(&out->subnets[i], false, text);
         out->gateways[i] = arena_strdup(arena, i == 0 && gateway != NULL ? gateway : text);
         out->nameserver = *out->nameserver != '\0' ? out->nameserver : arena_strdup(arena, text);

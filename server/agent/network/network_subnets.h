@@ -10,6 +10,7 @@ struct network;
 /* IPv4 comes first. */
 struct network_subnets {
     struct subnet subnets[2]; /* the family is 0 for one that the network lacks */
+    bool has_dhcp[2];         /* its DHCP server assigns addresses of this family */
     const char *gateways[2];
     const char *nameserver, *domains; /* both are separated by commas */
     const char *routes;               /* ipv4.dhcp.routes, or NULL */

@@ -54,9 +54,11 @@ struct dhcp_nic {
     const char *network, *instance, *device, *hwaddr;
     const char *ipv4, *ipv6; /* "" unless the NIC has a static address */
     bool announced;          /* it takes no lease, but its name must resolve */
-    bool has_vlan;           /* the DHCP server does not hear it, and other VLANs may have its addresses */
-    bool (*is_running)(const struct host *host, const char *key); /* for another instance of this name */
-    /* Whether an instance runs with a NIC in this network, without a VLAN. `device` is escaped as in the name of the NIC's file. */
+    /* The DHCP server does not hear a NIC in a VLAN, and other VLANs may have its addresses. */
+    bool has_vlan;
+    /* Whether another instance of this name runs. */
+    bool (*is_running)(const struct host *host, const char *key);
+    /* Whether an instance runs with a NIC in this network, without a VLAN. `device` is escaped as in its file. */
     bool (*is_attached)(const struct host *host, const char *key, const char *device, const char *network);
 };
 /* Gives the DHCP server of a managed bridge the name and the static addresses of a NIC. FAILED_PRECONDITION if the

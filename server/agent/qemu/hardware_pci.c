@@ -125,6 +125,17 @@ static json_t *describe_selection(const struct device *device)
     return selection;
 }
 
+static int choose_hardware(struct device_view *view, const struct device *device, json_t *part, struct error *err)
+{
+    if (takeover__check_pci(view, device, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (add_functions(view, device, part, err) != STATUS_OK) {
+        return error_prefix(err, "Failed to start device \"%s\"", device->name);
+    }
+    return hardware__choose_port(view, part, false, err);
+}
+
 int vfio__describe(struct device_view *view, const struct device *device, struct error *err)
 {
     json_t *now = (json_t *)devices__now(view, device->name, vfio_part.name);
@@ -133,13 +144,7 @@ int vfio__describe(struct device_view *view, const struct device *device, struct
     /* A GPU that a machine has is no DRM card any more, so it cannot be searched for again. */
     if (json_equal(json_object_get(now, "selection"), json_object_get(part, "selection"))) {
         json_object_update(part, now);
-    } else if (takeover__check_pci(view, device, err) != STATUS_OK) {
-        json_decref(part);
-        return (int)err->code;
-    } else if (add_functions(view, device, part, err) != STATUS_OK) {
-        json_decref(part);
-        return error_prefix(err, "Failed to start device \"%s\"", device->name);
-    } else if (hardware__choose_port(view, part, false, err) != STATUS_OK) {
+    } else if (choose_hardware(view, device, part, err) != STATUS_OK) {
         json_decref(part);
         return (int)err->code;
     }

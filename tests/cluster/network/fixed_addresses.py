@@ -58,7 +58,9 @@ def check_former_holders(member):
     assert address_of(member, "two") == "10.60.0.11"
 
     power(member, "two", "stop")
-    member.covey("network", "set", "lan", "ipv4.address=10.61.0.1/24")
+    member.covey("network", "set", "lan", "ipv4.dhcp=false")
+    refused((400, 500), "DHCP for it is off", power, member, "two", "start")
+    member.covey("network", "set", "lan", "ipv4.dhcp=true", "ipv4.address=10.61.0.1/24")
     refused((400, 500), "10.60.0.11 is not within the subnet", power, member, "two", "start")
     member.covey("delete", "two")
     assert "10.60.0.11" not in leases(member)
