@@ -419,7 +419,8 @@ NIC_VETH = {"host_name": INTERFACE, **each(BIT_RATE, "limits.ingress limits.egre
             "ipv4.routes": NETWORKS4, "ipv6.routes": NETWORKS6, "queue.tx.length": ID}
 NIC_MAAS = each(("subnet",), "maas.subnet.ipv4 maas.subnet.ipv6")
 OWNER = {"uid": ID, "gid": ID, "mode": MODE}
-HOTPLUG = {"vendorid": DEVICE_ID, "productid": DEVICE_ID, **OWNER, "required": BOOL, "attached": ("x",)}
+HOTPLUG = {"vendorid": DEVICE_ID, "productid": DEVICE_ID, **OWNER, "required": BOOL,
+           **each(("x",), "attached take_from_host")}
 ENDPOINTS = ("tcp:127.0.0.1:80", "tcp:127.0.0.1", "tcp:0.0.0.0:80", "tcp:[::]:80", "tcp:[::1]:80", "tcp::80",
              "tcp:localhost:80", "udp:127.0.0.1:53", "tcp:127.0.0.1:80,443", "tcp:127.0.0.1:80-90,100",
              "tcp:127.0.0.1:10000-20000", "tcp:127.0.0.1:90-80", "tcp:127.0.0.1:80-80", "tcp:127.0.0.1:0",
@@ -465,7 +466,7 @@ DEVICES = {
         "mtu": MTU[:2], "hwaddr": MAC[:2], "vlan": VLAN[:2], "security.mac_filtering": BOOL[:1]}),
     "p2p-nic": ({"type": "nic", "nictype": "p2p"}, {
         **{key: form[:2] for key, form in (NIC_LINK | NIC_VETH).items()}, "model": ("e1000e", "some"),
-        **each(("x",), "attached connected")}),
+        **each(("x",), "attached connected take_from_host")}),
     "routed-nic": ({"type": "nic", "nictype": "routed", "ipv4.address": "192.0.2.9", "ipv6.address": "2001:db8::9"}, {
         "ipv4.address": ("192.0.2.8, 192.0.2.9", "192.0.2.9/24", "192.0.2.9,192.0.2.9", ""),
         "ipv6.address": ("2001:db8::8,2001:db8::9", "2001:db8::9/64"), "parent": ("port0",), "vlan": VLAN[:1],
@@ -500,10 +501,10 @@ DEVICES = {
         "id": ("0", "first"), "pci": PCI, **OWNER, **each(("1",), "mdev mig.gi mig.ci mig.uuid")}),
     "infiniband": ({"type": "infiniband", "nictype": "physical", "parent": "ib0"}, {
         "nictype": ("sriov", "bridged"), "parent": ("ib1", ""), "name": INTERFACE[:2], "mtu": MTU[:2],
-        "hwaddr": ("00:11:22:33:44:55:66:77", "00:11")}),
+        "hwaddr": ("00:11:22:33:44:55:66:77", "00:11"), "take_from_host": ("x",)}),
     "tpm": ({"type": "tpm", "path": "/dev/tpm0", "pathrm": "/dev/tpmrm0"}, {
         "path": ("/dev/tpm1", ""), "pathrm": ("/dev/tpmrm1", "")}),
-    "pci": ({"type": "pci"}, {"address": PCI[:2]}),
+    "pci": ({"type": "pci"}, {"address": PCI[:2], "take_from_host": ("x",)}),
 }
 
 DEVICE_NAMES = ("eth0", "a b", "a.b-c_d:e/f", ".hidden", "x" * 63, "x" * 64, "ü")
