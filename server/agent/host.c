@@ -11,7 +11,6 @@
 #include "server/agent/instance/exec.h"
 #include "server/agent/instance/watcher.h"
 #include "server/agent/network/networks.h"
-#include "server/agent/qemu/capability.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/drivers/drivers.h"
 #include "server/agent/storage/own_folders.h"
@@ -109,7 +108,7 @@ static int start_parts(struct host *host, struct error *err)
     storage__init(host);
     images__init(host);
     hotplug__start(host);
-    host_sources__init(qemu_has_pci_device);
+    host_sources__init(runtimes_virtualization()->has_pci_device);
     exec__init(host, &migrations);
     watcher__init(host);
     transfers__init(host);

@@ -67,6 +67,7 @@ static struct host_facts *collect(const struct pass *pass, struct arena *arena)
             add_fact(&list, pass->before->items[i], arena);
         }
     }
+    host_sources_list_cpus(&list, arena);
     for (size_t i = 0; pass->sources != NULL && i < pass->sources->count; i++) {
         struct host_fact fact = pass->sources->items[i];
         const bool is_due = pass->tests_hardware || fact.kind == SOURCE_PATH || fact.kind == SOURCE_ADDRESS;

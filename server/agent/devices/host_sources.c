@@ -11,6 +11,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <linux/rtnetlink.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -149,6 +150,16 @@ bool host_sources__event(int fd)
 }
 
 /* ---- the other sources ---- */
+
+void host_sources_list_cpus(struct host_fact_list *list, struct arena *arena)
+{
+    char *online = sysfs_text("", "/sys/devices/system/cpu/online");
+    if (*online != '\0') {
+        list->items = arena_grow(arena, list->items, list->count, sizeof *list->items);
+        list->items[list->count++] = (struct host_fact){SOURCE_CPUS, TRAIT_PRESENT, arena_strdup(arena, online)};
+    }
+    free(online);
+}
 
 static uint32_t path_traits(const char *path)
 {

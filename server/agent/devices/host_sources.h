@@ -16,6 +16,8 @@ struct host_fact_list {
 
 /* Appends the interfaces under all their names, except those of instances. Blocks on the kernel. */
 int host_sources_list_interfaces(struct host_fact_list *list, struct arena *arena, struct error *err);
+/* Appends the list of the online CPUs, if the kernel has it. */
+void host_sources_list_cpus(struct host_fact_list *list, struct arena *arena);
 /* Sets the traits of a source of another kind. Returns false if they cannot be found out. Blocks as long as the file
  * system of a path does. */
 bool host_sources_test(struct host_fact *source, struct arena *arena);

@@ -11,6 +11,7 @@
 
 const struct runtime_virtualization qemu__virtualization = {
     .find_support = qemu_find_support,
+    .has_pci_device = qemu_has_pci_device,
     .describe_host = machine_cpu__describe_host,
     .hide_cpu_flags = machine_cpu_hide_flags,
     .check_guests = host_check_guests,

@@ -6,6 +6,7 @@
 
 #include "runtime.h"
 
+struct device;
 struct machine_model;
 struct machine_support;
 struct socket_query;
@@ -18,6 +19,8 @@ struct runtime_virtualization {
     void (*find_support)(struct machine_support *out);
     /* Returns the CPU and the versions of the hardware that this host can provide, and the stamp of `find_support`. */
     int (*describe_host)(struct arena *arena, struct machine_model *out, uint64_t *stamp, struct error *err);
+    /* Whether a start finds the hardware for this device of type pci or gpu. */
+    bool (*has_pci_device)(const struct device *device, struct arena *arena);
     /* Takes the value of vm.cpu.hidden_flags, or NULL. Does not block. */
     void (*hide_cpu_flags)(const char *flags);
     /* Updates the conditions about running guests. Never waits for a guest. One thread at a time. */

@@ -46,7 +46,8 @@ static const bool *eligible_members(struct sql *sql, struct fleet_loading *in, c
 {
     /* Most instances have the same needs. Those of the pinned ones differ, but do not matter. */
     const struct needs needs =
-        movable ? needs_of_devices(&instance->expanded.devices, instance->type, in->arena) : (struct needs){0};
+        movable ? needs_of_instance(&instance->expanded.config, &instance->expanded.devices, instance->type, in->arena)
+                : (struct needs){0};
     const bool insists = evacuation_insists("", &instance->expanded.config);
     const char *group = settings_get(&instance->own.config, "volatile.cluster.group");
     const bool machine = instance->type == INSTANCE_TYPE_MACHINE;
@@ -71,7 +72,8 @@ static const bool *eligible_members(struct sql *sql, struct fleet_loading *in, c
                                     .architecture = architecture_name((int)instance->architecture),
                                     .online = in->online};
     if (movable) { /* placement_load() completes them, and the key must stay as it is */
-        query.needs = needs_of_devices(&instance->expanded.devices, instance->type, in->arena);
+        query.needs =
+            needs_of_instance(&instance->expanded.config, &instance->expanded.devices, instance->type, in->arena);
     }
     if (placement_load(sql, &query, in->arena, err) != STATUS_OK) {
         return NULL;

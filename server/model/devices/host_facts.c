@@ -2,6 +2,7 @@
 #include "host_facts.h"
 
 #include "proto/core/core.h"
+#include <sched.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -69,11 +70,46 @@ bool host_facts_equal(const struct host_facts *a, const struct host_facts *b)
     return true;
 }
 
+/* Returns false if the list has a CPU that no host can have. */
+static bool read_cpus(const char *list, cpu_set_t *out)
+{
+    CPU_ZERO(out);
+    for (char *end = NULL; *list != '\0'; list = *end != '\0' ? end + 1 : end) {
+        const long first = strtol(list, &end, 10), last = *end == '-' ? strtol(end + 1, &end, 10) : first;
+        if (first < 0 || last >= CPU_SETSIZE) {
+            return false;
+        }
+        for (long cpu = first; cpu <= last; cpu++) {
+            CPU_SET((size_t)cpu, out);
+        }
+    }
+    return true;
+}
+
+static bool find_cpus(const struct host_facts *facts, const char *list, uint32_t *traits)
+{
+    size_t end = facts->count;
+    while (end > 0 && facts->items[end - 1].kind > SOURCE_CPUS) {
+        end--;
+    }
+    cpu_set_t online, wanted;
+    if (end == 0 || facts->items[end - 1].kind != SOURCE_CPUS || !read_cpus(facts->items[end - 1].name, &online)) {
+        return false;
+    }
+    const bool is_possible = read_cpus(list, &wanted);
+    CPU_AND(&online, &online, &wanted);
+    *traits = is_possible && CPU_EQUAL(&online, &wanted) ? TRAIT_PRESENT : 0;
+    return true;
+}
+
 bool host_facts_find(const struct host_facts *facts, enum source_kind kind, const char *name, uint32_t *traits)
 {
     *traits = 0;
     if (facts == NULL) {
         return false;
+    }
+    if (kind == SOURCE_CPUS) {
+        return find_cpus(facts, name, traits);
     }
     const struct host_fact key = {.kind = kind, .name = name};
     const struct host_fact *found = bsearch(&key, facts->items, facts->count, sizeof key, compare_facts);

@@ -8,8 +8,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Members exchange these numbers, so they never change. A member reports all its interfaces, and of the other kinds
- * the sources that the leader has named. The name of hardware is its selection, such as "vendorid=10de id=0". */
+/* Members exchange these numbers, so they never change. A member reports all its interfaces and CPUs, and of the
+ * other kinds the sources that the leader has named. The name of hardware is its selection, such as
+ * "vendorid=10de id=0". */
 enum source_kind {
     SOURCE_INTERFACE = 0,
     SOURCE_PATH = 1,
@@ -20,7 +21,8 @@ enum source_kind {
     SOURCE_PCI_GPU = 6, /* for a virtual machine */
     SOURCE_PCI = 7,
     SOURCE_TPM = 8,
-    SOURCE_POOL = 9, /* not reported as a fact: its state is in the conditions */
+    SOURCE_POOL = 9,  /* not reported as a fact: its state is in the conditions */
+    SOURCE_CPUS = 10, /* a list such as "0-3,5"; a member reports the one list of its online CPUs */
 };
 
 enum source_trait {

@@ -145,6 +145,11 @@ const char *fit_explain(const struct fit *fit, struct arena *arena)
 {
     const struct need *need = fit->need;
     covey_assert(need != NULL);
+    if (need->kind == SOURCE_CPUS) {
+        return arena_printf(arena, "%s the CPUs %.200s of limits.cpu",
+                            fit->cause == FIT_UNREPORTED ? "has not reported whether it has" : "lacks some of",
+                            need->name);
+    }
     const char *user = need->network != NULL && !str_eq(need->network, fit->source)
                            ? arena_printf(arena, "device \"%s\" on network \"%s\"", need->device, need->network)
                            : arena_printf(arena, "device \"%s\"", need->device);

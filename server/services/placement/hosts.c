@@ -147,7 +147,7 @@ int placement__load_hosts(struct sql *sql, struct placement_query *query, struct
     const struct loading in = {sql, query, arena};
     const struct device_set *devices = query->all_devices != NULL ? query->all_devices : query->devices;
     if (devices != NULL) {
-        query->needs = needs_of_devices(devices, query->type, arena);
+        query->needs = needs_of_instance(query->config, devices, query->type, arena);
     }
     if (query->count == 1) { /* there is no choice, and the host itself says best why a start fails */
         query->needs.count = 0;

@@ -234,6 +234,19 @@ struct needs needs_of_devices(const struct device_set *devices, enum instance_ty
     return needs;
 }
 
+struct needs needs_of_instance(const struct settings *config, const struct device_set *devices, enum instance_type type,
+                               struct arena *arena)
+{
+    const char *cpus = config != NULL ? settings_get(config, "limits.cpu") : NULL;
+    struct needs needs = needs_of_devices(devices, type, arena); /* has space for one more */
+    int64_t count = 0;
+    if (cpus != NULL && cpu_limit_parse(cpus, &count, ERROR_IGNORED) == STATUS_OK && count == 0) {
+        needs.items[needs.count++] =
+            (struct need){.device = "limits.cpu", .kind = SOURCE_CPUS, .name = cpus, .traits = TRAIT_PRESENT};
+    }
+    return needs;
+}
+
 bool needs_equal(const struct needs *a, const struct needs *b)
 {
     if (a->count != b->count) {

@@ -126,8 +126,8 @@ struct placement_wish {
 int placement_mode_parse(const char *text, enum placement_mode *out);
 /* Chooses the named member if it may take the instance. If none is named, prefers members on which the name is free,
  * then those that answer, then the most companions, then the fewest anti-affinity conflicts, then the best answer
- * of fit_check(). For a virtual machine it then prefers KVM and the smallest share of assigned memory. Last come the fewest instances.
- * Gives every member a verdict. Returns 0 if there is no choice. */
+ * of fit_check(). For a virtual machine it then prefers KVM and the smallest share of assigned memory.
+ * Last come the fewest instances. Gives every member a verdict. Returns 0 if there is no choice. */
 uint64_t placement_choose(struct placement_member *members, size_t count, const struct placement_wish *wish);
 
 #endif

@@ -23,10 +23,10 @@ struct sources {
     size_t count;
 };
 
-/* Members report their interfaces unasked. */
+/* Members report their interfaces and CPUs unasked. */
 static bool must_be_named(const struct need *need)
 {
-    return need->kind != SOURCE_INTERFACE && need->kind != SOURCE_POOL;
+    return need->kind != SOURCE_INTERFACE && need->kind != SOURCE_CPUS && need->kind != SOURCE_POOL;
 }
 
 static void add_sources(struct sources *out, const struct needs *needs)

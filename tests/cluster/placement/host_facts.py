@@ -19,7 +19,10 @@ def create(member, name: str, devices: dict, query: str = "", start: bool = Fals
 
 
 def check_bridge(first, second, third) -> None:
-    refused((400, 500), 'node1 and 2 more: has no bridge "lan0" for device "eth0"', create, first, "web", NIC, start=True)
+    refused((400, 500), 'node1 and 2 more: has no bridge "lan0" for device "eth0"',
+            create, first, "web", NIC, start=True)
+    refused((400, 500), "node1 and 2 more: lacks some of the CPUs 0,1023", first.rest.post, "/1.0/instances",
+            {"name": "bound", "source": {"type": "none"}, "config": {"limits.cpu": "0,1023"}, "start": True})
     create(first, "waits", NIC)  # a stopped instance may wait for a bridge that no member has
     first.rest.delete("/1.0/instances/waits")
     third.shell("ip", "link", "add", "lan0", "up", "type", "bridge")

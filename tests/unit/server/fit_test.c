@@ -128,6 +128,26 @@ static void pools_and_networks(void **state)
     arena_clear(&arena);
 }
 
+static void bound_cpus(void **state)
+{
+    static const struct {
+        const char *limit;
+        enum fit_answer answer;
+    } cases[] = {{"64", FIT_YES}, {"0-3", FIT_YES}, {"1,6", FIT_YES},
+                 {"3-4", FIT_NO}, {"5-5", FIT_NO},  {"0,5000", FIT_NO}};
+    struct host_facts *facts = host_facts_create(&(struct host_fact){SOURCE_CPUS, TRAIT_PRESENT, "0-3,6"}, 1);
+    struct arena arena;
+    arena_init(&arena);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct settings config = {0};
+        settings_set(&config, "limits.cpu", cases[i].limit, &arena);
+        const struct needs needs = needs_of_instance(&config, &(struct device_set){0}, INSTANCE_TYPE_CONTAINER, &arena);
+        assert_int_equal(answer(needs, (struct need_state){0}, facts), cases[i].answer);
+    }
+    host_facts_unref(facts);
+    arena_clear(&arena);
+}
+
 static void unknown_members_come_last(void **state)
 {
     struct host_facts *facts = some_facts(), *empty = host_facts_create(NULL, 0);
@@ -154,9 +174,8 @@ static void unknown_members_come_last(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_type_has_rules),
-        cmocka_unit_test(answers_for_devices),
-        cmocka_unit_test(pools_and_networks),
+        cmocka_unit_test(every_type_has_rules),      cmocka_unit_test(answers_for_devices),
+        cmocka_unit_test(pools_and_networks),        cmocka_unit_test(bound_cpus),
         cmocka_unit_test(unknown_members_come_last),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
