@@ -128,7 +128,8 @@ static bool is_met_everywhere(const struct placement_query *query)
 int unfit_check_shared(struct sql *sql, struct unfit_survey *survey, const struct instance *instance,
                        struct arena *scratch, struct error *err)
 {
-    const struct needs needs = needs_of_devices(&instance->expanded.devices, instance->type, survey->arena);
+    const struct needs needs =
+        needs_of_instance(&instance->expanded.config, &instance->expanded.devices, instance->type, survey->arena);
     struct placement_query query;
     if (is_known_sound(survey, instance->project_id, &needs)) {
         return STATUS_OK;
