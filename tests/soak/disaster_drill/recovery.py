@@ -146,18 +146,10 @@ class Recovery:
         lost = [one for disk in self.plan.volumes + self.plan.instances
                 for one in checks.find_copies(world, disk, prefixes=("", disasters.EXTRA)) if self.plan.is_hit(one)]
         assert not lost or world.problems("disk-lost"), "the doctor does not report the lost data"
-        for disk in lost:
-            self.delete_snapshots(disk)
         if replicated:  # it can fail to start the instances without data
             self.operator.run(manual.RESTORE_MEMBER.fill({"node2": name}))
         for disk in lost:
             self.refill(disk)
-
-    def delete_snapshots(self, disk):
-        deletion = manual.DELETE_SNAPSHOT if isinstance(disk, Instance) else manual.DELETE_VOLUME_SNAPSHOT
-        for url in self.world.rest.get(disk.url("/snapshots")):
-            name = url.partition("?")[0].rpartition("/")[2]
-            self.operator.insist(self.about(disk, deletion, **{"snap0": name, "data/snap0": f"{disk.name}/{name}"}))
 
     def refill(self, disk):
         has_backup = self.prediction.newest_backup(disk)
