@@ -229,30 +229,3 @@ void members_each(size_t count, void (*work)(void *ud, size_t index, struct aren
         }
     }
 }
-
-struct asking {
-    struct agent_question *questions;
-    const char *method;
-    int64_t timeout_ms;
-    pthread_mutex_t lock; /* protects answers */
-    struct arena *answers;
-};
-
-static void ask_one(void *ud, size_t index, struct arena *arena)
-{
-    struct asking *asking = ud;
-    struct agent_question *question = &asking->questions[index];
-    ProtobufCMessage *answer = NULL;
-    question->err = (struct error)ERROR_INIT;
-    if (agent_call(the_daemon, question->member, asking->method, question->request, &answer, arena, asking->timeout_ms, &question->err) == STATUS_OK) {
-        pthread_mutex_lock(&asking->lock);
-        question->answer = codec_copy(answer, asking->answers);
-        pthread_mutex_unlock(&asking->lock);
-    }
-}
-
-void agent_ask_each(struct agent_question *questions, size_t count, const char *method, int64_t timeout_ms, struct arena *arena)
-{
-    struct asking asking = {.questions = questions, .method = method, .timeout_ms = timeout_ms, .lock = PTHREAD_MUTEX_INITIALIZER, .answers = arena};
-    members_each(count, ask_one, &asking);
-}
