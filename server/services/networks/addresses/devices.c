@@ -176,8 +176,8 @@ static const char *find_acl_option(const struct device_settings *device)
     return NULL;
 }
 
-/* Hosts enforce the ACLs of bridged NICs, and know only those of the default project. `managed_type` is the nictype of a
- * managed network, or NULL. */
+/* Hosts enforce the ACLs of bridged NICs, and know only those of the default project. `managed_type` is the nictype of
+ * a managed network, or NULL. */
 static int check_host_acls(struct sql *sql, int64_t project, const struct device_settings *device,
                            const char *managed_type, struct arena *arena, struct error *err)
 {
