@@ -1,6 +1,6 @@
 /* The port through which a member probes a LAN and answers probes. It is a veth pair like that of a container, whose
- * other end is in a network namespace of the daemon. The host's own IP stack therefore never joins a VLAN, and the ports
- * disappear with the daemon. The caller holds the lock of the networks. Blocks. */
+ * other end is in a network namespace of the daemon. The host's own IP stack therefore never joins a VLAN, and the
+ * ports disappear with the daemon. The caller holds the lock of the networks. Blocks. */
 #ifndef COVEY_SERVER_AGENT_NETWORK_LAN_PORT_H
 #define COVEY_SERVER_AGENT_NETWORK_LAN_PORT_H
 

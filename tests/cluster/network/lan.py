@@ -105,7 +105,7 @@ def lan_machine_without_agent():
     with cluster.dhcp():
         machines.launch(member, "vm")
         address = cluster.leased("vm")
-        machines.shell(member, "vm", "(while sleep 0.2; do kill -STOP $PPID; done) >/dev/null 2>&1 </dev/null &")
+        machines.shell(member, "vm", "rm /run/lxd_agent/*; killall lxd-agent", check=False)
         wait_until(lambda: member.rest.get("/1.0/instances/vm/state")["processes"] < 0, SECONDS, "the agent to stop")
         member.kill()
         member.start()

@@ -155,7 +155,7 @@ int foreign_nics_find_lans(struct sql *sql, struct foreign_nics *nics, int64_t p
     return STATUS_OK;
 }
 
-/* Connects the NIC to its LAN, or to its former bridge if the project has a network of that name or a profile uses it. */
+/* Connects the NIC to its LAN, or to its former bridge if a network has that name or a profile uses it. */
 static int follow_bridge(struct connection *in, const Nic *nic, const struct device_set *profiles, struct error *err)
 {
     struct settings options = {0};

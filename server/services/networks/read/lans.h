@@ -10,8 +10,9 @@ int lans_contain(struct sql *sql, const struct stored_network *network, bool *ou
  * older than the network's bridge. */
 int lans_check_access(struct sql *sql, int64_t project, const struct device_settings *nic, struct arena *arena,
                       struct error *err);
-/* Finds the LAN that corresponds to a bridge and a VLAN of another system, among those that the project may use. `vlan`
- * is 0 for untagged frames. With `any_bridge`, the only LAN with that VLAN also counts. *out is NULL without a match. */
+/* Finds the LAN that corresponds to a bridge and a VLAN of another system, among those that the project may use.
+ * `vlan` is 0 for untagged frames. With `any_bridge`, the only LAN with that VLAN also counts. *out is NULL without a
+ * match. */
 struct lan_wish {
     const char *bridge;
     int64_t vlan;
