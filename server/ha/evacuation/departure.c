@@ -173,6 +173,29 @@ bool held_starts(const struct held *held, bool ran)
            evacuation_starts(ran, held->instance->power.state, &held->instance->expanded.config);
 }
 
+/* Only its own member may have that interface, and nobody has asked that it moves. */
+static bool may_stay(const struct transfer *transfer, struct held *held)
+{
+    const struct spec *expanded = &held->instance->expanded;
+    const struct needs needs = needs_of_devices(&expanded->devices, held->instance->type, &held->arena);
+    for (size_t i = 0; i < needs.count; i++) {
+        if (need_is_host_parent(&needs.items[i])) {
+            return !evacuation_insists(transfer->mode, &expanded->config);
+        }
+    }
+    return false;
+}
+
+bool held_blocks_evacuation(const struct transfer *transfer, struct held *held, const struct placement_query *query)
+{
+    bool any_unfit = false;
+    for (size_t i = 0; i < query->count; i++) {
+        any_unfit = any_unfit || query->members[i].verdict == VERDICT_UNFIT;
+    }
+    return query->member == 0 && any_unfit && !transfer->abandoned && held_ran(transfer, held) &&
+           !may_stay(transfer, held);
+}
+
 /* ---- moving ---- */
 
 static int choose_refuge(struct relocation *relocation, struct error *err)
@@ -181,6 +204,11 @@ static int choose_refuge(struct relocation *relocation, struct error *err)
     struct target_choice *choice = relocation->ud;
     if (held_find_target(held->ud, choice, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (held_blocks_evacuation(held->ud, held, &choice->query)) {
+        return error_because(err, CAUSE_NO_PLACEMENT, STATUS_FAILED_PRECONDITION,
+                             "Instance \"%s\" in project \"%s\" cannot move: %s", held->instance->name,
+                             held->instance->project, placement_refusals(&choice->query, &held->arena));
     }
     relocation->to.member = choice->query.member;
     relocation->state.no_target = choice->query.member == 0;
@@ -258,19 +286,6 @@ static int stop_in_place(struct transfer *transfer, struct held *held, enum evac
     return way == EVACUATION_STATEFUL_STOP
                ? held_stop_with_state(transfer, held, err)
                : held_stop(held, way == EVACUATION_FORCE_STOP ? HELD_KILL : HELD_SHUT_DOWN, err);
-}
-
-/* Only its own member may have that interface, and nobody has asked that it moves. */
-static bool may_stay(const struct transfer *transfer, struct held *held)
-{
-    const struct spec *expanded = &held->instance->expanded;
-    const struct needs needs = needs_of_devices(&expanded->devices, held->instance->type, &held->arena);
-    for (size_t i = 0; i < needs.count; i++) {
-        if (need_is_host_parent(&needs.items[i])) {
-            return !evacuation_insists(transfer->mode, &expanded->config);
-        }
-    }
-    return false;
 }
 
 int departure_run(struct transfer *transfer, struct held *held, struct error *err)

@@ -19,6 +19,9 @@ enum relocation_result departure_move(struct transfer *transfer, struct held *he
 int held_way(struct transfer *transfer, struct held *held, enum evacuation_way *way, struct error *err);
 /* query.member is 0 if there is no target. */
 int held_find_target(struct transfer *transfer, struct target_choice *choice, struct error *err);
+/* After held_find_target(): whether the instance would move but for what the other hosts lack. The evacuation then
+ * fails for it and leaves it running, as after a move that has failed. */
+bool held_blocks_evacuation(const struct transfer *transfer, struct held *held, const struct placement_query *query);
 /* Whether it runs, or ran before an earlier run of the operation stopped it. */
 bool held_ran(const struct transfer *transfer, struct held *held);
 /* Whether it is started on the member that it has left for. */

@@ -45,6 +45,11 @@ static int plan_departure(struct planning *planning, struct held *held, struct e
         assume_move(planning, held->instance, target, placement_member_of(&choice.query, target)->name);
         held_predict_live(transfer, held, target);
         entry->running = held_starts(held, entry->was_running);
+    } else if (held_blocks_evacuation(transfer, held, &choice.query)) {
+        entry->running = true;
+        outcomes_explain(&transfer->outcomes, held->instance,
+                         arena_printf(&held->arena, "the evacuation would fail: %s",
+                                      placement_refusals(&choice.query, &held->arena)));
     }
     return STATUS_OK;
 }

@@ -30,6 +30,10 @@ def check_bridge(first, second, third) -> None:
 
     (step,) = first.rest.get("/1.0/cluster/members/node3/state/plan?action=evacuate")["instances"]
     assert step["to"] == "node3" and 'has no bridge "lan0"' in step["why"], step
+    assert not step["running"], step
+    pid = pid_of(first, "web")
+    replicated.fails(first, 'has no bridge "lan0"', "cluster", "evacuate", "node3", "--force", "--action", "migrate")
+    assert pid_of(first, "web") == pid and first.members()["node3"]["status"] == "Online"
     second.shell("ip", "link", "add", "lan0", "up", "type", "bridge")
     first.covey("cluster", "evacuate", "node3", "--force")
     assert replicated.locations(first, "Running") == {"web": "node2"}
