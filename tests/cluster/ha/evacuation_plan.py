@@ -95,7 +95,8 @@ def check_namesakes(cluster, member):
         member.covey("storage", "volume", "create", "default", name, "--target", target)
     cluster[2].kill()
     lost = member.covey("cluster", "remove", "node2", "--force", "--yes").stderr
-    assert "were deleted with the member" in lost and "kept" in lost and "twin" not in lost, lost
+    (deleted,) = [line for line in lost.splitlines() if "instances were deleted with the member" in line]
+    assert "kept" in deleted and "twin" not in deleted, lost
     assert "These custom volumes were deleted with the member: default/notes\n" in lost, lost
     wait_until(lambda: places(member)["default", "twin"] == ("node3", True), 120, "the failover")
     placement = member.rest.get("/1.0/instances/twin/placement")
