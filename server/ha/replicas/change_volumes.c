@@ -123,7 +123,7 @@ static int keep_lost_copy(struct sql *sql, const struct volume *volume, int64_t 
     return status;
 }
 
-/* The volume keeps the snapshots of which the new member has copies, and the other members keep their copies of those. */
+/* The volume keeps the snapshots of which the new member has copies. Other members keep their copies of those. */
 static int take_snapshots(struct sql *sql, const struct replica_parts *parts, const struct replica_part *copy,
                           struct error *err)
 {

@@ -147,6 +147,12 @@ static int record_failover(struct sql *sql, const struct switchover *work, struc
     return unused_failover_store(sql, &record, err);
 }
 
+static const char *describe_further_switch(const struct switchover *work)
+{
+    return arena_printf(work->in->arena, "Instance \"%s\" did not start on %s, and moved to its replica on %s",
+                        work->now->name, work->now->member_name, work->chosen->location);
+}
+
 /* The instance has left the member of its failover without having run there. */
 static int record_further_switch(struct sql *sql, const struct switchover *work, struct unused_failover *record,
                                  struct error *err)
@@ -167,19 +173,24 @@ static int record_further_switch(struct sql *sql, const struct switchover *work,
                     : failover_warning_follow(sql, in->instance, origin, in->arena, err);
 }
 
-/* After a promotion, the administrator has chosen this copy. */
+/* After a promotion, the administrator has chosen this copy. A member on which the instance has never run has no later
+ * writes, so the warning about the first failover stays the only one. */
 static int record_switch(struct sql *sql, const struct switchover *work, struct error *err)
 {
-    const struct failover_switch *in = work->in;
+    struct failover_switch *in = work->in;
+    const bool starts = in->target == 0 && in->operation != NULL && power_should_run(work->now->power.state);
     struct unused_failover earlier;
-    if (in->target != 0 || in->operation == NULL || !power_should_run(work->now->power.state)) {
-        return unused_failover_delete(sql, in->instance, err);
-    }
     if (unused_failover_load(sql, in->instance, in->arena, &earlier, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return earlier.may_return && !earlier.is_starting ? record_further_switch(sql, work, &earlier, err)
-                                                      : record_failover(sql, work, err);
+    if (starts && earlier.may_return && !earlier.is_starting) {
+        in->report = describe_further_switch(work);
+        return record_further_switch(sql, work, &earlier, err);
+    }
+    if (failover_warning_raise(sql, in, work->choice.chosen, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return starts ? record_failover(sql, work, err) : unused_failover_delete(sql, in->instance, err);
 }
 
 /* ---- the first switch ---- */
@@ -251,7 +262,7 @@ int failover_switch_write(struct sql *sql, void *ud, struct buf *result, struct 
     adopt_choice(&work);
     if (check_removal(sql, &work, err) != STATUS_OK || switch_to_replica(sql, &work, err) != STATUS_OK ||
         (in->operation != NULL && due_start_put(sql, in->instance, in->operation, err) != STATUS_OK) ||
-        failover_warning_raise(sql, in, chosen, err) != STATUS_OK || record_switch(sql, &work, err) != STATUS_OK) {
+        record_switch(sql, &work, err) != STATUS_OK) {
         return (int)err->code;
     }
     in->done = true;
@@ -316,8 +327,7 @@ int failover_next_write(struct sql *sql, void *ud, struct buf *result, struct er
         return status;
     }
     adopt_choice(&work);
-    in->report = arena_printf(in->arena, "Instance \"%s\" did not start on %s, and moved to its replica on %s",
-                              work.now->name, work.now->member_name, work.chosen->location);
+    in->report = describe_further_switch(&work);
     if (leave_failed_copy(sql, &work, &record, err) != STATUS_OK ||
         due_start_put(sql, in->instance, in->operation, err) != STATUS_OK ||
         record_further_switch(sql, &work, &record, err) != STATUS_OK) {

@@ -265,7 +265,10 @@ static int read_sweep(struct sql *sql, void *ud, struct error *err)
         }
         arena_clear(&scratch);
     }
-    return status == STATUS_OK && shared > 0 ? check_shared(sql, in, instances, count, err) : status;
+    if (status != STATUS_OK || shared == 0) {
+        return status;
+    }
+    return check_shared(sql, in, instances, count, err);
 }
 
 static int replicas_give_up(struct sql *sql, const struct instance *instance, struct arena *arena, struct error *err)

@@ -176,6 +176,8 @@ def failed_start_survives_a_second_failover():
     power_off(last)
     wait_until(lambda: locations(lab.member)["db"] != last.name, 2 * SECONDS, "the second failover")
     lab.wait_for_failover()
+    report, = problems(lab.member, "failover")
+    assert f"moved to {locations(lab.member)['db']} " in report and f"on {lab.home.name}," in report, report
     last.start()
     lab.home.start()
     lab.restore_home()
