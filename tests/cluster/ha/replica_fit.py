@@ -71,7 +71,7 @@ def replicas_follow_a_bridge():
     member.run(["ip", "link", "delete", "brlan"])
     wait_until(lambda: usable(member, "db") == {member.name: False}, SECONDS, "the loss of the bridge")
     power_off(home)
-    wait_until(lambda: member.rest.get(f"/1.0/cluster/members/{home.name}")["status"] == "Evacuated", SECONDS, "healing")
+    wait_until(lambda: member.members()[home.name]["status"] == "Evacuated", SECONDS, "healing")
     assert "cannot start while" in member.covey("replica", "promote", "db", "--dry-run").stdout
     assert locations(member) == {"db": home.name, "web": home.name}
     add_bridge(member)
