@@ -136,8 +136,6 @@ int failover_warning_renew(struct sql *sql, const struct failover_switch *over, 
     return failover_warning_raise(sql, &first, &older, err);
 }
 
-#define OF_ORIGIN " WHERE type_code = ?1 AND entity = ?2 AND coalesce(node_id, 0) = ?3 AND status <> ?4"
-
 /* Returns the text with this member's name, and with or without the promise of the return. */
 static const char *update_text(const char *text, const char *member, bool returns, struct arena *arena)
 {
@@ -156,22 +154,29 @@ int failover_warning_follow(struct sql *sql, int64_t instance, struct failover_o
 {
     struct instance *now = NULL;
     struct unused_failover record;
-    AUTO(free_memory) char *text = NULL;
     if (instance_load_id(sql, instance, arena, &now, err) != STATUS_OK ||
         unused_failover_load(sql, instance, arena, &record, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *url = instance_url(arena, "instances", now->project, now->name);
-    const int64_t member = origin.gone ? 0 : (int64_t)origin.member;
-    if (sql_get_text(sql, &text, err, "SELECT coalesce(max(last_message), '') FROM warnings" OF_ORIGIN, "isii",
-                     (int64_t)WARNING_REPLICA_STARTED, url, member, (int64_t)WARNING_RESOLVED) != STATUS_OK) {
+    /* A failover from a member on which the instance has never run continues the warning of the one before. */
+    struct sql_stmt *row =
+        sql_query(sql,
+                  "SELECT id, coalesce(node_id, 0), last_message FROM warnings WHERE type_code = ?1 AND entity = ?2"
+                  " AND status <> ?4 ORDER BY coalesce(node_id, 0) = ?3 DESC, last_seen_date DESC LIMIT 1",
+                  "isii", (int64_t)WARNING_REPLICA_STARTED, instance_url(arena, "instances", now->project, now->name),
+                  origin.gone ? 0 : (int64_t)origin.member, (int64_t)WARNING_RESOLVED);
+    if (!sql_next(row)) {
+        return sql_done(row, err);
+    }
+    const int64_t id = sql_int(row, 0);
+    const bool returns = record.may_return && !record.is_starting && record.member == (uint64_t)sql_int(row, 1) &&
+                         !str_empty(now->power.error);
+    const char *text = update_text(arena_strdup(arena, sql_text(row, 2)), now->member_name, returns, arena);
+    if (sql_done(row, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool returns =
-        record.may_return && !record.is_starting && record.member == origin.member && !str_empty(now->power.error);
-    return sql_exec(sql, err, "UPDATE warnings SET last_message = ?5" OF_ORIGIN " AND last_message <> ?5", "isiis",
-                    (int64_t)WARNING_REPLICA_STARTED, url, member, (int64_t)WARNING_RESOLVED,
-                    update_text(text, now->member_name, returns, arena));
+    return sql_exec(sql, err, "UPDATE warnings SET last_message = ?2 WHERE id = ?1 AND last_message <> ?2", "is", id,
+                    text);
 }
 
 int failover_warning_withdraw(struct sql *sql, const struct instance *instance, const struct instance *lost,

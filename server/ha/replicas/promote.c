@@ -91,7 +91,7 @@ static int refuse_unusable(const struct promotion_check *in, const char *problem
                           in->request->host_is_off ? " --host-is-off" : "");
     }
     if (members_contain(in->online.ids, in->online.count, instance->member)) {
-        return (int)err->code;
+        return STATUS_FAILED_PRECONDITION;
     }
     return error_hint(err, "\"covey cluster remove --force --dry-run %s\" names the other ways", instance->member_name);
 }

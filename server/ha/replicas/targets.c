@@ -16,7 +16,7 @@ static size_t list_offers(const struct placement_query *place, uint64_t **out, s
     size_t listed = 0;
     *out = arena_alloc(arena, (count + 1) * sizeof **out);
     for (size_t turn = 0; turn < 2 * count; turn++) {
-        const uint64_t id = offers[turn % count].id;
+        const uint64_t id = offers[turn < count ? turn : turn - count].id;
         if ((placement_member_of(place, id)->fit.cause == FIT_NO_CAUSE) == (turn < count)) {
             (*out)[listed++] = id;
         }
