@@ -32,14 +32,13 @@ static int set_up_namespace(void *ud, struct error *err)
             return (int)err->code;
         }
     }
-    AUTO(close_descriptor) int namespace = open(NETNS_OWN_PATH, O_RDONLY | O_CLOEXEC);
-    ports.socket = namespace >= 0 ? neighbor_open(AF_INET, 0, false) : -1;
+    ports.namespace = open(NETNS_OWN_PATH, O_RDONLY | O_CLOEXEC);
+    ports.socket = ports.namespace >= 0 ? neighbor_open(AF_INET, 0, false) : -1;
     if (ports.socket < 0) {
+        close_descriptor(&ports.namespace);
         return error_errno(err, errno, "Failed to open a packet socket");
     }
     (void)setsockopt(ports.socket, SOL_SOCKET, SO_RCVBUFFORCE, &bytes, sizeof bytes); /* as in neighbor_open() */
-    ports.namespace = namespace;
-    namespace = -1;
     return STATUS_OK;
 }
 

@@ -49,6 +49,11 @@ static bool has_former_link(const struct device_settings *device, const Nic *nic
     return !str_empty(nic->network) && str_eq(link_of(device), nic->network);
 }
 
+static bool is_on_lan(const struct device_settings *device, const char *lan)
+{
+    return lan != NULL && str_eq(link_of(device), lan);
+}
+
 /* The options that the NIC had. An interface needs no option to get the name of its device, and none for the VLAN of
  * its `lan`, which may be NULL. */
 static struct settings former_options(const Nic *nic, const struct device_settings *device, const char *lan,
@@ -59,7 +64,7 @@ static struct settings former_options(const Nic *nic, const struct device_settin
     if (settings_get(&device->options, "name") == NULL && str_eq(settings_get(&options, "name"), device->name)) {
         settings_set(&options, "name", NULL, arena);
     }
-    if (nic->vlan != 0 && !str_eq(link_of(device), lan)) {
+    if (nic->vlan != 0 && !is_on_lan(device, lan)) {
         settings_set(&options, "vlan", arena_printf(arena, "%lld", (long long)nic->vlan), arena);
     }
     return options;
@@ -313,7 +318,7 @@ static void note_bridge(const Nic *nic, const struct device_settings *device, co
                               json_sprintf("%s is unplugged, because no network corresponds to %s%s; create one, "
                                            "set it as the NIC's network, and unset its option connected",
                                            device->name, vlan, nic->network));
-    } else if (str_eq(link_of(device), lan) && !has_former_link(device, nic)) {
+    } else if (is_on_lan(device, lan) && !has_former_link(device, nic)) {
         json_array_append_new(
             notes, json_sprintf("%s is connected to %s, which replaces %s%s", device->name, lan, vlan, nic->network));
     } else if (!str_empty(nic->network) && !has_former_link(device, nic) && *link_of(device) != '\0') {
