@@ -28,8 +28,8 @@ CRASH = re.compile(r"^panic|^goroutine \d+|Sanitizer|Assertion", re.MULTILINE)
 READS = """access audit doctor files get get-current get-default get-property info list list-allocations list-database
     list-failover list-leases list-tokens logs pull query show show-log sql status top version waitready
     what-if""".split()
-OTHERS = """acknowledge activateifneeded add add-cephfs add-certificate assign attach attach-profile backup bridge-config
-    block clean cluster completion confirm console copy create decrypt delete detach detach-profile dump-memory
+OTHERS = """acknowledge activateifneeded add add-cephfs add-certificate assign attach attach-profile backup
+    bridge-config block clean cluster completion confirm console copy create decrypt delete detach detach-profile dump-memory
     edit enable evacuate exec export expose form generate-certificate give-up import init launch manpage
     migrate-from monitor mount move override pause promote protect proxy prune publish push rebalance reboot
     rebuild recover recover-from-quorum-loss refresh rehearse remove remove-host remove-raft-node rename
