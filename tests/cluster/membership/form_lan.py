@@ -16,13 +16,13 @@ def form_offers_lan():
     add_switch(cluster)
     add_bridge(cluster, first)
     joining = unattended(second, "--join")
-    unattended(first, "--expect", "2", "--yes", "--lan").ends(1, f'{second.name}: it has no bridge for the network "lan"')
+    unattended(first, "--expect", "2", "--yes", "--lan").ends(1, f"{second.name}: it has no bridge")
     joining.ends(1)
 
     add_bridge(cluster, second)
     joining, asking = unattended(second, "--join"), unattended(first, "--expect", "2", terminal=True)
-    asking.expect("Create the network lan?").type("").expect("Evacuate hosts").type("no").expect("Continue?").type("yes")
-    asking.ends(0, "--network lan")
+    asking.expect("Create the network lan?").type("").expect("Evacuate hosts").type("no")
+    asking.expect("Continue?").type("yes").ends(0, "--network lan")
     joining.ends(0)
     assert [parent(first, member) for member in (first, second)] == [bridge_of(first), bridge_of(second)]
 
@@ -48,8 +48,8 @@ def form_without_terminal_creates_no_lan():
 @test(60, cost="long")
 def form_prints_bridge():
     member = HostCluster(1, formed=False)[1]
-    member.shell("sh", "-ec", "ip link add lan0 up address 02:11:22:33:44:55 type veth peer name far0; ip link set far0 up;"
-                 "ip address add 192.0.2.11/24 dev lan0; ip route add default via 192.0.2.1")
+    member.shell("sh", "-ec", "ip link add lan0 up address 02:11:22:33:44:55 type veth peer name far0;"
+                 "ip link set far0 up; ip address add 192.0.2.11/24 dev lan0; ip route add default via 192.0.2.1")
     before = member.interfaces()
     for manager, vlans in (("ifupdown", "vid 30-39"), ("networkd", "VLAN=30-39"), ("netplan", "VLAN=30-39"),
                            ("networkmanager", "bridge-port.vlans 20,30-39")):

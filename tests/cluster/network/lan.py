@@ -87,7 +87,7 @@ def lan_keeps_address_through_reboot_and_power_loss():
                    SECONDS, "the restore")
         serves(at_home=True)
 
-        # Copying freezes a running instance, which power_off() cannot kill, so the only copy is made while it is stopped.
+        # Copying freezes a running instance, which power_off() cannot kill, so it is stopped for the only copy.
         cluster.stop("printer")
         leader.covey("config", "set", "printer", "replica.members=1", "replica.schedule=0 0 1 1 *")
         wait_until(lambda: leader.rest.get("/1.0/instances/printer/replicas"), SECONDS, "a replica")

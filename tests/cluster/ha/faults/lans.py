@@ -18,10 +18,12 @@ def member_is_not_on_the_lan(cluster):
     switch.run("ip", "link", "set", f"lan{first.index}", "nomaster")
     yield Finding("lan", f"{bridge_of(first)} of {first.name}", f"with {second.name}, {third.name}", "switch port",
                   member=first, url=URL)
-    assert [one["location"] for one in second.rest.get("/1.0/cluster/problems") if one["check"] == "lan"] == [first.name]
+    problems = second.rest.get("/1.0/cluster/problems")
+    assert [one["location"] for one in problems if one["check"] == "lan"] == [first.name], problems
     third.shell("sh", "-ec", f"ip link del eth1; ip link del {bridge_of(third)}")
     missing, _ = yield (Finding("lan", f"{bridge_of(third)} does not exist", "bridge-config", member=third, url=URL),
-                        Finding("lan", f"between {second.name} and {first.name}", "either side", member=second, url=URL))
+                        Finding("lan", f"between {second.name} and {first.name}", "either side", member=second,
+                                url=URL))
     add_bridge(cluster, third, "other0")
     run_fix(first, missing, ends="lan", **{"parent=BRIDGE": "parent=other0"})
     switch.run("ip", "link", "set", f"lan{first.index}", "master", SWITCH)
