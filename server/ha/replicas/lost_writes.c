@@ -10,7 +10,7 @@
 
 #define NS_PER_S INT64_C(1000000000)
 #define MOVED_TO "\" moved to " /* between the names of the instance and of its member, which have no spaces */
-#define RETURNS " Unless you start or change it first, it continues with that data when its host returns."
+#define RETURNS " Unless it runs or is changed first, it continues with that data when its host returns."
 
 /* Returns ` and volume "a"`, ` and volumes "a", "b"` or "". */
 static const char *name_left_volumes(const struct changed_volumes *volumes, struct arena *arena)

@@ -102,7 +102,7 @@ def failed_start_tries_next_replica_and_returns_to_newer_data():
     assert f"moved to {second} " in lab.report("next") and "Unless" not in lab.report("next")
     assert replicas(member, "next")[first]["missing_snapshots"] == 0
     assert set(lab.faults["back"].starts()) == {one.name for one in lab.others}
-    assert f"moved to {locations(member)['back']} " in lab.report("back") and "Unless you start" in lab.report("back")
+    assert f"moved to {locations(member)['back']} " in lab.report("back") and "Unless it runs" in lab.report("back")
     assert sorted(locations(member)) == ["back", "back-lost", "next", "next-lost"]
 
     lab.home.start()
@@ -125,9 +125,8 @@ def failed_start_keeps_a_copy_that_was_used():
         "filled": lambda name: member.covey("storage", "volume", "file", "push", "-", "default", f"{name}/note",
                                             stdin="mine"),
         "restored": lambda name: member.covey("snapshot", "restore", name, "early", check=False),
-        "started": lambda name: member.covey("start", name, check=False),
     }
-    lab = Lab(*changes, "damaged")
+    lab = Lab(*changes, "damaged", "tried")
     member = lab.member
     for fault in lab.faults.values():
         fault.fail_on(lab.others)
@@ -136,6 +135,7 @@ def failed_start_keeps_a_copy_that_was_used():
     lab.wait_for_failover()
     for name, change in changes.items():
         change(name)
+    assert member.covey("start", "tried", check=False).returncode == 1
     shutil.rmtree(os.path.realpath(f"{lab.home.dir}/storage-pools/default/containers/{root}/rootfs"))
     lab.home.start()
     lab.restore_home()
@@ -144,6 +144,7 @@ def failed_start_keeps_a_copy_that_was_used():
     assert member.covey("file", "pull", "pushed/note", "-").stdout == "mine"
     assert member.covey("storage", "volume", "file", "pull", "default", "filled/note", "-").stdout == "mine"
     assert lab.contents("damaged") == ("old", ["early"])
+    lab.check_reclaimed("tried")
 
 
 @test(400, cost="long")

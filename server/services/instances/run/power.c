@@ -119,8 +119,8 @@ int power_apply(struct sql *sql, struct power_change *change, struct error *err)
     if (status == STATUS_OK) {
         status = apply_to(sql, change, &now, err);
     }
-    if (status == STATUS_OK && (change->event == POWER_START || change->event == POWER_STARTED)) {
-        status = unused_failover_delete(sql, change->instance, err); /* a user wants this copy, or it has run */
+    if (status == STATUS_OK && change->event == POWER_STARTED) {
+        status = unused_failover_delete(sql, change->instance, err);
     }
     arena_clear(&arena);
     return status;
