@@ -101,6 +101,8 @@ DIFFERENCES = {
         r"profile cloud-init\.[\w-]+=.*a: \[\\n", r"profile raw\.lxc=lxc\.(ephem|prlim).*"]),
     "One volume for images and backups": (COVEY_ONLY, [r"server storage\.images_volume=default/server"]),
     "Listen addresses": (OTHER_RESULT, [r"server core\.https_address=(127\.0\.0\.1|\[?::1?\]?|0\.0\.0\.0|localhost)"]),
+    "Instances of an offline member": (OTHER_RESULT, []),
+    "Type prefix of a volume": (OTHER_RESULT, [r"volume-disk source=custom/data"]),
     "Labels of metrics": (OTHER_RESULT, []),
     "Core scheduling": (OTHER_RESULT, []),
     "Pinned virtual machines": (OTHER_RESULT, []),
