@@ -13,8 +13,8 @@
 
 #define LEASE_PREFIX "until "
 
-/* Returns NULL for an instance that is stopped for a reason of its own. The host also knows the names of replicas, which
- * have never started, and of instances that were replaced in its absence. `flag` is the watchdog's, or 0. */
+/* Returns NULL for an instance that is stopped for a reason of its own. The host also knows the names of replicas,
+ * which have never started, and of instances that were replaced in its absence. `flag` is the watchdog's, or 0. */
 static const char *state_of(const Covey__Internal__V1__InstanceStatus *instance, const char *key, char flag)
 {
     if (instance->status_code == CODE_ERROR) {
