@@ -172,18 +172,17 @@ static bool is_application(const struct device_view *view)
     return found;
 }
 
-/* Returns why the NIC would not get its address, or NULL. A filter has a use for an address that the instance sets
- * itself. So may a NIC that names the bridge as `parent`, whose addresses were never compared with the network. */
-static const char *find_obstacle(const struct device_view *view, const struct device *device,
-                                 const struct network_subnets *network, size_t family, const struct subnet *address)
+/* Whether DHCP, or covey itself in an application, would give the NIC another address. Without DHCP, the guest sets its
+ * own. On a bridge that is named as `parent`, the address may only be meant for the filter. */
+static bool gets_other_address(const struct device_view *view, const struct device *device,
+                               const struct network_subnets *network, size_t family, const struct subnet *address)
 {
     const struct subnet *subnet = &network->subnets[family];
-    const bool is_filtered = devices__flag(device, families[family].filter, false);
-    const bool is_managed = device_get(device, "network") != NULL;
-    if (!network->has_dhcp[family] && (subnet->family == 0 || !is_application(view))) {
-        return is_managed && !is_filtered ? "cannot be assigned, because DHCP for it is off in" : NULL;
+    if (subnet->family == 0 || subnet_contains(subnet, address) ||
+        (!network->has_dhcp[family] && !is_application(view))) {
+        return false;
     }
-    return !subnet_contains(subnet, address) && (is_managed || !is_filtered) ? "is not within the subnet of" : NULL;
+    return device_get(device, "network") != NULL || !devices__flag(device, families[family].filter, false);
 }
 
 int nic_addresses__check_fixed(const struct device_view *view, const struct device *device, const json_t *nic,
@@ -202,10 +201,10 @@ int nic_addresses__check_fixed(const struct device_view *view, const struct devi
             str_eq(part_text(now, i == 0 ? "ipv4" : "ipv6"), text)) {
             continue;
         }
-        const char *obstacle = find_obstacle(view, device, &network, i, &address);
-        if (obstacle != NULL) {
-            error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": Address %s %s network \"%s\"",
-                      device->name, text, obstacle, name);
+        if (gets_other_address(view, device, &network, i, &address)) {
+            error_set(err, STATUS_FAILED_PRECONDITION,
+                      "Failed to start device \"%s\": Address %s is not within the subnet of network \"%s\"",
+                      device->name, text, name);
             return error_hint(err, "change the network, or change or unset %s of this NIC", families[i].address);
         }
     }

@@ -59,7 +59,8 @@ def check_former_holders(member):
 
     power(member, "two", "stop")
     member.covey("network", "set", "lan", "ipv4.dhcp=false")
-    refused((400, 500), "DHCP for it is off", power, member, "two", "start")
+    assert "so the guest must set it" in member.covey("start", "two").stderr
+    power(member, "two", "stop")
     member.covey("network", "set", "lan", "ipv4.dhcp=true", "ipv4.address=10.61.0.1/24")
     refused((400, 500), "10.60.0.11 is not within the subnet", power, member, "two", "start")
     member.covey("delete", "two")

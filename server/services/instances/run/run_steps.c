@@ -4,6 +4,7 @@
 
 #include "covey/internal/v1/boot.call.h"
 #include "due_start.h"
+#include "fixed_addresses.h"
 #include "halted.h"
 #include "missing.h"
 #include "missing_volume.h"
@@ -329,6 +330,7 @@ static int try_starts(struct op *op, struct start_attempt *attempt, struct start
                       struct error *err)
 {
     if (try_start(op, attempt, in, arena, err) == STATUS_OK) {
+        fixed_addresses_warn(op, in->instance, arena);
         return STATUS_OK;
     }
     for (struct error why = *err; start_attempt_next(attempt, &why);) {
