@@ -65,6 +65,19 @@ static struct settings without_schedules(const struct settings *config, struct a
     return kept;
 }
 
+int change_volumes_redirect(struct sql *sql, const struct instance *user, struct volume was, struct volume left,
+                            struct arena *arena, struct error *err)
+{
+    const struct changed_volumes changed = {{&was, 1}, &left, user->id};
+    struct spec own = {0};
+    spec_overlay(&own, &user->own, arena);
+    change_volumes_attach_left(&changed, user, &own, arena);
+    if (spec_replace(sql, "instance", user->id, &user->own, &own, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return change_volumes_attach_in_snapshots(sql, &changed, err);
+}
+
 /* The lost copies of instances that shared the volume keep using the data on their member. */
 static int redirect_lost_users(struct sql *sql, struct volume was, struct volume *left, struct arena *arena,
                                struct error *err)
@@ -75,9 +88,7 @@ static int redirect_lost_users(struct sql *sql, struct volume was, struct volume
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
-        const struct changed_volumes changed = {{&was, 1}, left, users[i].instance};
         struct instance *user = NULL;
-        struct spec own = {0};
         if (users[i].instance != 0 && instance_load_id(sql, users[i].instance, arena, &user, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -87,13 +98,7 @@ static int redirect_lost_users(struct sql *sql, struct volume was, struct volume
             stale_run_record(sql, user, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (!is_lost_copy) {
-            continue;
-        }
-        spec_overlay(&own, &user->own, arena);
-        change_volumes_attach_left(&changed, user, &own, arena);
-        if (spec_replace(sql, "instance", user->id, &user->own, &own, err) != STATUS_OK ||
-            change_volumes_attach_in_snapshots(sql, &changed, err) != STATUS_OK) {
+        if (is_lost_copy && change_volumes_redirect(sql, user, was, *left, arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

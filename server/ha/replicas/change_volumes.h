@@ -21,6 +21,9 @@ void change_volumes_attach_left(const struct changed_volumes *changed, const str
                                 struct spec *own, struct arena *arena);
 /* The same for the lost copy's snapshots. Inside the write, after the instance has got its own rows of them. */
 int change_volumes_attach_in_snapshots(struct sql *sql, const struct changed_volumes *changed, struct error *err);
+/* Inside the write: makes a stopped instance and its snapshots attach `left` instead of `was`. */
+int change_volumes_redirect(struct sql *sql, const struct instance *user, struct volume was, struct volume left,
+                            struct arena *arena, struct error *err);
 /* Inside the write: frees the base of a replica's volume that receives no further updates. */
 int change_release_base(struct sql *sql, const struct instance *instance, uint64_t member, int64_t pool,
                         const char *volume, struct error *err);

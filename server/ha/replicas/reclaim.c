@@ -55,16 +55,15 @@ static int check_volume(struct sql *sql, struct reclaim *in, const struct volume
                         struct error *err)
 {
     const struct reclaim_pair *pair = &in->pair;
-    bool is_own = false, is_lost = false;
+    bool is_lost = false;
     const char *own_taken = NULL, *lost_taken = NULL;
-    if (volume_attached_only_by(sql, own, pair->instance->id, in->arena, &is_own, err) != STATUS_OK ||
-        volume_attached_only_by(sql, lost, pair->lost->id, in->arena, &is_lost, err) != STATUS_OK ||
+    if (volume_attached_only_by(sql, lost, pair->lost->id, in->arena, &is_lost, err) != STATUS_OK ||
         volumes_taken(sql, own, 1, lost->member, &own_taken, err) != STATUS_OK ||
         volumes_taken(sql, lost, 1, own->member, &lost_taken, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!is_own || !is_lost) {
-        in->obstacle = "another instance attaches one of the volumes";
+    if (!is_lost) {
+        in->obstacle = "another instance attaches the newer copy of a volume";
     } else if (own->member != pair->instance->member || lost->member != pair->lost->member ||
                own->pool_id != lost->pool_id || own->project_id != lost->project_id) {
         in->obstacle = "a volume was moved";
@@ -200,7 +199,11 @@ static int write_reclaim(struct sql *sql, void *ud, struct buf *result, struct e
         return (int)err->code;
     }
     in->done = in->obstacle == NULL;
-    return STATUS_OK;
+    if (in->done) {
+        return STATUS_OK;
+    }
+    /* The warning no longer promises the return. */
+    return failover_warning_follow(sql, in->id, (struct failover_origin){.member = in->record.member}, in->arena, err);
 }
 
 static void announce_instance(const struct reclaim *in, const struct instance *before, const struct followers *volumes)

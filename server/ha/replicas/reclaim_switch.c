@@ -56,6 +56,28 @@ static int place_volume(struct sql *sql, int64_t id, uint64_t member, const char
                     (int64_t)member, volume);
 }
 
+/* Other users, such as a copy of the instance, stay with the data on their member. None has started, because that ends
+ * the record of the unused failover. */
+static int redirect_other_users(struct sql *sql, const struct reclaim_pair *pair, size_t index, struct arena *arena,
+                                struct error *err)
+{
+    const struct volume *own = &pair->volumes.volumes[index];
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    if (volume_users(sql, own, arena, &users, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct instance *user = NULL;
+        if (users[i].instance != 0 && users[i].instance != pair->instance->id &&
+            (instance_load_id(sql, users[i].instance, arena, &user, err) != STATUS_OK ||
+             change_volumes_redirect(sql, user, *own, pair->lost_volumes.volumes[index], arena, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 /* Before the instances exchange their snapshots, which go on attaching the data that they were taken with. */
 static int exchange_volume(struct sql *sql, const struct reclaim_pair *pair, size_t index, struct arena *arena,
                            struct error *err)
@@ -63,7 +85,8 @@ static int exchange_volume(struct sql *sql, const struct reclaim_pair *pair, siz
     static const char *const steps[EXCHANGE_STEPS] = {EXCHANGE("storage_volumes_snapshots", "storage_volume_id"),
                                                       EXCHANGE("backups", "storage_volume_id")};
     const struct volume *own = &pair->volumes.volumes[index], *lost = &pair->lost_volumes.volumes[index];
-    if (rename_in_snapshots(sql, pair->instance->id, own, lost, err) != STATUS_OK ||
+    if (redirect_other_users(sql, pair, index, arena, err) != STATUS_OK ||
+        rename_in_snapshots(sql, pair->instance->id, own, lost, err) != STATUS_OK ||
         rename_in_snapshots(sql, pair->lost->id, lost, own, err) != STATUS_OK ||
         place_volume(sql, lost->id, own->member, "exchanged", err) != STATUS_OK || /* only one row may have an ID */
         place_volume(sql, own->id, lost->member, lost->volume, err) != STATUS_OK ||

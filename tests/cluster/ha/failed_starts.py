@@ -136,6 +136,7 @@ def failed_start_keeps_a_copy_that_was_used():
     for name, change in changes.items():
         change(name)
     assert member.covey("start", "tried", check=False).returncode == 1
+    member.covey("copy", "tried", "safety", "--instance-only")
     shutil.rmtree(os.path.realpath(f"{lab.home.dir}/storage-pools/default/containers/{root}/rootfs"))
     lab.home.start()
     lab.restore_home()
@@ -145,6 +146,8 @@ def failed_start_keeps_a_copy_that_was_used():
     assert member.covey("storage", "volume", "file", "pull", "default", "filled/note", "-").stdout == "mine"
     assert lab.contents("damaged") == ("old", ["early"])
     lab.check_reclaimed("tried")
+    assert member.rest.get("/1.0/instances/safety")["devices"]["tried"]["source"] == "tried-lost"
+    assert "Unless it runs" not in lab.report("damaged")
 
 
 @test(400, cost="long")
