@@ -3,6 +3,7 @@
 
 #include "devices.h"
 #include "node_search.h"
+#include "server/agent/network/host_use.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/netlink.h"
 #include "server/agent/system/step.h"
@@ -37,6 +38,10 @@ static uint32_t interface_traits(const char *name, struct arena *arena)
     if (sysfs_exists("", "/sys/class/net/%s/bridge", name)) {
         const bool filters = sysfs_number("", 0, "/sys/class/net/%s/bridge/vlan_filtering", name) == 1;
         return traits | TRAIT_BRIDGE | (filters ? TRAIT_VLAN_FILTERING : 0);
+    }
+    if (sysfs_exists("", "/sys/class/net/%s/brport", name) ||
+        sysfs_exists("", "/sys/class/net/%s/bonding_slave", name)) {
+        traits |= TRAIT_PORT;
     }
     if (!sysfs_exists(host_sysfs, "/sys/class/net/%s/device", name)) {
         return traits;
@@ -89,6 +94,7 @@ static int dump_links(struct buf *answers, struct error *err)
 int host_sources_list_interfaces(struct host_fact_list *list, struct arena *arena, struct error *err)
 {
     struct buf answers = {0};
+    const size_t first = list->count;
     int status = STATUS_ABORTED;
     for (int i = 0; i < DUMPS_MAX && status == STATUS_ABORTED; i++) {
         buf_free(&answers);
@@ -100,6 +106,9 @@ int host_sources_list_interfaces(struct host_fact_list *list, struct arena *aren
         add_interface(list, one, arena);
     }
     buf_free(&answers);
+    if (status == STATUS_OK && list->count > first) {
+        host_use_mark_vital(list->items + first, list->count - first, ERROR_IGNORED); /* a start checks again */
+    }
     return status;
 }
 

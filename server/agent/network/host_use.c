@@ -311,6 +311,23 @@ int host_use_of_interface(const char *name, enum host_taking taking, struct host
     return STATUS_OK;
 }
 
+int host_use_mark_vital(struct host_fact *interfaces, size_t count, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    struct survey survey = {.arena = &arena};
+    if (read_survey(&survey, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (struct host_fact *one = interfaces; one < interfaces + count; one++) {
+        if ((one->traits & TRAIT_BRIDGE) == 0 &&
+            examine_name(&survey, one->name, HOST_TAKING_UNTAGGED).need == HOST_NEED_VITAL) {
+            one->traits |= TRAIT_VITAL;
+        }
+    }
+    return STATUS_OK;
+}
+
 /* ---- hardware ---- */
 
 /* /sys mirrors the buses, so this also finds what is behind a virtio or USB controller. */

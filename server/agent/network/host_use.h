@@ -4,6 +4,7 @@
 #define COVEY_SERVER_AGENT_NETWORK_HOST_USE_H
 
 #include "ip_addresses.h"
+#include "server/model/devices/host_facts.h"
 
 enum host_need {
     HOST_NEED_NONE,
@@ -21,7 +22,9 @@ enum host_taking { HOST_TAKING_WHOLE, HOST_TAKING_UNTAGGED };
 
 /* An interface that does not exist is unused. Fails if the kernel cannot be asked. */
 int host_use_of_interface(const char *name, enum host_taking taking, struct host_use *out, struct error *err);
-/* The same for the interfaces and disks of the device that has this directory in /sys. */
+/* Gives TRAIT_VITAL to those of the interfaces that no instance can take. Bridges are shared, not taken. */
+int host_use_mark_vital(struct host_fact *interfaces, size_t count, struct error *err);
+/* Like host_use_of_interface(), for the interfaces and disks of the device that has this directory in /sys. */
 int host_use_of_hardware(const char *directory, struct host_use *out, struct error *err);
 
 struct member_address {

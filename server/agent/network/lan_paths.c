@@ -188,6 +188,8 @@ static void conclude(struct network *network, struct path_round *round)
     if (lan->group.size == 1 && silent > 0) {
         lan->group.has_uplink = lan__has_uplink(network);
     }
+    /* The loss of a third member makes a tie, which must not undo what that member has helped to prove. */
+    lan->group.has_uplink = lan->group.has_uplink && lan->standing != STANDING_CUT_OFF;
     if (members.count == 1 || (lan->group.size > 1 && lan->group.size > silent)) {
         lan->standing = lan->suspected = STANDING_CONNECTED;
     } else {

@@ -8,7 +8,7 @@
 struct lan_group {
     size_t size; /* 0 if the member has not probed */
     uint64_t lowest_member;
-    bool has_uplink;
+    bool has_uplink; /* false also while the member is known to be cut off */
 };
 
 /* A member's standing is the highest that a comparison with any silent peer gives. */

@@ -34,6 +34,8 @@ enum source_trait {
     TRAIT_CHARACTER = 1 << 5,
     TRAIT_BLOCK = 1 << 6,
     TRAIT_TPM_PROXY = 1 << 7, /* the kernel can give a TPM to a container */
+    TRAIT_VITAL = 1 << 8,     /* the member would be cut off without this interface */
+    TRAIT_PORT = 1 << 9,      /* of a bridge or a bond, which leaves no frames to a macvlan or an ipvlan */
 };
 
 struct host_fact {

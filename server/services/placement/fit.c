@@ -55,9 +55,9 @@ static struct fit check_need(const struct need *need, const struct host_facts *f
     struct fit fit = {.answer = FIT_NO, .need = need, .source = need->name != NULL ? need->name : state->parent};
     uint32_t traits = 0;
     const bool known = fit.source != NULL && host_facts_find(facts, need->kind, fit.source, &traits);
-    if (known && (need->traits & ~traits) != 0) {
+    fit.lacking = known ? (need->traits & ~traits) | (need->obstacles & traits) : 0;
+    if (fit.lacking != 0) {
         fit.cause = FIT_SOURCE;
-        fit.lacking = need->traits & ~traits;
         return fit;
     }
     if (state->fault != FIT_NO_CAUSE) {
@@ -129,6 +129,8 @@ static const char *describe_source(const struct fit *fit, struct arena *arena)
                        {TRAIT_VLAN_FILTERING, "VLAN filtering on bridge"},
                        {TRAIT_INFINIBAND, "InfiniBand interface"},
                        {TRAIT_SRIOV, "SR-IOV interface"},
+                       {TRAIT_VITAL, "spare interface"},
+                       {TRAIT_PORT, "unbridged, unbonded interface"},
                        {TRAIT_CHARACTER, "character device"},
                        {TRAIT_BLOCK, "block device"}};
     const char *noun = fit->lacking == TRAIT_TPM_PROXY ? "kernel module tpm_vtpm_proxy" : nouns[fit->need->kind];

@@ -121,12 +121,19 @@ static int load_lan(const struct loading *in, struct need *need, struct error *e
 
 static int load_network(const struct loading *in, struct need *need, struct error *err)
 {
-    int64_t type = NETWORK_OVN;
+    int64_t type = NETWORK_OVN, vlans = 0;
     if (networks_find_named(in->sql, in->query->project, need->network, &need->network_id, err) != STATUS_OK ||
         (need->network_id != 0 && sql_get_int(in->sql, &type, err, "SELECT type FROM networks WHERE id = ?1", "i",
                                               need->network_id) != STATUS_OK)) {
         return (int)err->code;
     }
+    need->obstacles &= type == NETWORK_PHYSICAL ? TRAIT_VITAL : type == NETWORK_MACVLAN ? TRAIT_PORT : 0;
+    if (need->obstacles != 0 &&
+        sql_get_int(in->sql, &vlans, err, "SELECT count(*) FROM networks_config WHERE network_id = ?1 AND key = 'vlan'",
+                    "i", need->network_id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    need->obstacles = vlans == 0 ? need->obstacles : 0;
     if (type == NETWORK_OVN) { /* it has no interface of its own */
         need->managed = true;
         return STATUS_OK;

@@ -45,12 +45,22 @@ static bool disk_needs(const struct subject *in, struct need *out)
            !option_is_true(in->device, "optional", false);
 }
 
+/* For a managed network, placement_load() keeps those of the network's type. */
+static uint32_t find_obstacles(const struct device_settings *device, const char *type)
+{
+    const bool is_managed = option(device, "network") != NULL;
+    const bool takes = (is_managed || str_eq(type, "physical")) && !option_is_true(device, "take_from_host", false);
+    const bool shares = is_managed || str_eq(type, "macvlan") || str_eq(type, "ipvlan");
+    return (takes ? TRAIT_VITAL : 0) | (shares ? TRAIT_PORT : 0);
+}
+
 static bool nic_needs(const struct subject *in, struct need *out)
 {
     const char *type = option(in->device, "nictype");
     out->kind = SOURCE_INTERFACE;
     out->network = option(in->device, "network");
     out->has_vlans = option(in->device, "vlan") != NULL || option(in->device, "vlan.tagged") != NULL;
+    out->obstacles = out->has_vlans ? 0 : find_obstacles(in->device, type);
     if (out->network != NULL) {
         return true;
     }
@@ -254,8 +264,8 @@ bool needs_equal(const struct needs *a, const struct needs *b)
     }
     for (size_t i = 0; i < a->count; i++) {
         const struct need *x = &a->items[i], *y = &b->items[i];
-        if (x->kind != y->kind || x->traits != y->traits || x->writes != y->writes || x->has_vlans != y->has_vlans ||
-            !str_eq(x->name, y->name) || !str_eq(x->network, y->network)) {
+        if (x->kind != y->kind || x->traits != y->traits || x->writes != y->writes || x->obstacles != y->obstacles ||
+            x->has_vlans != y->has_vlans || !str_eq(x->name, y->name) || !str_eq(x->network, y->network)) {
             return false;
         }
     }

@@ -12,6 +12,7 @@ struct need {
     enum source_kind kind;
     const char *name;    /* NULL for the parent of a network, which each member has for itself */
     uint32_t traits;     /* that the source must have */
+    uint32_t obstacles;  /* the traits that it must not have */
     const char *network; /* the managed network of a NIC, or NULL */
     int64_t network_id;  /* set by placement_load(), like `managed` */
     bool managed;   /* covey creates the interface or shares the pool, so it counts as present until known otherwise */

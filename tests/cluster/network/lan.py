@@ -96,6 +96,59 @@ def lan_keeps_address_through_reboot_and_power_loss():
         serves(at_home=False)
 
 
+def lan_problems(member):
+    return {one["location"]: one["description"] for one in member.rest.get("/1.0/cluster/problems")
+            if one["check"] == "lan"}
+
+
+@test(400, cost="long")
+def lan_failover_avoids_a_member_that_is_cut_off():
+    """After the loss of the third member, the other two cannot reach each other, and neither has a majority."""
+    speed_up()
+    cluster = LanCluster(3)
+    cut_off, home, connected = cluster
+    connected.rest.patch("/1.0", {"config": {"cluster.offline_threshold": "11", "cluster.healing_threshold": "30"}})
+    connected.covey("init", "busybox", "printer", "--target", home.name, "-c", "replica.members=2")
+    wait_until(lambda: len(connected.rest.get("/1.0/instances/printer/replicas")) == 2, SECONDS, "the replicas")
+    cluster.router.run("ip", "link", "set", f"lan{cut_off.index}", "nomaster")
+    wait_until(lambda: list(lan_problems(connected)) == [cut_off.name], 3 * SECONDS, "the condition", every=1)
+    power_off(home)
+    wait_until(lambda: connected.rest.get("/1.0/instances/printer")["location"] == connected.name, 3 * SECONDS,
+               "the failover", every=1)
+    assert list(lan_problems(connected)) == [cut_off.name]
+
+
+@test(200, cost="long")
+def lan_of_two_members_blames_neither():
+    speed_up()
+    cluster = LanCluster(2)
+    cluster.router.run("ip", "link", "set", "lan1", "nomaster")
+    found = wait_until(lambda: lan_problems(cluster[1]), 3 * SECONDS, "the condition", every=1)
+    assert list(found) == ["node2"] and "between node2 and node1" in found["node2"], found
+
+
+@test(200, cost="long")
+def member_that_needs_its_interface_is_not_chosen():
+    cluster = LanCluster(2)
+    first, second = cluster
+    second.shell("ip", "link", "add", "spare", "type", "veth", "peer", "name", "far")
+    for member, parent in (first, "eth0"), (second, "spare"):
+        first.covey("network", "create", "wan", "--type", "physical", "--target", member.name, f"parent={parent}")
+    first.covey("network", "create", "wan", "--type", "physical")
+    first.covey("launch", "busybox", "router", "--network", "wan")
+    fails(first, 'has no spare interface "eth0"', "cluster", "evacuate", second.name, "--force")
+    assert listed(first, "router", "sL").strip() == f"RUNNING,{second.name}"
+    first.covey("delete", "--force", "router")
+
+    first.shell("ip", "link", "add", "spare", "master", bridge_of(first), "type", "veth", "peer", "name", "far")
+    first.covey("network", "delete", "wan")
+    nic = "eth0,type=nic,nictype=macvlan,parent=spare"
+    for name in "one", "two":
+        first.covey("launch", "busybox", name, "--no-profiles", "--storage", "default", "--device", nic)
+        assert listed(first, name, "sL").strip() == f"RUNNING,{second.name}"
+    first.covey("stop", "--force", "--all")
+
+
 @test(400, cost="long", needs="machine")
 def lan_machine_without_agent():
     """The host has no address on the LAN, and so no neighbor table."""

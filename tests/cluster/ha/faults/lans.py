@@ -8,7 +8,7 @@ URL = f"/1.0/networks/{NAME}"
 
 @fault("lan")
 def member_is_not_on_the_lan(cluster):
-    """The switch loses the first member's port. Then the third member loses its bridge, and the others are a tie."""
+    """The switch loses the first member's port. That stays known when the third member loses its bridge."""
     first, second, third = cluster
     switch = Place(cluster.switch, ROUTER)
     add_switch(cluster)
@@ -22,8 +22,7 @@ def member_is_not_on_the_lan(cluster):
     assert [one["location"] for one in problems if one["check"] == "lan"] == [first.name], problems
     third.shell("sh", "-ec", f"ip link del eth1; ip link del {bridge_of(third)}")
     missing, _ = yield (Finding("lan", f"{bridge_of(third)} does not exist", "bridge-config", member=third, url=URL),
-                        Finding("lan", f"between {second.name} and {first.name}", "either side", member=second,
-                                url=URL))
+                        Finding("lan", f"{bridge_of(first)} of {first.name}", member=first, url=URL))
     add_bridge(cluster, third, "other0")
     run_fix(first, missing, ends="lan", **{"parent=BRIDGE": "parent=other0"})
     switch.run("ip", "link", "set", f"lan{first.index}", "master", SWITCH)
