@@ -245,9 +245,10 @@ static void evict_files(const struct claim *claim)
     }
 }
 
+/* A running guest uses its former address until it renews its lease, which keeps others from that address. */
 static bool loses_something(const struct claim *claim)
 {
-    for (int family = 0; family < FAMILIES; family++) {
+    for (int family = 0; family < FAMILIES && !claim->is_attached; family++) {
         const struct subnet *had = &claim->before.addresses[family];
         if (had->family != 0 && !is_same(had, &claim->wanted[family])) {
             return true;

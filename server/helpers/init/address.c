@@ -4,6 +4,7 @@
  *   covey-address set PID INTERFACE ADDRESS/LENGTH… SUBNET,GATEWAY… GATEWAY…
  *   covey-address add PID INTERFACE …       the same, but the interface is not ready until it has a lease
  *   covey-address clear PID INTERFACE ADDRESS/LENGTH… GATEWAY…
+ *   covey-address release PID INTERFACE …   the same, and deletes the leased address too
  *   covey-address --pid-file=FILE PID INTERFACE HOSTNAME RESOLV_CONF [GATEWAY|none]    runs udhcpc in the background
  *   covey-address EVENT                     is that client's script
  *
@@ -379,7 +380,11 @@ int main(int argc, char **argv)
         err(1, "cannot enter the container's network");
     }
     const unsigned link = if_nametoindex(argv[ARG_INTERFACE]);
-    if (strcmp(argv[ARG_MODE], "clear") == 0) {
+    const bool releases = strcmp(argv[ARG_MODE], "release") == 0;
+    if (releases && link != 0) {
+        clear_ipv4(link);
+    }
+    if (releases || strcmp(argv[ARG_MODE], "clear") == 0) {
         clear_all(argv[ARG_INTERFACE], link, argv + ARG_REST);
     } else if (link == 0) {
         errx(1, "the container has no interface %s", argv[ARG_INTERFACE]);

@@ -74,6 +74,13 @@ def check_addresses_in_use(member):
     refused((400, 500), "is in use by a running instance", power, member, "one", "start")
     member.covey("delete", "--force", "dynamic")
 
+    member.covey("launch", "busybox", "former", "--network", "lan", "-d", "eth0,ipv4.address=10.60.0.30")
+    assert address_of(member, "former") == "10.60.0.30"
+    set_nic(member, "former", ipv4_address="10.60.0.31")
+    set_nic(member, "one", ipv4_address="10.60.0.30")
+    refused((400, 500), "is in use by a running instance", power, member, "one", "start")
+    member.covey("delete", "--force", "former")
+
     # A host behind a port of the bridge has one of these leases, and nobody has the other.
     plant_leases(member, "lan", f"0 {STRANGER} 10.60.0.20 * *\nduid 00:01:00:01:00:00:00:01:02:00:00:00:00:01\n"
                  "0 7 fd60::20 * 00:02:00:00:ab:11:01:02:03:04:05:06:07:08\n")
@@ -168,6 +175,16 @@ def application_has_own_gateway():
     assert "inet 192.0.2.5/25" in text and "default via 192.0.2.1" in text and "10.60.0." not in text, text
     text = launch("leased", f"{bridged},ipv4.gateway=10.60.0.9,ipv6.address=2001:db8::5/64")
     assert all(part in text for part in ("inet 10.60.0.", "default via 10.60.0.9", "2001:db8::5/64")), text
+    leased = address_of(member, "leased")
+    member.shell("ip", "address", "add", "192.0.2.9/25", "dev", "host0")
+    for address, text in (("192.0.2.5/24", "already defined"), ("192.0.2.9/25", "in use by the host"),
+                          (f"{leased}/24", "in use by 00:16:3e:")):
+        result = member.covey("launch", "app", "-d", f"eth0,type=nic,{bridged},ipv4.address={address}", check=False)
+        assert result.returncode == 1 and text in result.stderr, result
+    member.covey("config", "device", "set", "leased", "eth0", "ipv4.address=10.60.0.77/24")
+    assert address_of(member, "leased") == "10.60.0.77" and f"inet {leased}/" not in run_inside(member, "leased", look)
+    said = member.covey("launch", "busybox", "plain", "-d", f"eth0,type=nic,{bridged},ipv4.address=192.0.2.6/25").stderr
+    assert "ipv4.address of device eth0 has no effect" in said, said
 
     refused(400, "leave out the prefix length", lambda: set_nic(member, "managed", ipv4_address="10.60.0.5/24"))
     refused(400, "no interface can have", lambda: set_nic(member, "managed", ipv4_gateway="224.0.0.1"))

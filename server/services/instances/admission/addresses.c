@@ -35,6 +35,12 @@ static bool is_mac(const struct claim *claim)
     return str_eq(claim->key, "hwaddr");
 }
 
+/* An application's address may have a prefix length. */
+static const char *without_length(const char *address, struct arena *arena)
+{
+    return arena_strndup(arena, address, strcspn(address, "/"));
+}
+
 static void add_claims(struct claims *out, const struct device_settings *device, const struct settings *config,
                        bool own, struct arena *arena)
 {
@@ -53,6 +59,7 @@ static void add_claims(struct claims *out, const struct device_settings *device,
         if (claim.network == NULL || claim.value == NULL || str_eq(claim.value, "none")) {
             continue;
         }
+        claim.value = without_length(claim.value, arena);
         claim.cluster_wide = is_mac(&claim) || (own && settings_get(options, "network") != NULL);
         out->items = arena_grow(arena, out->items, out->count, sizeof *out->items);
         out->items[out->count++] = claim;
@@ -103,22 +110,23 @@ static int refuse(const struct claim *claim, struct error *err)
 static int find_candidates(const struct search *search, const struct claim *claim, int64_t **ids, size_t *count,
                            struct error *err)
 {
-    /* A range, so that the indexes apply: one value, or all values for IPv6 addresses, which have many spellings. */
+    /* A range, so that the indexes apply: one value with any prefix length, or all values for IPv6 addresses, which have many spellings. */
     const bool any = str_eq(claim->key, "ipv6.address");
-    struct sql_stmt *rows =
-        sql_query(search->sql,
-                  "SELECT d.instance_id, c.value FROM instances_devices_config AS c"
-                  " CROSS JOIN instances_devices AS d ON d.id = c.instance_device_id"
-                  " WHERE c.key = ?1 AND c.value COLLATE NOCASE BETWEEN ?2 AND ?3"
-                  " UNION SELECT p.instance_id, c.value FROM profiles_devices_config AS c"
-                  " CROSS JOIN profiles_devices AS d ON d.id = c.profile_device_id"
-                  " JOIN instances_profiles AS p ON p.profile_id = d.profile_id"
-                  " WHERE c.key = ?1 AND c.value COLLATE NOCASE BETWEEN ?2 AND ?3"
-                  " UNION SELECT instance_id, value FROM instances_config"
-                  " WHERE ?1 = 'hwaddr' AND value = ?2 COLLATE NOCASE AND key LIKE 'volatile.%.hwaddr'",
-                  "sss", claim->key, any ? "" : claim->value, any ? "~" : claim->value);
+    struct sql_stmt *rows = sql_query(
+        search->sql,
+        "SELECT d.instance_id, c.value FROM instances_devices_config AS c"
+        " CROSS JOIN instances_devices AS d ON d.id = c.instance_device_id"
+        " WHERE c.key = ?1 AND c.value COLLATE NOCASE BETWEEN ?2 AND ?3"
+        " UNION SELECT p.instance_id, c.value FROM profiles_devices_config AS c"
+        " CROSS JOIN profiles_devices AS d ON d.id = c.profile_device_id"
+        " JOIN instances_profiles AS p ON p.profile_id = d.profile_id"
+        " WHERE c.key = ?1 AND c.value COLLATE NOCASE BETWEEN ?2 AND ?3"
+        " UNION SELECT instance_id, value FROM instances_config"
+        " WHERE ?1 = 'hwaddr' AND value = ?2 COLLATE NOCASE AND key LIKE 'volatile.%.hwaddr'",
+        "sss", claim->key, any ? "" : claim->value, any ? "~" : arena_printf(search->arena, "%s/~", claim->value));
     while (sql_next(rows)) {
-        if (sql_int(rows, 0) != search->who->id && same_value(claim, sql_text(rows, 1))) {
+        if (sql_int(rows, 0) != search->who->id &&
+            same_value(claim, without_length(sql_text(rows, 1), search->arena))) {
             *ids = arena_grow(search->arena, *ids, *count, sizeof **ids);
             (*ids)[(*count)++] = sql_int(rows, 0);
         }

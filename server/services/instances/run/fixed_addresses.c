@@ -2,6 +2,8 @@
 #include "fixed_addresses.h"
 
 #include "server/core/operations/warn.h"
+#include "server/model/devices/application_nics.h"
+#include "server/model/instances/oci_rules.h"
 #include "server/services/networks/addresses/devices.h"
 
 struct fixed_nics {
@@ -30,11 +32,31 @@ static int check_nics(struct sql *sql, void *ud, struct error *err)
     return networks_check_devices(sql, nics->project, NULL, &nics->devices, err);
 }
 
+/* Admission cannot refuse these at a creation, when the image is not yet known to be an application. */
+static void warn_of_unused_options(struct op *op, const struct instance *instance)
+{
+    for (size_t i = 0; i < instance->own.devices.count; i++) {
+        const struct device_settings *one = &instance->own.devices.items[i];
+        const struct device device = {one->name, (const struct device_option *)one->options.items, one->options.count};
+        const char *option = nic_application_option(&device);
+        if (option != NULL && settings_get(&instance->own.config, OCI_INSTANCE_KEY) == NULL) {
+            op_warn(op,
+                    "The option %s of device %s has no effect, because %s is not an application. Configure the "
+                    "interface in the guest.",
+                    option, one->name, instance->name);
+        }
+    }
+}
+
 void fixed_addresses_warn(struct op *op, const struct instance *instance, struct arena *arena)
 {
     struct fixed_nics nics = {.project = instance->project_id};
     struct error why = ERROR_INIT;
-    for (size_t i = 0; op != NULL && i < instance->expanded.devices.count; i++) {
+    if (op == NULL) {
+        return;
+    }
+    warn_of_unused_options(op, instance);
+    for (size_t i = 0; i < instance->expanded.devices.count; i++) {
         add_nic(&nics, &instance->expanded.devices.items[i], arena);
     }
     if (nics.devices.count > 0 &&
