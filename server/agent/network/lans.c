@@ -249,27 +249,6 @@ bool lans__find_vlans(struct host *host, const char *network, struct arena *aren
     return lan != NULL;
 }
 
-static enum lan_state state_from(const struct lan *lan)
-{
-    if (lan == NULL) {
-        return LAN_NONE;
-    }
-    if (lan->parent.fault != BRIDGE_USABLE || lan->standing == STANDING_CUT_OFF) {
-        return LAN_CUT_OFF;
-    }
-    return lan->standing == STANDING_CONNECTED ? LAN_CONNECTED : LAN_UNKNOWN;
-}
-
-enum lan_state lans__state(struct host *host, const char *network)
-{
-    struct network *found = NULL;
-    pthread_mutex_lock(&host->networks->lock);
-    HASH_FIND_STR(host->networks->all, network, found);
-    const enum lan_state state = state_from(lan__find(found));
-    pthread_mutex_unlock(&host->networks->lock);
-    return state;
-}
-
 static int list_lans(struct rpc_call *call, const Covey__V1__Empty *request, Covey__Internal__V1__HostLans **response,
                      struct error *err, void *ud)
 {

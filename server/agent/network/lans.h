@@ -16,14 +16,6 @@ struct lan_vlans {
 /* Returns false unless the network gives bridged NICs on this host. */
 bool lans__find_vlans(struct host *host, const char *network, struct arena *arena, struct lan_vlans *out);
 
-enum lan_state {
-    LAN_NONE, /* the network is no LAN on this host */
-    LAN_CONNECTED,
-    LAN_UNKNOWN,
-    LAN_CUT_OFF, /* the bridge is unusable, or does not reach the other members */
-};
-enum lan_state lans__state(struct host *host, const char *network);
-
 struct lan_member {
     uint64_t id;
     const char *name, *address;

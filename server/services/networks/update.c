@@ -16,6 +16,7 @@
 #include "server/core/base/rehearsal.h"
 #include "server/cluster/members.h"
 #include "server/model/networks/member_keys.h"
+#include "server/services/networks/addresses/subnet_change.h"
 #include "server/services/ovn/ovn.h"
 #include "server/services/snapshots/references.h"
 #include <string.h>
@@ -302,6 +303,9 @@ static int update_locked(struct rpc_call *call, struct update *in, struct error 
     }
     if (status == STATUS_OK && changed && driver->spans_cluster) {
         overlay_deliver_to_all(in->row.name);
+    }
+    if (status == STATUS_OK && changed) {
+        subnet_change_warn(call, in->row.name, &in->shared, &in->next_shared);
     }
     if (status == STATUS_OK || !changed) {
         return status;

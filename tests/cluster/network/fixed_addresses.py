@@ -61,7 +61,8 @@ def check_former_holders(member):
     member.covey("network", "set", "lan", "ipv4.dhcp=false")
     assert "so the guest must set it" in member.covey("start", "two").stderr
     power(member, "two", "stop")
-    member.covey("network", "set", "lan", "ipv4.dhcp=true", "ipv4.address=10.61.0.1/24")
+    said = member.covey("network", "set", "lan", "ipv4.dhcp=true", "ipv4.address=10.61.0.1/24").stderr
+    assert "of instance two in project default has the address 10.60.0.11, which is outside" in said, said
     refused((400, 500), "10.60.0.11 is not within the subnet", power, member, "two", "start")
     member.covey("delete", "two")
     assert "10.60.0.11" not in leases(member)

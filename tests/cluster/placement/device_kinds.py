@@ -260,7 +260,8 @@ def check_promises(lab: Lab) -> None:
     lab.sources["node2"].remove()
     lab.wait_for_suitable("node1")
     assert forecast() == lab.each(False), forecast()
-    wait_until(lambda: not unmentioned(json.dumps(lab.rest.get("/1.0/cluster/problems"))), SECONDS, "conditions", every=2)
+    wait_until(lambda: not unmentioned(json.dumps(lab.rest.get("/1.0/cluster/problems"))), SECONDS, "conditions",
+               every=2)
     for kind in lab.kinds:
         result = lab.having.covey("protect", f"kept-{kind}", "--no-backups", "--dry-run", check=False)
         assert f"needs-{kind}" in result.stdout + result.stderr, result
