@@ -100,10 +100,10 @@ static int try_replica(struct sql *sql, const struct replica_wish *wish, const s
     }
     const struct placement_member *host = placement_member_of(&trial.assessment.place, replica->member);
     if (host->fit.answer == FIT_NO) {
-        sentences_add(
-            &trial.flaws,
-            arena_printf(arena, "The instance cannot start while %s %s", host->name, fit_explain(&host->fit, arena)),
-            arena);
+        sentences_add(&trial.flaws,
+                      arena_printf(arena, "The instance may not start or work on %s: %s", host->name,
+                                   fit_explain(&host->fit, arena)),
+                      arena);
     }
     *out = trial;
     return STATUS_OK;

@@ -261,7 +261,7 @@ static int assess(struct sql *sql, struct subject in, const struct online_member
         failover_query_load(sql, instance, &in.followers, online, assumed, &out->place, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    out->place.waives_sources = in.salvages; /* an administrator can change the device afterwards */
+    out->place.waives_faults = in.salvages; /* an administrator can repair these later */
     placement_decide(&out->place);
     for (size_t i = 0; i < out->count; i++) {
         if (assess_replica(sql, &in, &out->items[i], err) != STATUS_OK) {

@@ -425,8 +425,9 @@ void placement_decide_in_turn(struct placement_query *query, uint64_t *turn)
                                   .named = query->target != 0 ? query->target : query->named,
                                   .last = turn != NULL ? *turn : last_chosen};
     query->member = placement_choose(query->members, query->count, &wish);
-    if (query->member == 0 && query->waives_sources && all_lack_source(query)) {
+    if (query->member == 0 && (query->waives_faults || (query->waives_sources && all_lack_source(query)))) {
         wish.waives_sources = true;
+        wish.waives_faults = query->waives_faults;
         query->member = placement_choose(query->members, query->count, &wish);
     }
     if (wish.named == 0 && query->member != 0) {

@@ -117,6 +117,7 @@ struct placement_wish {
     bool needs_name;     /* a member on which the name is taken is refused, instead of being chosen last */
     bool needs_parents;  /* a member is refused unless it has reported the host interfaces of the NICs */
     bool waives_sources; /* a member that lacks the source of a device is not refused */
+    bool waives_faults;  /* nor is one whose pool is full, or that is not on the LAN */
     struct fit_instance instance;
     uint64_t named; /* the scriptlet's choice, or 0 */
     uint64_t last;  /* the member chosen last, or 0; equal members take turns */

@@ -72,15 +72,15 @@ def replicas_follow_a_bridge():
     wait_until(lambda: usable(member, "db") == {member.name: False}, SECONDS, "the loss of the bridge")
     power_off(home)
     wait_until(lambda: member.members()[home.name]["status"] == "Evacuated", SECONDS, "healing")
-    assert "cannot start while" in member.covey("replica", "promote", "db", "--dry-run").stdout
+    assert "may not start or work on" in member.covey("replica", "promote", "db", "--dry-run").stdout
     assert locations(member) == {"db": home.name, "web": home.name}
     add_bridge(member)
     wait_until(lambda: locations(member, "Running") == {"db": member.name, "web": member.name}, SECONDS, "the failover")
     assert shell(member, "db", "cat /order") == "paid"
 
 
-@test(400, cost="long")
-def replica_leaves_a_full_pool():
+def fill_pool_of_replica():
+    """Returns the leader, the member of the instance `db`, and that of its replica."""
     cluster = start_hosts()
     member, (home, full) = cluster.leader(), cluster.followers()
     disk = f"{member.test.dir}/small"
@@ -97,6 +97,22 @@ def replica_leaves_a_full_pool():
 
     in_mounts_of(full, "sh", "-c", f"cat /dev/zero >{disk}/filler || true")
     wait_until(lambda: problems(member, "failover-unfit"), SECONDS, "the condition")
+    return member, home, full
+
+
+@test(300, cost="long")
+def replica_in_a_full_pool_can_be_promoted():
+    member, home, full = fill_pool_of_replica()
+    power_off(home)
+    wait_until(lambda: member.members()[home.name]["status"] == "Evacuated", SECONDS, "healing")
+    assert "is full" in member.covey("replica", "promote", "db", "--dry-run").stdout
+    member.covey("replica", "promote", "db", "--force", seconds=SECONDS)
+    assert locations(member)["db"] == full.name
+
+
+@test(400, cost="long")
+def replica_leaves_a_full_pool():
+    member, home, _ = fill_pool_of_replica()
     assert not forecast(member, home)["db"]["fails_over"]
     member.covey("file", "push", "-", "db/order", stdin="paid")
     member.covey("replica", "update", "db", check=False)
