@@ -179,6 +179,8 @@ def check_instances(member, pool):
             return False
         if (held, kind) == ("migrate", "delete"):  # it cancels the move; see job_phases.py
             return False
+        if held == "publish" and kind == "stop":  # the instance is stopped; see client_moves.py
+            return False
         return ON_INSTANCES[kind].needs != "stopped" or ON_INSTANCES[held].needs != "running"
 
     with paused(member, pool, "instance", ON_INSTANCES):

@@ -288,7 +288,8 @@ def lost_host_returns_without_a_volume():
     bring_back(first, home)
     wait_until(lambda: "covey config device remove web" in str(incidents(first)), SECONDS, "the advice", every=1)
     follow(first, fails(first, "to do without it", "start", "web"))
-    first.covey("start", "web")
+    first.covey("start", "web", check=False)  # the automatic start may come first
+    wait_until(lambda: "web" in locations(first, "Running"), SECONDS, "the start")
     assert first.covey("storage", "volume", "file", "pull", "default", "pages-lost/mark", "-").stdout == "early\n"
     follow(first, advice(first, "covey storage volume delete default pages-lost"))
     assert not volumes(first)

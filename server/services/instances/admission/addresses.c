@@ -110,7 +110,8 @@ static int refuse(const struct claim *claim, struct error *err)
 static int find_candidates(const struct search *search, const struct claim *claim, int64_t **ids, size_t *count,
                            struct error *err)
 {
-    /* A range, so that the indexes apply: one value with any prefix length, or all values for IPv6 addresses, which have many spellings. */
+    /* A range, so that the indexes apply: one value with any prefix length, or all values for IPv6 addresses, which
+     * have many spellings. */
     const bool any = str_eq(claim->key, "ipv6.address");
     struct sql_stmt *rows = sql_query(
         search->sql,
