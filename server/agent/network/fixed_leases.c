@@ -145,7 +145,11 @@ static int check_holder(const struct claim *claim, int family, const Covey__V1__
         if (!is_same_mac(lease->hwaddr, file->hwaddr)) {
             continue;
         }
-        if (!is_giving_up(claim, file, family) && is_attached(claim, file)) {
+        /* The guest of a NIC that has got another fixed address may have dropped the former one already. */
+        const bool has_moved =
+            file->addresses[family].family != 0 && !is_same(&file->addresses[family], &claim->wanted[family]);
+        if (!is_giving_up(claim, file, family) && is_attached(claim, file) &&
+            (!has_moved || link__find_neighbor(claim->network->name, lease->address, answering))) {
             return refuse(claim, family, "a running instance, which has leased it", err);
         }
         is_known = true;

@@ -166,6 +166,7 @@ def check_handover(member):
     assert "handed" in member.interfaces()
     member.lxc("config", "device", "remove", "c1", "far")
     member.rest.patch("/1.0/instances/c1", {"devices": {"eth0": NIC | {"ipv4.address": "10.99.0.13"}}})
+    run_inside(member, "c1", "ip -4 addr flush dev eth0")  # the guest would keep the address until it renews its lease
     member.rest.patch("/1.0/instances/c2", {"devices": {"far": routed, "eth0": NIC | routes}})
     has_address(member, "c2", "10.99.0.10")
 
