@@ -25,13 +25,13 @@ static int relay_reports(struct sql *sql, void *ud, struct error *err)
     return sql_done(row, err);
 }
 
-void removal_report_failovers(struct rpc_call *call, int64_t began_ns, struct error *failure)
+void removal_report_failovers(struct rpc_call *call, int64_t began_ns, int status, struct error *failure)
 {
     struct failover_reports reports = {.call = call, .began_ns = began_ns};
     if (daemon_read(the_daemon, DB_LOCAL, relay_reports, &reports, NULL, ERROR_IGNORED) != STATUS_OK) {
         rpc_warn(call, "Instances may have failed over, so make sure that the host is off.");
     }
-    if (failure != NULL && reports.found) {
+    if (status != STATUS_OK && reports.found) {
         error_prefix(failure, "Some instances have failed over, so keep the host off. The removal has failed");
     }
 }

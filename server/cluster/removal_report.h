@@ -4,8 +4,8 @@
 
 #include "server/core/base/daemon.h"
 
-/* Adds their stored warnings to the response. A failed call has no warnings, so its error `failure` says it instead;
- * that is NULL after a success. Blocks. */
-void removal_report_failovers(struct rpc_call *call, int64_t began_ns, struct error *failure);
+/* Adds their stored warnings to the response. A call with a failed `status` has no warnings, so its error `failure`
+ * says it instead. Blocks. */
+void removal_report_failovers(struct rpc_call *call, int64_t began_ns, int status, struct error *failure);
 
 #endif

@@ -530,7 +530,7 @@ int member_remove(struct rpc_call *call, const Covey__V1__RemoveMemberRequest *r
     const int64_t began_ns = time_unix_ns();
     int status = decide(call, &in, &result, &replayed, err);
     if (in.force) {
-        removal_report_failovers(call, began_ns, status != STATUS_OK ? err : NULL);
+        removal_report_failovers(call, began_ns, status, err);
     }
     if (status == STATUS_OK) {
         char *rest = result.data;
