@@ -16,7 +16,8 @@ def form_offers_lan():
     add_switch(cluster)
     add_bridge(cluster, first)
     joining = unattended(second, "--join")
-    unattended(first, "--expect", "2", "--yes", "--lan").ends(1, f"{second.name}: it has no bridge")
+    unattended(first, "--expect", "2", "--yes", "--lan").ends(
+        1, f'{second.name}: it has no bridge for the network "lan"')
     joining.ends(1)
 
     add_bridge(cluster, second)
