@@ -69,9 +69,9 @@ static int read_advice(struct sql *sql, void *ud, struct error *err)
 int missing_volume_hint(const struct instance *instance, struct arena *arena, struct error *err)
 {
     struct volume_advice advice = {.instance = instance, .arena = arena};
-    if (daemon_read(the_daemon, DB_LOCAL, read_advice, &advice, NULL, ERROR_IGNORED) != STATUS_OK ||
-        advice.text == NULL) {
-        return (int)err->code;
+    if (daemon_read(the_daemon, DB_LOCAL, read_advice, &advice, NULL, ERROR_IGNORED) == STATUS_OK &&
+        advice.text != NULL) {
+        error_hint(err, "%s", advice.text);
     }
-    return error_hint(err, "%s", advice.text);
+    return (int)err->code;
 }
