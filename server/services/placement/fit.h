@@ -28,6 +28,7 @@ enum fit_cause {
     FIT_NETWORK_FAULT,    /* a condition says that the member is not on the LAN */
     FIT_NETWORK_DOUBT,    /* or that the LAN is split, and it is not known which part is right */
     FIT_POOL_BROKEN,      /* unavailable, or it takes no writes */
+    FIT_POOL_DAMAGED,     /* its disks have lost data */
     FIT_POOL_FULL,        /* no space or no inodes are left */
     FIT_POOL_ALMOST_FULL, /* comes with FIT_YES */
 };
