@@ -93,6 +93,8 @@ enum warning_kind {
     WARNING_FAILOVER_UNFIT = 105, /* instances count on a member that could not run them */
     WARNING_DISK_FAULT = 110,     /* a device beneath a pool or the state directory is missing or has errors */
     WARNING_POOL_DAMAGED = 111,   /* the disks of a pool have lost data */
+    WARNING_POOL_FILLING = 120,   /* it will be full within days */
+    WARNING_LOOP_FILE = 121,      /* the host's disk cannot hold the loop file of a pool */
     WARNING_KIND_END
 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };

@@ -46,6 +46,20 @@ struct stream_copy {
     const char *still;  /* the result of stream_snapshot for it */
 };
 
+/* Receives the bytes that a volume takes from its pool. `kind` is as for volumes__folder(). `shared` means that other
+ * volumes have much of the same data. */
+struct size_receiver {
+    void (*take)(void *ud, size_t kind, const char *id, int64_t bytes, bool shared);
+    void *ud;
+};
+
+/* The progress of a driver's `volume_count`. It starts zeroed. */
+struct volume_count {
+    uint64_t part, position;
+    int64_t bytes;
+    bool done;
+};
+
 struct storage_driver {
     const char *name;
     bool cheap_snapshots; /* a clone takes constant time and shares its data */
@@ -105,6 +119,15 @@ struct storage_driver {
     int (*volume_check_resize)(const struct pool *pool, const char *path, int64_t bytes, bool in_use, int64_t *taken,
                                struct error *err);
     int64_t (*volume_used)(const char *path); /* bytes, or -1 if that would take reading the whole volume */
+    /* Optional. Reports what the pool's volumes take from it, also those that are not in use here. It is called on a
+     * thread of its own, only when sizes are requested, and must return within a time limit. For a `concurrent` driver
+     * it is the only source of sizes: nothing else reads the pool, and volumes that it omits are "not known". */
+    int (*volume_sizes)(const struct pool *pool, const struct size_receiver *receiver, struct error *err);
+    /* Optional. A number that changes, at most 30 s later, whenever the volume does. 0 if it is unknown. */
+    uint64_t (*volume_generation)(const char *path);
+    /* Optional. Continues to add up the sizes of the volume's files for about a millisecond, without opening them. The
+     * result may be 30 s old. Returns false after a failure. */
+    bool (*volume_count)(const char *path, struct volume_count *count);
     /* The quota in bytes, or at most 0 without one. NULL if each volume has its own file system. */
     int64_t (*volume_limit)(const char *path);
     /* Optional. The same if the size of that file system is only a quota; 0 for another driver's volume. */
