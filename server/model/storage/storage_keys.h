@@ -10,10 +10,10 @@ enum { POOL_VALUE_BYTES_MAX = 4096 };
 bool pool_driver_remote(const char *driver);
 /* These remote drivers give a volume to one member at a time. */
 bool pool_driver_exclusive(const char *driver);
-/* The others let several members use a volume at once, and hold only custom volumes with files. */
+/* The others let several members use a volume at once, and hold only custom volumes. */
 bool pool_driver_concurrent(const char *driver);
 /* The first two tests in SQL; they follow a table's name and a dot. */
-#define POOL_REMOTE "driver IN ('ceph', 'cephfs')"
+#define POOL_REMOTE "driver IN ('ceph', 'cephfs', 'nfs')"
 #define POOL_EXCLUSIVE "driver = 'ceph'"
 /* Set for the agent in the pool of a concurrent volume that no instance on another member is using. */
 #define POOL_SOLE_USER "volatile.cephfs.sole_user"
