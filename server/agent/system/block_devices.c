@@ -1,6 +1,7 @@
 /* Finds the block devices that hold a file; see block_devices.h. */
 #include "block_devices.h"
 
+#include "sysfs.h"
 #include "tools.h"
 #include <fcntl.h>
 #include <glob.h>
@@ -13,6 +14,7 @@
 enum { ZPOOL_MS_MAX = 5 * 60 * 1000 };
 
 enum { MOUNTS_BYTES_MAX = 16 << 20, NUMBER_BYTES_MAX = 64 };
+enum { PAGE_HEADER_BYTES = 4, PAGE_BYTES_MAX = 4096 }; /* of SCSI's vital product data */
 
 struct mount_source {
     char type[32], name[256];
@@ -131,4 +133,33 @@ json_t *block_devices_of(const char *path)
     if (json_array_size(blocks) == 0 && find_mount_source(path, &source) && str_eq(source.type, "zfs"))
         add_zfs_pool(blocks, source.name);
     return blocks;
+}
+
+char *block_devices_serial(const char *root, const char *disk)
+{
+    struct buf page = {0};
+    char *path = xasprintf("%s/sys/class/block/%s/device/vpd_pg80", root, disk), *text = NULL;
+    if (file_read(path, PAGE_BYTES_MAX, &page, ERROR_IGNORED) == STATUS_OK && page.len > PAGE_HEADER_BYTES) {
+        text = xstrdup(page.data + PAGE_HEADER_BYTES);
+    } else if (sysfs_exists(root, "/sys/class/block/%s/device/serial", disk)) {
+        text = sysfs_text(root, "/sys/class/block/%s/device/serial", disk);
+    } else if (sysfs_exists(root, "/sys/class/block/%s/serial", disk)) {
+        text = sysfs_text(root, "/sys/class/block/%s/serial", disk);
+    } else { /* such as a disk on USB */
+        char *number = sysfs_text(root, "/sys/class/block/%s/dev", disk);
+        char *facts = sysfs_text(root, "/run/udev/data/b%s", number), *line = strstr(facts, "E:ID_SERIAL_SHORT=");
+        text = xstrdup(line != NULL ? strchr(line, '=') + 1 : "");
+        free(facts);
+        free(number);
+    }
+    const char *begin = text + strspn(text, " ");
+    size_t length = strcspn(begin, "\n");
+    while (length > 0 && begin[length - 1] == ' ') {
+        length--;
+    }
+    char *serial = xasprintf("%.*s", (int)length, begin);
+    free(text);
+    free(path);
+    buf_free(&page);
+    return serial;
 }

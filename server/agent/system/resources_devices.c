@@ -1,6 +1,7 @@
 /* Devices: PCI, USB, graphics, network, disks and serial ports. */
 #include "resources.h"
 
+#include "block_devices.h"
 #include "proto/core/core.h"
 #include "sysfs.h"
 #include <limits.h>
@@ -276,7 +277,7 @@ json_t *resources__storage(const char *root)
                                 "rpm", (json_int_t)sysfs_number(root, 0, "%s/queue/rotational", path), "partitions", partitions(root, disk));
         set(one, "device", sysfs_text(root, "%s/dev", path));
         set(one, "model", sysfs_text(root, "%s/model", below));
-        set(one, "serial", sysfs_text(root, sysfs_exists(root, "%s/serial", below) ? "%s/device/serial" : "%s/serial", path));
+        set(one, "serial", block_devices_serial(root, disk));
         set(one, "type", sysfs_link(root, "%s/subsystem", below));
         set(one, "device_id", alias(root, "/dev/disk/by-id", disk));
         set(one, "device_path", alias(root, "/dev/disk/by-path", disk));

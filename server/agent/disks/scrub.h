@@ -1,0 +1,39 @@
+/* Scrubs of btrfs file systems. They run in the program `btrfs`, which outlives the daemon, and which records the
+ * result in /var/lib/btrfs whoever has started it. Private to this directory. Any thread; blocks. */
+#ifndef COVEY_SERVER_AGENT_DISKS_SCRUB_H
+#define COVEY_SERVER_AGENT_DISKS_SCRUB_H
+
+#include "inspection.h"
+
+enum { FILE_SYSTEM_ID_SIZE = 37 };
+
+/* The last scrub of all devices, as btrfs-progs has recorded it. */
+struct scrub_status {
+    bool exists, is_complete;
+    int64_t started_s; /* 0 during its first seconds */
+    int64_t active_s;  /* when it was started or last resumed */
+    uint64_t repaired, unrepaired;
+};
+struct scrub_status scrub_parse_status(const char *text);
+
+struct scrub_subject {
+    const char *uuid;
+    bool is_running;
+    bool is_ready;        /* no device is missing, and no replacement or balance is running */
+    uint64_t read_faults; /* the sum of the devices' read and checksum errors */
+};
+struct scrub_findings {
+    bool has_lost_data;   /* a scrub could not repair something, and none has come out clean since */
+    bool has_read_faults; /* since the last scrub that came out clean */
+};
+/* Also adds the scrub to the report if this is the pool's own file system. */
+struct scrub_findings scrub_inspect(struct inspection *in, const struct scrub_subject *subject);
+
+/* Starts or resumes a scrub of the btrfs that holds the directory, at idle priority. */
+int scrub_start(const char *directory, bool resume, struct error *err);
+
+/* Fills `uuid` for an open directory of a btrfs, and returns the highest ID of its devices. Returns 0 with errno after
+ * a failure. */
+uint64_t btrfs_identify(int directory, char uuid[FILE_SYSTEM_ID_SIZE]);
+
+#endif

@@ -1,0 +1,18 @@
+/* The SMART data of disks, from `smartctl --json`. A disk is read every half hour, unless it sleeps. Its last verdict
+ * is a record, so it stands until the disk is read again. Private to this directory. */
+#ifndef COVEY_SERVER_AGENT_DISKS_SMART_H
+#define COVEY_SERVER_AGENT_DISKS_SMART_H
+
+#include "inspection.h"
+
+/* Has the disk read in the background if that is due, or marks it as not checked. Never blocks. */
+void smart_request(const struct inspection *in, const char *name, StorageDevice *disk, bool fresh);
+/* Sets the state of a disk after smart_request(). */
+void smart_await(const struct inspection *in, StorageDevice *disk, const char *replacement, int64_t deadline_ms);
+
+/* Updates the record `key` from smartctl's output. Returns NULL, or why the output has no verdict. */
+const char *smart_record_output(const char *key, const char *output, int64_t now_s, struct arena *arena);
+/* Returns the fault in that record as a phrase whose subject is the disk, or NULL. */
+const char *smart_recorded_fault(const char *key, int64_t now_s, struct arena *arena);
+
+#endif
