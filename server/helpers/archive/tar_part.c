@@ -64,8 +64,8 @@ int helper__part_open(struct archive *archive, int stream, struct part **out)
     return rc != ARCHIVE_OK ? rc : archive_write_open2(archive, *out, NULL, buffer_output, NULL, NULL);
 }
 
-int helper__part_pass(struct part *part, struct archive *archive, int file, int64_t size, bool *passed,
-                      struct error *err)
+int helper__part_pass(struct part *part, struct archive *archive, int file, const char *path, int64_t size,
+                      bool *passed, struct error *err)
 {
     static const char instead[PART_BYTES]; /* a placeholder that is never read */
     int64_t sent = 0;
@@ -78,6 +78,9 @@ int helper__part_pass(struct part *part, struct archive *archive, int file, int6
         sent += n > 0 ? n : 0;
     }
     *passed = sent > 0;
+    if (n < 0 && *passed && errno != EPIPE) { /* the disk has failed, so another attempt would too */
+        return error_errno(err, errno, "Failed to read \"%.200s\"", path);
+    }
     if (n < 0 && *passed) {
         return error_set(err, STATUS_UNAVAILABLE, "The transfer was interrupted: %s", strerror(errno));
     }

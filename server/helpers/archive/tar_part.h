@@ -16,8 +16,8 @@ int helper__part_close(struct archive *archive, struct part *part);
 int helper__part_end(struct archive *archive, struct part *part);
 /* Writes the current entry's data from an open file without copying it. A file that has shrunk is padded with zeros. If
  * the file does not support this, nothing is written and *passed is false. */
-int helper__part_pass(struct part *part, struct archive *archive, int file, int64_t size, bool *passed,
-                      struct error *err);
+int helper__part_pass(struct part *part, struct archive *archive, int file, const char *path, int64_t size,
+                      bool *passed, struct error *err);
 /* Writes a part with one file that has this text. */
 int helper__part_text(int stream, const char *path, int mode, const struct buf *text, struct error *err);
 /* Writes a part with one open file, without its holes. It is an error if the file shrinks meanwhile. */

@@ -109,7 +109,7 @@ static int pass_data(const struct transfer *transfer, struct archive *out, struc
     if (!transfer->part || size < LARGE_BYTES || archive_entry_sparse_count(entry) > 0 || lseek(file, 0, SEEK_SET) < 0)
         return STATUS_OK;
     posix_fadvise(file, 0, 0, POSIX_FADV_SEQUENTIAL); /* the disk reads ahead */
-    return helper__part_pass(transfer->part, out, file, size, passed, err);
+    return helper__part_pass(transfer->part, out, file, archive_entry_pathname(entry), size, passed, err);
 }
 
 struct packing {
