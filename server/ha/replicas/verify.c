@@ -16,6 +16,7 @@
 #include "server/core/operations/interrupt.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/storage/volume_disks.h"
 #include "server/services/instances/move/replica_swap.h"
 #include "server/services/transfer/transfer.h"
 #include "server/services/volumes/replica_exact.h"
@@ -57,6 +58,7 @@ struct verification {
     struct idle_check idle;
     bool needs_update;  /* the replicas lack a write that updates would not notice */
     bool doubts_source; /* an update would replace good replicas */
+    bool has_bad_disk;  /* the instance's member has a failing disk */
     bool was_held;      /* by an earlier verification */
     bool is_intact;     /* the current volumes are known to have the data that was sent */
 };
@@ -162,6 +164,14 @@ static int read_plan(struct sql *sql, void *ud, struct error *err)
         replicas_assess(sql, in->instance, &in->online, NULL, in->arena, &in->assessment, err) != STATUS_OK) {
         return (int)err->code;
     }
+    int64_t faults = 0;
+    if (sql_get_int(sql, &faults, err,
+                    "SELECT count(*) FROM warnings WHERE type_code IN (?1, ?2) AND node_id = ?3 AND status <> ?4",
+                    "iiii", (int64_t)WARNING_DISK_FAULT, (int64_t)WARNING_POOL_DAMAGED, (int64_t)in->instance->member,
+                    (int64_t)WARNING_RESOLVED) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->has_bad_disk = faults > 0;
     for (size_t i = 0; i < in->assessment.count; i++) {
         if (plan_replica(sql, in, in->assessment.items[i].replica, &followers, err) != STATUS_OK) {
             return (int)err->code;
@@ -226,10 +236,16 @@ static int read_copy(struct verification *in, struct comparison *one, struct err
     return one->found != NULL ? STATUS_OK : replica_digest(in->op, one->replica->member, one->copy, &one->found, err);
 }
 
-enum vote { SOURCE_STANDS, SOURCE_OUTVOTED, VOTE_INCOMPLETE };
+enum vote { SOURCE_STANDS, SOURCE_OUTVOTED, SOURCE_SUSPECT, VOTE_INCOMPLETE };
+
+/* The disks of machines have no copy-on-write on btrfs, and therefore no checksums. */
+static bool has_checksums(const VolumeSpec *volume)
+{
+    return str_eq(volume->pool->driver, "zfs") || (str_eq(volume->pool->driver, "btrfs") && !volume_has_disk(volume));
+}
 
 /* If two copies of a snapshot agree and none equals it, the snapshot itself is probably damaged. A copy that cannot be
- * read may be the second one. */
+ * read may be the second one. A failing disk counts against a snapshot that no copy and no checksum confirms. */
 static enum vote vote_on_source(struct verification *in, const struct comparison *one)
 {
     size_t agreeing = 0, unread = 0;
@@ -247,6 +263,9 @@ static enum vote vote_on_source(struct verification *in, const struct comparison
     }
     if (agreeing >= 2) {
         return SOURCE_OUTVOTED;
+    }
+    if (in->has_bad_disk && !has_checksums(one->source)) {
+        return SOURCE_SUSPECT;
     }
     return unread > 0 && one->is_snapshot ? VOTE_INCOMPLETE : SOURCE_STANDS;
 }
@@ -266,11 +285,13 @@ static int compare(struct verification *in, struct comparison *one, struct error
         one->reason = "it differs from its source, and is kept until the other copies can be read";
         return STATUS_OK;
     }
-    if (vote == SOURCE_OUTVOTED) {
+    if (vote == SOURCE_OUTVOTED || vote == SOURCE_SUSPECT) {
         one->outcome = OUTCOME_DIFFERENT;
         one->is_held = in->doubts_source = true;
-        one->reason = arena_printf(in->arena, "it equals another copy and is kept; the snapshot on %s may be damaged",
-                                   in->instance->member_name);
+        one->reason =
+            arena_printf(in->arena, "it %s and is kept; the snapshot on %s may be damaged",
+                         vote == SOURCE_OUTVOTED ? "equals another copy" : "differs from a source on a failing disk",
+                         in->instance->member_name);
         return STATUS_OK;
     }
     if (in->doubts_source) {
