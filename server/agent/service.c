@@ -4,6 +4,7 @@
 #include "host.h"
 #include "server/agent/application/application.h"
 #include "server/agent/devices/devices.h"
+#include "server/agent/disks/disk_service.h"
 #include "server/agent/images/images.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/instance/machine_service.h"
@@ -56,4 +57,5 @@ void host_bind(struct host *host)
     images__bind(host);
     application__bind(host);
     storage__bind(host);
+    disk_service__bind(host);
 }

@@ -418,7 +418,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                  .severity = WARNING_HIGH,
                                  .periodic = true},
     [WARNING_DISK_FAULT] = {.check = "disk-fault",
-                            .name = "Disk is failing",
+                            .name = "Disk needs attention",
                             .escalated_name = "Disk has failed",
                             .fix = "Replace the disk; \"dmesg\" on {member} has the details.",
                             .severity = WARNING_HIGH,

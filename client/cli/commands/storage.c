@@ -1,6 +1,7 @@
 /* storage … and project …. */
 #include "noun.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/commands/storage/pool_health.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/host_call.h"
 #include "client/cli/core/output.h"
@@ -204,6 +205,7 @@ int run_storage_info(struct cli *cli, struct error *err)
         json_t *shown = json_pack("{s:{s:s,s:s,s:s,s:o,s:o},s:o}", "info", "description", json_text(pool, "description"), "driver", json_text(pool, "driver"),
                                   "name", json_text(pool, "name"), "space used", resources ? size_text(cli, json_object_get(space, "used")) : json_string("unknown"), "total space",
                                   resources ? size_text(cli, json_object_get(space, "total")) : json_string("unknown"), "used by", users_of(pool));
+        pool_health_add(cli, client, pool, shown);
         note_member_of_space(cli, client, pool);
         status = cli_print_yaml(shown);
         json_decref(shown);

@@ -2,6 +2,7 @@
  * its changes. The others run every minute, and all run when the doctor asks. */
 #include "health.h"
 
+#include "disk_checks.h"
 #include "firewall_check.h"
 #include "job_checks.h"
 #include "option_checks.h"
@@ -19,6 +20,7 @@
 enum {
     ROUND_MS = 60 * 1000,
     PROBE_ROUNDS = 60,   /* the kernel probes start programs and create namespaces, so they run once an hour */
+    DISKS_MS = 7000,     /* for which the doctor waits for the check of the disks */
     STATE_GAP_MS = 2000, /* between two checks of the database */
 };
 
@@ -199,6 +201,7 @@ int checks_run(bool leads, struct error *err)
     const int64_t begun_ms = time_mono_ms();
     if (leads) {
         check_ceph_request();
+        disk_checks_request();
     }
     conditions_publish(); /* restores the warnings of current conditions that were deleted */
     host_check_devices(the_daemon->host);
@@ -208,6 +211,9 @@ int checks_run(bool leads, struct error *err)
     }
     if (run_round(leads, true, true, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (leads) {
+        disk_checks_await(begun_ms + DISKS_MS);
     }
     return leads ? check_ceph_await(begun_ms, err) : STATUS_OK;
 }

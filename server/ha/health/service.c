@@ -1,4 +1,6 @@
 /* Binds covey.v1.Diagnosis, and answers the readiness probe. */
+#include "disk_checks.h"
+#include "disk_survey.h"
 #include "health.h"
 
 #include "covey/v1/profile.pb-c.h"
@@ -55,7 +57,11 @@ static void bind_methods(struct daemon *daemon)
         RPC_METHOD(Api_Diagnosis, ExamineMember, examine_member),
     };
     rpc_bind("covey.v1.Diagnosis", bindings, sizeof bindings / sizeof *bindings, NULL);
+    static const struct rpc_binding disk_bindings[] = {
+        RPC_METHOD(Api_DiskHealth, GetStoragePoolHealth, get_pool_health)};
+    rpc_bind("covey.v1.DiskHealth", disk_bindings, sizeof disk_bindings / sizeof *disk_bindings, NULL);
     checks_register();
+    disk_checks_register();
     schedule_results_register();
     readiness_watch_outages(probes_list_outages);
     metrics_set_cluster_writer(cluster_metrics_write);

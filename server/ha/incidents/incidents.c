@@ -260,6 +260,12 @@ static const struct consequence {
 #define INSTANCES_IN_POOL                                                                                              \
     WARNING_INSTANCE_NOT_RUNNING, WARNING_AUTOSTART, WARNING_MACHINE_STALLED, WARNING_RECOVERY_FILE, WARNING_VOLUME_FULL
     {WARNING_CEPH, SAME_POOL, {WARNING_POOL_FULL, WARNING_POOL_UNAVAILABLE, INSTANCES_IN_POOL}, true},
+    {WARNING_DISK_FAULT, SAME_POOL, {WARNING_POOL_DAMAGED}},
+    {WARNING_DISK_FAULT, SAME_MEMBER, {WARNING_POOL_DAMAGED}}, /* its object is only one of the pools on the disk */
+    {WARNING_POOL_DAMAGED,
+     SAME_POOL,
+     {WARNING_POOL_UNAVAILABLE, WARNING_POOL_UNWRITABLE, WARNING_REPLICAS_MISSING, WARNING_REPLICA_STALE,
+      WARNING_REPLICA_UNVERIFIED, WARNING_FAILOVER_UNFIT}},
     {WARNING_POOL_UNAVAILABLE, SAME_POOL, {WARNING_POOL_UNWRITABLE, WARNING_FAILOVER_UNFIT, INSTANCES_IN_POOL}},
     {WARNING_POOL_FULL,
      SAME_POOL,
@@ -384,7 +390,8 @@ static bool advises_in_absence(const struct scene_condition *condition)
 /* Freeing or repairing the storage is the fix of these effects too. */
 static bool advises_as_effect(enum warning_kind kind)
 {
-    return kind == WARNING_INSTANCE_NOT_RUNNING || kind == WARNING_AUTOSTART || kind == WARNING_VOLUME_FULL;
+    return kind == WARNING_INSTANCE_NOT_RUNNING || kind == WARNING_AUTOSTART || kind == WARNING_VOLUME_FULL ||
+           kind == WARNING_POOL_DAMAGED;
 }
 
 static void place_part(const struct grouping *grouping, struct part *part)

@@ -27,6 +27,7 @@ static const char *advise(const struct placement_member *member, struct arena *a
     case FIT_POOL_FULL:
         return arena_printf(arena, "Free space in that pool on %s, or enlarge it. %s", member->name, check);
     case FIT_POOL_BROKEN:
+    case FIT_POOL_DAMAGED:
         return arena_printf(arena, "Repair that pool on %s. %s", member->name, check);
     case FIT_NETWORK_FAULT:
         return arena_printf(arena, "Repair that network on %s. %s", member->name, check);

@@ -156,6 +156,10 @@ static const struct config_key pool_rows[] = {
     {"volume.security.unmapped", &boolean, NULL, KEY_AT_CREATION, "Default `security.unmapped` of new custom volumes."},
     {"btrfs.mount_options", &any_string, "user_subvol_rm_allowed", KEY_LIVE, "Mount options of the pool.",
      .only = "btrfs"},
+    {"btrfs.scrub.schedule", &schedule, "@monthly", KEY_LIVE,
+     "When the pool is scrubbed, one member at a time; `@never` turns that off. Without the key, covey leaves out a "
+     "file system that its host has scrubbed in the last 35 days.",
+     .only = "btrfs"},
     {"lvm.vg_name", &lvm_name, NULL, KEY_AT_CREATION, "Name of the volume group.", .only = "lvm", .local = true,
      .fixed = true},
     {"lvm.thinpool_name", &lvm_name, "LXDThinPool", KEY_AT_CREATION, "Name of the thin pool.", .only = "lvm",

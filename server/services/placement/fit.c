@@ -164,6 +164,8 @@ const char *fit_explain(const struct fit *fit, struct arena *arena)
         return arena_printf(arena, "may not be on the LAN \"%s\" of device \"%s\"", need->network, need->device);
     case FIT_POOL_BROKEN:
         return arena_printf(arena, "its storage pool \"%s\" does not work", fit->source);
+    case FIT_POOL_DAMAGED:
+        return arena_printf(arena, "its storage pool \"%s\" has lost data", fit->source);
     case FIT_POOL_FULL:
         return arena_printf(arena, "its storage pool \"%s\" is full", fit->source);
     case FIT_POOL_ALMOST_FULL:

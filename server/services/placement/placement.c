@@ -44,6 +44,7 @@ static enum placement_verdict refuse_fit(const struct fit *fit, const struct pla
         return VERDICT_VOLUME;
     case FIT_SOURCE:
         return wish->waives_sources ? VERDICT_CHOSEN : VERDICT_UNFIT;
+    case FIT_POOL_DAMAGED:
     case FIT_POOL_FULL:
     case FIT_NETWORK_FAULT:
         return wish->waives_faults || fit->answer != FIT_NO ? VERDICT_CHOSEN : VERDICT_UNFIT;

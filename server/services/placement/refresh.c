@@ -134,7 +134,8 @@ bool placement_needs_refresh(const struct placement_query *query)
 static bool has_pool_fault(const struct placement_query *query)
 {
     for (size_t i = 0; i < query->count; i++) {
-        if (query->members[i].fit.cause == FIT_POOL_BROKEN || query->members[i].fit.cause == FIT_POOL_FULL) {
+        const enum fit_cause cause = query->members[i].fit.cause;
+        if (cause == FIT_POOL_BROKEN || cause == FIT_POOL_DAMAGED || cause == FIT_POOL_FULL) {
             return true;
         }
     }

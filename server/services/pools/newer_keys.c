@@ -6,15 +6,23 @@
 #include "server/core/base/view.h"
 #include "server/model/storage/storage_keys.h"
 
+static const struct {
+    const char *name;
+    enum feature feature;
+} newer_keys[] = {{"volume.snapshots.expiry.manual", FEATURE_RELEASE_0_4},
+                  {"btrfs.scrub.schedule", FEATURE_RELEASE_0_5}};
+
 int pool_key_check_request(const char *driver, const char *name, const char *value, struct error *err)
 {
     const int status = pool_key_check(driver, name, value, err);
-    if (status != STATUS_OK || str_empty(value) || !str_eq(name, "volume.snapshots.expiry.manual")) {
+    if (status != STATUS_OK || str_empty(value)) {
         return status;
     }
-    if (!feature_is_usable(FEATURE_RELEASE_0_4)) {
-        feature_refuse(FEATURE_RELEASE_0_4, NULL, err);
-        return error_prefix(err, "Cannot set %s yet", name);
+    for (size_t i = 0; i < sizeof newer_keys / sizeof *newer_keys; i++) {
+        if (str_eq(name, newer_keys[i].name) && !feature_is_usable(newer_keys[i].feature)) {
+            feature_refuse(newer_keys[i].feature, NULL, err);
+            return error_prefix(err, "Cannot set %s yet", name);
+        }
     }
     return STATUS_OK;
 }

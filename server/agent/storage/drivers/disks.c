@@ -4,11 +4,14 @@
 #include "proto/core/size.h"
 #include "server/agent/system/files.h"
 #include "server/agent/system/host_context.h"
+#include "server/agent/system/mounts.h"
 #include "server/agent/system/tools.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/btrfs.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -58,6 +61,27 @@ bool disks__mounted(const char *folder)
            (info.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
 }
 
+/* Reads the mount table, because the server of a network file system may hang. */
+static bool is_btrfs(const char *folder)
+{
+    struct arena arena;
+    arena_init(&arena);
+    const struct mount *mount = mounts_find(mounts_read(&arena), folder);
+    const bool found = mount != NULL && str_eq(mount->type, "btrfs");
+    arena_clear(&arena);
+    return found;
+}
+
+/* A scrub keeps a btrfs busy for hours. */
+static void cancel_scrub(const char *folder)
+{
+    const int fd = open(folder, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)ioctl(fd, BTRFS_IOC_SCRUB_CANCEL); /* fails if none is running */
+        close(fd);
+    }
+}
+
 int disks__unmount(const char *folder, struct error *err)
 {
     for (int i = 0; disks__mounted(folder); i++) {
@@ -65,6 +89,8 @@ int disks__unmount(const char *folder, struct error *err)
             continue;
         if (errno != EBUSY || i == UNMOUNT_TRIES)
             return error_errno(err, errno, "Failed to unmount %s", folder);
+        if (i == 0 && is_btrfs(folder))
+            cancel_scrub(folder);
         usleep(UNMOUNT_AGAIN_MS * 1000); /* a process may be using it briefly */
     }
     return STATUS_OK;

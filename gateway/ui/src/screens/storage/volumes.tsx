@@ -36,6 +36,7 @@ import {
   volumeUrl,
   volumesUrl,
 } from "../../data/volumes";
+import { PoolHealth } from "./health";
 
 const UPLOADS: [string, string][] = [
   ["iso", "An ISO image"],
@@ -184,6 +185,7 @@ export function Volumes({ pool }: { pool: string }): JSX.Element {
           actions={({ name, location }) => actionsOf({ pool, project, name, location })}
         />
       </Card>
+      <PoolHealth pool={pool} />
     </Page>
   );
 }
