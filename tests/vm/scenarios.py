@@ -458,6 +458,14 @@ def lan_vlans():
     in_machine(USER_MODE, script("lan-vlans"))
 
 
+@scenario(2 * HOUR)
+def lan_upgrade():
+    earlier = prepare.installed(prepare.version(os.environ.get("COVEY_EARLIER_PREFIX", "0.4")))
+    with tempfile.TemporaryDirectory(dir=BUILD) as copy:  # the machine sees only this tree
+        shutil.copytree(earlier, copy, symlinks=True, dirs_exist_ok=True)
+        in_machine(USER_MODE, script("lan-upgrade"), copy)
+
+
 @scenario(HOUR)
 def ovn_kernel():
     in_machine(QEMU, script("ovn-kernel"))
