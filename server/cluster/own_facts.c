@@ -1,5 +1,6 @@
-/* Looks at this host for the leader. See facts.h. The kernel announces changes of interfaces. The other sources are
- * tested periodically, and whenever the leader asks. One background task does that, because a path may hang. */
+/* Looks at this host for the leader. See facts.h. The kernel announces changes of interfaces, addresses and routes. The
+ * other sources are tested periodically, and whenever the leader asks. One background task does that, because a path
+ * may hang. */
 #include "facts.h"
 
 #include "attach.h"
@@ -20,6 +21,7 @@ static struct {
     pthread_mutex_t lock; /* protects all fields; no other lock is taken under it */
     struct host_facts *facts, *sources;
     uint64_t question, answer;
+    uint64_t addresses; /* see digest_addresses() */
     bool watches, interfaces_changed;
     int64_t paths_ms, hardware_ms; /* when they were last tested */
     int64_t pass_ms;               /* when the running pass began, or 0 */
@@ -103,12 +105,28 @@ static int64_t look(void *ud)
     return BACKGROUND_DONE;
 }
 
-static void note_interfaces_changed(void)
+static void note_interfaces_changed(bool is_urgent)
 {
     pthread_mutex_lock(&own.lock);
     own.interfaces_changed = true;
     pthread_mutex_unlock(&own.lock);
-    background_task_request(&task);
+    if (is_urgent) {
+        background_task_request(&task);
+    }
+}
+
+/* The host needs the interfaces that lead to the members, so a change of their addresses is one of its facts. */
+static uint64_t digest_addresses(void)
+{
+    const struct view *view = view_get();
+    uint64_t digest = 0;
+    for (size_t i = 0; i < view->message->n_members; i++) {
+        for (const char *c = view->message->members[i]->address; *c != '\0'; c++) {
+            digest = digest * 131 + (unsigned char)*c;
+        }
+    }
+    view_unref(view);
+    return digest;
 }
 
 void own_facts_tick(void)
@@ -116,9 +134,13 @@ void own_facts_tick(void)
     if (!daemon_clustered(the_daemon)) {
         return;
     }
+    const uint64_t addresses = digest_addresses();
     pthread_mutex_lock(&own.lock);
+    own.interfaces_changed = own.interfaces_changed || addresses != own.addresses;
+    own.addresses = addresses;
     const bool is_first = !own.watches;
-    const bool has_work = own.facts == NULL || (own.sources != NULL && own.sources->count > 0);
+    const bool has_work =
+        own.facts == NULL || own.interfaces_changed || (own.sources != NULL && own.sources->count > 0);
     const bool is_due = is_first || (has_work && own.pass_ms == 0 && time_mono_ms() - own.paths_ms >= PATHS_MS);
     own.watches = true;
     pthread_mutex_unlock(&own.lock);

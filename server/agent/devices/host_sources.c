@@ -26,7 +26,7 @@ enum {
 };
 
 static bool (*pci_lookup)(const struct device *device, struct arena *arena);
-static void (*interfaces_changed)(void); /* written before `link_events` */
+static void (*interfaces_changed)(bool is_urgent); /* written before `link_events` */
 static atomic_int link_events = -1;
 
 /* ---- interfaces ---- */
@@ -112,11 +112,13 @@ int host_sources_list_interfaces(struct host_fact_list *list, struct arena *aren
     return status;
 }
 
-void host_sources_watch(struct host *host, void (*changed)(void))
+void host_sources_watch(struct host *host, void (*changed)(bool is_urgent))
 {
+    const uint32_t groups =
+        RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR | RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_ROUTE;
     struct error err = ERROR_INIT;
     int fd = -1;
-    if (netlink__open(NETLINK_ROUTE, RTMGRP_LINK, &fd, &err) != STATUS_OK) {
+    if (netlink__open(NETLINK_ROUTE, groups, &fd, &err) != STATUS_OK) {
         log_warn("host.facts", "error=\"%s\"", err.text); /* the interfaces are still read when the leader asks */
         return;
     }
@@ -127,20 +129,44 @@ void host_sources_watch(struct host *host, void (*changed)(void))
     }
 }
 
-static bool concerns_host(const struct buf *events)
+enum relevance { IRRELEVANT, RELEVANT, URGENT };
+
+/* Addresses and routes decide which interfaces the host needs. A router changes other routes than the default route all
+ * the time, and each interface of an instance gets link-local ones. */
+static enum relevance rate_event(const struct nlmsghdr *event)
 {
-    for (const struct nlmsghdr *one = NULL; (one = netlink__next_message(events, one)) != NULL;) {
-        if (!interface_is_of_instance(netlink__text(netlink__attributes(one, sizeof(struct ifinfomsg)), IFLA_IFNAME))) {
-            return true;
-        }
+    if (event->nlmsg_type == RTM_NEWADDR || event->nlmsg_type == RTM_DELADDR) {
+        const struct ifaddrmsg *address = NLMSG_DATA(event);
+        return address->ifa_scope == RT_SCOPE_LINK ? IRRELEVANT : URGENT;
     }
-    return false;
+    if (event->nlmsg_type == RTM_NEWROUTE || event->nlmsg_type == RTM_DELROUTE) {
+        const struct rtmsg *route = NLMSG_DATA(event);
+        const struct nlattr *to = netlink__find(netlink__attributes(event, sizeof *route), RTA_DST);
+        const bool is_link_local = route->rtm_family == AF_INET6 && to != NULL && netlink__bytes(to) >= 2 &&
+                                   memcmp(netlink__data(to), "\xfe\x80", 2) == 0;
+        if (route->rtm_type != RTN_UNICAST || is_link_local) {
+            return IRRELEVANT;
+        }
+        return route->rtm_dst_len == 0 ? URGENT : RELEVANT;
+    }
+    const char *name = netlink__text(netlink__attributes(event, sizeof(struct ifinfomsg)), IFLA_IFNAME);
+    return interface_is_of_instance(name) ? IRRELEVANT : URGENT;
+}
+
+static enum relevance rate_events(const struct buf *events)
+{
+    enum relevance highest = IRRELEVANT;
+    for (const struct nlmsghdr *one = NULL; (one = netlink__next_message(events, one)) != NULL;) {
+        const enum relevance relevance = rate_event(one);
+        highest = relevance > highest ? relevance : highest;
+    }
+    return highest;
 }
 
 bool host_sources__event(int fd)
 {
     static _Alignas(struct nlmsghdr) char data[EVENT_BYTES]; /* only the watcher's thread uses it */
-    bool changed = false;
+    enum relevance highest = IRRELEVANT;
     if (fd != link_events) {
         return false;
     }
@@ -150,10 +176,12 @@ bool host_sources__event(int fd)
             break;
         }
         const bool is_lost = bytes < 0 || (size_t)bytes > sizeof data;
-        changed = changed || is_lost || concerns_host(&(struct buf){.data = data, .len = (size_t)bytes});
+        const enum relevance relevance =
+            is_lost ? URGENT : rate_events(&(struct buf){.data = data, .len = (size_t)bytes});
+        highest = relevance > highest ? relevance : highest;
     }
-    if (changed) {
-        interfaces_changed();
+    if (highest != IRRELEVANT) {
+        interfaces_changed(highest == URGENT);
     }
     return true;
 }

@@ -21,8 +21,9 @@ void host_sources_list_cpus(struct host_fact_list *list, struct arena *arena);
 /* Sets the traits of a source of another kind. Returns false if they cannot be found out. Blocks as long as the file
  * system of a path does. */
 bool host_sources_test(struct host_fact *source, struct arena *arena);
-/* From now on, calls `changed` on the watcher's thread when the list of interfaces may have changed. Call this once. */
-void host_sources_watch(struct host *host, void (*changed)(void));
+/* From now on, calls `changed` on the watcher's thread when the interfaces or their traits may have changed.
+ * Changes that are not urgent can be very frequent. Call this once. */
+void host_sources_watch(struct host *host, void (*changed)(bool is_urgent));
 
 /* tpms.c: the traits of SOURCE_TPM. May run modprobe. */
 uint32_t tpms__traits(void);
