@@ -2,11 +2,12 @@
 #include "device_parts.h"
 #include "nic_addresses.h"
 #include "nic_lan.h"
+#include "unused_address.h"
 
-enum { KINDS = 12 };
-static const struct part_kind *const kinds[KINDS] = {&mount_part,    &limit_part, &node_part, &tpm_part,
-                                                     &function_part, &vlan_part,  &nic_part,  &ovn_port_part,
-                                                     &address_part,  &proxy_part, &nat_part,  &announcement_part};
+enum { KINDS = 13 };
+static const struct part_kind *const kinds[KINDS] = {
+    &mount_part,    &limit_part,   &node_part,  &tpm_part, &function_part,     &vlan_part,          &nic_part,
+    &ovn_port_part, &address_part, &proxy_part, &nat_part, &announcement_part, &unused_address_part};
 static const struct part_kind *const *runtime_kinds; /* constant after the daemon's start */
 
 void parts__register(const struct part_kind *const *list)

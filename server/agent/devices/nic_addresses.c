@@ -6,15 +6,14 @@
 #include "server/agent/network/network_subnets.h"
 #include "server/agent/runtime/runtime.h"
 #include "server/agent/system/detached.h"
-#include "server/agent/system/link.h"
 #include "server/agent/system/tools.h"
 #include "server/helpers/init/plan.h"
 #include "server/model/device_rules.h"
 #include "server/model/networks/dhcp_routes.h"
+#include "unused_address.h"
 
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 #include <unistd.h>
 
 #define PID_FILE_OPTION "--pid-file="
@@ -213,40 +212,6 @@ int nic_addresses__check_fixed(const struct device_view *view, const struct devi
     return STATUS_OK;
 }
 
-static bool has_address(const json_t *part, const char *address)
-{
-    const json_t *list = json_object_get(part, "addresses");
-    for (size_t i = 0; i < json_array_size(list); i++) {
-        if (str_eq(json_string_value(json_array_get(list, i)), address)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* No DHCP server guards an address that covey sets itself. The host cannot ask in a VLAN. */
-static int check_unused(const struct device_view *view, const struct device *device, const json_t *nic,
-                        const struct family *family, struct error *err)
-{
-    const char *text = device_get(device, family->address);
-    char user[LINK_HWADDR_BYTES] = "";
-    if (!has_prefix_length(device, family) || has_address(devices__now(view, device->name, address_part.name), text)) {
-        return STATUS_OK;
-    }
-    const char *address = arena_strndup(view->arena, text, strcspn(text, "/"));
-    json_auto_t *links =
-        tool__json((const char *const[]){"ip", "-j", "address", "show", "to", address, NULL}, ERROR_IGNORED);
-    const bool is_of_host = json_array_size(links) > 0;
-    if (!is_of_host &&
-        (device_get(device, "vlan") != NULL || !link__find_neighbor(part_text(nic, "parent"), address, user) ||
-         strcasecmp(user, part_text(nic, "hwaddr")) == 0)) {
-        return STATUS_OK;
-    }
-    error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": Address %s is in use by %s",
-              device->name, address, is_of_host ? "the host" : user);
-    return error_hint(err, "free the address, or change %s of this NIC", family->address);
-}
-
 int nic_addresses__describe(struct device_view *view, const struct device *device, json_t *nic, struct error *err)
 {
     const char *type = part_text(nic, "type");
@@ -255,9 +220,11 @@ int nic_addresses__describe(struct device_view *view, const struct device *devic
         !str_eq(device_get(device, "type"), "nic") || !is_application(view)) {
         return STATUS_OK;
     }
-    if (check_unused(view, device, nic, &families[0], err) != STATUS_OK ||
-        check_unused(view, device, nic, &families[1], err) != STATUS_OK) {
-        return (int)err->code;
+    for (const struct family *family = families; family < families + 2; family++) {
+        if (has_prefix_length(device, family) &&
+            unused_address__describe(view, device, family->address, nic, err) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
     json_t *part = json_pack("{s:s, s:s, s:s, s:[], s:[]}", "device", device->name, "kind", address_part.name,
                              "interface", part_text(nic, "name"), "addresses", "gateways");

@@ -79,6 +79,22 @@ static bool inherit_mtu(const struct device_view *view, const struct device *dev
     return true;
 }
 
+/* A bridge follows its smallest port, so a smaller MTU is only for the instance's end of the pair. */
+static void add_port_mtu(json_t *part)
+{
+    const char *bridge = part_text(part, "parent");
+    int64_t mtu = 0;
+    if (!str_eq(part_text(part, "type"), "bridged") || json_object_get(part, "mtu_inherited") != NULL ||
+        parse_i64(part_text(part, "mtu"), 1, INT32_MAX, &mtu) != 0 || !nic_name_plain(bridge) ||
+        !nic_name_plain(part_text(part, "host_name"))) {
+        return;
+    }
+    const int64_t bridge_mtu = sysfs_number("", 0, "/sys/class/net/%s/mtu", bridge);
+    if (bridge_mtu > mtu) {
+        json_object_set_new(part, "port_mtu", json_sprintf("%d", (int)bridge_mtu));
+    }
+}
+
 /* liblxc deletes the host's end of a pair by name, when the container stops or reboots. A host_name that the user has
  * chosen may belong to another container by then, so liblxc is told a name that nobody else gets. */
 static void add_first_name(const struct device_view *view, const struct device *device, json_t *part)
@@ -458,6 +474,7 @@ int nics__describe(struct device_view *view, const struct device *device, struct
     if (mtu_inherited) {
         json_object_set_new(part, "mtu_inherited", json_true());
     }
+    add_port_mtu(part);
     nic_parents__add_altnames(view, part);
     mark_nat_targets(view, configured, part);
     if (nic_addresses__check_fixed(view, configured, part, err) != STATUS_OK ||

@@ -36,6 +36,9 @@ void nic_lan__attach(const struct device_view *view, const struct device *device
         (device_get(device, "vlan") == NULL || vlans.filtered)) {
         at->kind = "bridged";
         at->vlan[0] = '\0';
+        if (vlans.exceeds_mtu) { /* The condition of the LAN reports that. */
+            at->mtu[0] = '\0';
+        }
     }
 }
 
@@ -90,14 +93,19 @@ static bool awaits_bridge(const char *port)
            sysfs_number("", -1, "/sys/class/net/%s/brport/state", port) == BR_STATE_DISABLED;
 }
 
+void nic_lan__await_port(const char *port)
+{
+    const int64_t until = time_mono_ms() + CARRIER_MS_MAX;
+    while (awaits_bridge(port) && time_mono_ms() < until) {
+        poll(NULL, 0, POLL_MS);
+    }
+}
+
 /* A container that has renamed its interface or taken it down sends its own frames later, so nothing here fails. */
 static int announce(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     AUTO(free_memory) char *path = xasprintf("/proc/%lld/ns/net", (long long)owner->pid);
-    const int64_t until = time_mono_ms() + CARRIER_MS_MAX;
-    while (awaits_bridge(part_text(part, "port")) && time_mono_ms() < until) {
-        poll(NULL, 0, POLL_MS);
-    }
+    nic_lan__await_port(part_text(part, "port"));
     netns_run(path, send_announcement, (void *)part, ERROR_IGNORED);
     return STATUS_OK;
 }

@@ -14,6 +14,8 @@ void nic_lan__attach(const struct device_view *view, const struct device *device
 bool nic_lan__inherit_vlans(const struct device_view *view, const struct device **device, const struct network_nic *at);
 /* Adds the announcement of a container, or the rules that note a machine's addresses. `nic` has its script already. */
 void nic_lan__complete(struct device_view *view, json_t *nic);
+/* Waits up to a second until the bridge has noticed the carrier of a new port. Other interfaces cause no wait. */
+void nic_lan__await_port(const char *port);
 
 /* Appends the texts of the addresses that a machine's NIC has used lately. */
 void nic_lan__list_addresses(const json_t *nic, json_t *out);

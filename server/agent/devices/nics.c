@@ -81,7 +81,8 @@ const char *nics__first_name(const json_t *nic)
 
 bool nics__has_script(const json_t *nic)
 {
-    return !taps__is_tap(nic) && (*part_text(nic, "up") != '\0' || json_object_get(nic, "first_name") != NULL);
+    return !taps__is_tap(nic) && (*part_text(nic, "up") != '\0' || json_object_get(nic, "first_name") != NULL ||
+                                  json_object_get(nic, "port_mtu") != NULL);
 }
 
 /* liblxc also looks for the script of a bridged NIC that starts without one, because the NIC may get filters later. */
@@ -113,6 +114,10 @@ static int write_script(const struct part_owner *owner, const json_t *nic, struc
                    "ip link del dev '%s' 2>/dev/null || true\n" /* the pair from before a reboot may linger */
                    "ip link set dev '%s' down\nip link set dev '%s' name '%s' up\n",
                    name, first, first, name);
+    }
+    if (json_object_get(nic, "port_mtu") != NULL) { /* liblxc gives both ends one MTU, and is not told the bridge. */
+        buf_printf(&text, "ip link set dev '%s' mtu %s\nip link set dev '%s' master '%s'\n", name,
+                   part_text(nic, "port_mtu"), name, part_text(nic, "parent"));
     }
     buf_puts(&text, part_text(nic, "up"));
     const int status = file_write_atomic(path, text.data, text.len, 0600, err);
@@ -201,8 +206,10 @@ static int create_pair(const json_t *nic, const char *network, struct error *err
     struct arena arena;
     arena_init(&arena);
     const char *size = *mtu != '\0' ? arena_printf(&arena, " mtu %s", mtu) : "";
+    const char *port_mtu = part_text(nic, "port_mtu");
+    const char *host_size = *port_mtu != '\0' ? arena_printf(&arena, " mtu %s", port_mtu) : size;
     const char *make = arena_printf(
-        &arena, "link add dev %s%s address %s type veth peer name %s%s address %s netns %s\n", host_name, size,
+        &arena, "link add dev %s%s address %s type veth peer name %s%s address %s netns %s\n", host_name, host_size,
         nics__random_address(&arena, "fe:16:3e"), part_text(nic, "name"), size, part_text(nic, "hwaddr"), network);
     const char *join = str_eq(part_text(nic, "type"), "bridged")
                            ? arena_printf(&arena, "link set dev %s master %s\n", host_name, part_text(nic, "parent"))
@@ -601,7 +608,7 @@ json_t *nics__identity(const json_t *nic)
 {
     static const char *const free_keys[] = {
         "up",       "down",         "ipv4", "ipv6",     "probed",   "mtu_inherited", "first_name",
-        "released", "disconnected", "acls", "nat_ipv4", "nat_ipv6", "altnames"};
+        "released", "disconnected", "acls", "nat_ipv4", "nat_ipv6", "altnames",      "port_mtu"};
     json_t *copy = json_copy((json_t *)nic);
     for (size_t i = 0; i < sizeof free_keys / sizeof *free_keys; i++) {
         json_object_del(copy, free_keys[i]);

@@ -68,7 +68,8 @@ static int disable_ipv6(const char *name, struct error *err)
 static int set_up(const json_t *nic, struct error *err)
 {
     enum { WORDS_MAX = 16 };
-    const char *type = part_text(nic, "type"), *name = part_text(nic, "host_name"), *mtu = part_text(nic, "mtu");
+    const char *type = part_text(nic, "type"), *name = part_text(nic, "host_name");
+    const char *mtu = part_text(nic, json_object_get(nic, "port_mtu") != NULL ? "port_mtu" : "mtu");
     const char *argv[WORDS_MAX] = {"ip", "link", "set", "dev", name};
     size_t count = 5;
     struct arena arena;

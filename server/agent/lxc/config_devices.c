@@ -74,7 +74,7 @@ static int nic_lines(struct config_builder *b, unsigned n, const json_t *nic, st
         CONFIG_LINE(device, "lxc.net.%u.ipvlan.mode = %s", n, l2 ? "l2" : "l3s");
     }
     CONFIG_LINE(device, "lxc.net.%u.flags = up", n);
-    if (*parent != '\0' && !str_eq(type, "routed")) {
+    if (*parent != '\0' && !str_eq(type, "routed") && json_object_get(nic, "port_mtu") == NULL) {
         CONFIG_LINE(device, "lxc.net.%u.link = %s", n, parent);
     }
     CONFIG_LINE(device, "lxc.net.%u.name = %s", n, part_text(nic, "name"));

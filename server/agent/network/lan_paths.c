@@ -52,6 +52,13 @@ static void describe_fault(const struct network *network, const struct members *
     } else if (parent->fault == BRIDGE_DOWN) {
         out->cause = arena_printf(arena, "The bridge %s is down on %s", parent->name, host);
         out->fix = arena_printf(arena, "Run \"ip link set %s up\" on %s.", parent->name, host);
+    } else if (parent->fault == BRIDGE_SMALL_MTU) {
+        out->cause = arena_printf(arena, "The bridge %s has the MTU %d on %s, so its NICs do not get the network's %d",
+                                  parent->name, (int)parent->mtu, host, (int)probe_mtu(network));
+        out->fix = arena_printf(arena,
+                                "Raise the MTU of the bridge and its ports on %s, or run \"covey network set %s "
+                                "mtu=%d\".",
+                                host, network->name, (int)parent->mtu);
     } else {
         out->cause = arena_printf(arena, "The bridge %s does not filter VLANs on %s", parent->name, host);
         out->fix = arena_printf(arena,
@@ -105,7 +112,8 @@ static void report(const struct network *network, const struct members *members,
         }
         describe_silence(network, members->own->name, peers, arena, &condition);
     }
-    condition.escalation = lan->parent.fault != BRIDGE_USABLE || lan->standing == STANDING_CUT_OFF;
+    const bool takes_nics = lan->parent.fault == BRIDGE_USABLE || lan->parent.fault == BRIDGE_SMALL_MTU;
+    condition.escalation = !takes_nics || lan->standing == STANDING_CUT_OFF;
     condition_set(&condition);
 }
 
@@ -126,7 +134,7 @@ static void update_port(const struct network *network, const struct members *mem
     struct error err = ERROR_INIT;
     if (wanted) {
         plan.vlan = network__get(network, "vlan");
-        plan.mtu = probe_mtu(network) > lan->parent.mtu ? probe_mtu(network) : lan->parent.mtu;
+        plan.mtu = lan->parent.mtu;
         lan_port_hwaddr(network->name, members->own, plan.hwaddr);
     }
     if (memcmp(plan.hwaddr, lan->port.link.hwaddr, MAC_BYTES) == 0) {

@@ -7,7 +7,7 @@
 #include "lans.h"
 #include "paths.h"
 
-enum bridge_fault { BRIDGE_USABLE, BRIDGE_MISSING, BRIDGE_DOWN, BRIDGE_WITHOUT_VLANS };
+enum bridge_fault { BRIDGE_USABLE, BRIDGE_MISSING, BRIDGE_DOWN, BRIDGE_WITHOUT_VLANS, BRIDGE_SMALL_MTU };
 
 /* What the kernel says about a network's parent. */
 struct lan_parent {

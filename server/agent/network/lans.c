@@ -3,6 +3,7 @@
 
 #include "covey/internal/v1/overlay.rpc.h"
 #include "proto/core/cleanup.h"
+#include "proto/core/hint.h"
 #include "proto/rpc/rpc.h"
 #include "server/agent/system/link.h"
 #include "server/agent/system/sysfs.h"
@@ -56,6 +57,12 @@ static bool is_for_ovn(const struct network *network)
     return false;
 }
 
+static bool exceeds_mtu(const struct network *network, const struct lan_parent *parent)
+{
+    const char *mtu = network__get(network, "mtu");
+    return mtu != NULL && parent->mtu > 0 && strtol(mtu, NULL, 10) > parent->mtu;
+}
+
 /* A VLAN of a bridge that does not filter them is an interface such as br0.20. OVN's uplinks use that, and so did the
  * NICs of version 0.4; such networks stay as they are. `expected` says that the network is new, or has been a LAN. */
 static struct lan_parent read_parent(const struct network *network, bool expected)
@@ -83,6 +90,8 @@ static struct lan_parent read_parent(const struct network *network, bool expecte
         parent.fault = BRIDGE_WITHOUT_VLANS;
     } else if ((strtoul(flags, NULL, 16) & IFF_UP) == 0) {
         parent.fault = BRIDGE_DOWN;
+    } else if (exceeds_mtu(network, &parent)) {
+        parent.fault = BRIDGE_SMALL_MTU;
     }
     return parent;
 }
@@ -114,6 +123,20 @@ static bool has_lost_port(const struct lan *lan)
            !sysfs_exists("", "/sys/class/net/%s/brif/%s", lan->parent.name, lan->port.name);
 }
 
+/* Version 0.4 accepted any value, but could use such a network only as an uplink of OVN. */
+static int check_new_mtu(const struct network *now, const struct network *before, const struct lan_parent *parent,
+                         struct error *err)
+{
+    const bool is_new = before == NULL || !str_eq(network__get(now, "mtu"), network__get(before, "mtu")) ||
+                        !str_eq(network__get(now, "parent"), network__get(before, "parent"));
+    if (!is_new || !parent->is_lan || !is_upgraded() || is_for_ovn(now) || !exceeds_mtu(now, parent)) {
+        return STATUS_OK;
+    }
+    error_invalid(err, "config.mtu", "Config key \"mtu\" must be at most %d, the MTU of the bridge %s",
+                  (int)parent->mtu, parent->name);
+    return error_hint(err, "raise the MTU of the bridge and its ports in the host's network configuration first");
+}
+
 int lan__apply(struct network *now, const struct network *before, struct error *err)
 {
     AUTO(free_memory) char *mark = xasprintf("%s/" MARK_FILE, now->dir);
@@ -130,6 +153,9 @@ int lan__apply(struct network *now, const struct network *before, struct error *
     const char *tagged = network__get(now, "vlan.tagged");
     if (requested && !parent.is_lan && tagged != NULL) {
         return error_invalid(err, "config.vlan.tagged", "Config key \"vlan.tagged\" needs a bridge as the parent");
+    }
+    if (check_new_mtu(now, before, &parent, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (changed || !is_same_parent(&parent, &lan->parent) || has_lost_port(lan)) {
         if (lan_port_delete(&lan->port, err) != STATUS_OK) {
@@ -243,7 +269,8 @@ bool lans__find_vlans(struct host *host, const char *network, struct arena *aren
     if (lan != NULL) {
         *out = (struct lan_vlans){.untagged = arena_strdup(arena, network__get(found, "vlan")),
                                   .tagged = arena_strdup(arena, network__get(found, "vlan.tagged")),
-                                  .filtered = lan->parent.filters_vlans};
+                                  .filtered = lan->parent.filters_vlans,
+                                  .exceeds_mtu = exceeds_mtu(found, &lan->parent)};
     }
     pthread_mutex_unlock(&host->networks->lock);
     return lan != NULL;

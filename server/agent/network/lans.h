@@ -11,7 +11,8 @@ struct host;
 /* The VLANs of a NIC's port, as the options of a bridged NIC; NULL if they are not set. */
 struct lan_vlans {
     const char *untagged, *tagged;
-    bool filtered; /* the bridge filters VLANs */
+    bool filtered;    /* the bridge filters VLANs */
+    bool exceeds_mtu; /* the network's `mtu` is larger than the bridge's */
 };
 /* Returns false unless the network gives bridged NICs on this host. */
 bool lans__find_vlans(struct host *host, const char *network, struct arena *arena, struct lan_vlans *out);
