@@ -249,6 +249,7 @@ static void take_back(const struct update *in, struct phased_task *before)
 static void updated(struct rpc_call *call, const void *work, const struct buf *result)
 {
     const struct update *in = work;
+    subnet_change_note();
     network_lifecycle(call, "network-updated", in->project, in->request->name, NULL);
 }
 

@@ -191,7 +191,7 @@ static int check_type(struct sql *sql, const struct check *check, struct error *
         return error_prefix(err, "Cannot set security.nesting of a virtual machine yet");
     }
     const struct spec accepted = {.config = check->accepted->config, .devices = check->expanded->devices};
-    return admission_check_type(admission->next, &accepted, check->arena, err);
+    return admission_check_type(admission->next, &accepted, admission->inherited, check->arena, err);
 }
 
 static int check_validity(struct sql *sql, const struct check *check, struct error *err)

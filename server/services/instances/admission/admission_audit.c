@@ -2,6 +2,7 @@
  * so an idle cluster stays without writes. */
 #include "admission_audit.h"
 
+#include "by_type.h"
 #include "nics.h"
 #include "proto/core/url.h"
 #include "server/cluster/members.h"
@@ -9,8 +10,10 @@
 #include "server/core/base/quota.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/instances/oci_rules.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/policy/restricted.h"
+#include "server/services/networks/addresses/subnet_change.h"
 #include "server/services/volumes/admission.h"
 #include <stdatomic.h>
 #include <string.h>
@@ -56,7 +59,12 @@ static int check_instance(struct sql *sql, const struct instance *instance, stru
     const struct restricted_subject subject = {
         .name = instance->name, .project = instance->project, .type = instance->type, .rules = &rules};
     if (restrictions_load(sql, instance->project_id, &rules, arena, err) != STATUS_OK ||
-        check_values(&subject, &instance->own, &instance->expanded, err) != STATUS_OK) {
+        check_values(&subject, &instance->own, &instance->expanded, err) != STATUS_OK ||
+        subnet_change_check(sql, instance->project_id, &instance->expanded.devices, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (instance->phase == PHASE_CREATED && settings_get(&instance->own.config, OCI_INSTANCE_KEY) == NULL &&
+        admission_refuse_application_options(&instance->own.devices, err) != STATUS_OK) {
         return (int)err->code;
     }
     return quota_check_instance_limits(sql, instance->project_id, instance->name, instance->type, &instance->expanded,
@@ -88,12 +96,17 @@ static int check_project(struct sql *sql, int64_t project, struct error *err)
     return quota_check(sql, project, NULL, err);
 }
 
+void admission_audit_request(void)
+{
+    atomic_store(&rounds_due, AUDIT_ROUNDS);
+}
+
 void admission_audit_note(struct sql *sql, const struct instance *inherits, struct arena *arena)
 {
     struct error refusal = ERROR_INIT;
     if (atomic_load(&has_warnings) ||
         (inherits != NULL && check_instance(sql, inherits, arena, &refusal) != STATUS_OK)) {
-        atomic_store(&rounds_due, AUDIT_ROUNDS);
+        admission_audit_request();
     }
 }
 
@@ -288,7 +301,10 @@ void admission_audit_sweep(void)
     const uint64_t term = daemon_leading_term(the_daemon);
     bool waived = false;
     if ((volume_take_changes(&waived) && atomic_load(&has_warnings)) || waived) {
-        atomic_store(&rounds_due, AUDIT_ROUNDS);
+        admission_audit_request();
+    }
+    if (subnet_change_take()) {
+        admission_audit_request();
     }
     const bool noted = atomic_load(&rounds_due) > 0;
     const bool repeats = atomic_load(&has_warnings) && time_mono_ms() - audited_ms >= AUDIT_REPEAT_MS;

@@ -9,6 +9,8 @@
 /* Inside a transaction, when a change was admitted: it may resolve a warning. `inherits`: an instance whose values were
  * exempt from the newer rules, and so may need one; else NULL. */
 void admission_audit_note(struct sql *sql, const struct instance *inherits, struct arena *arena);
+/* After a change that may have made a stored value invalid. Any thread, also inside a transaction. */
+void admission_audit_request(void);
 /* On the sweep's thread: audits everything after a change of leader, and after changes that were noted. */
 void admission_audit_sweep(void);
 

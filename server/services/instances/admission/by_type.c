@@ -60,13 +60,15 @@ static int check_counts(const struct device_set *changed, const struct device_se
     return STATUS_OK;
 }
 
-/* Whether a new container is an application is known only when its image has been unpacked. */
-static int check_application_options(const struct instance *next, const struct device *device, bool is_new,
-                                     struct error *err)
+static struct device device_of(const struct device_settings *one)
+{
+    return (struct device){one->name, (const struct device_option *)one->options.items, one->options.count};
+}
+
+static int refuse_application_option(const struct device *device, struct error *err)
 {
     const char *option = nic_application_option(device);
-    if (option == NULL || devices_find(&next->own.devices, device->name) == NULL ||
-        settings_get(&next->own.config, OCI_INSTANCE_KEY) != NULL || (is_new && next->type != INSTANCE_TYPE_MACHINE)) {
+    if (option == NULL) {
         return STATUS_OK;
     }
     return device__invalid(device, err,
@@ -75,29 +77,66 @@ static int check_application_options(const struct instance *next, const struct d
                            option);
 }
 
-static int check_devices(const struct instance *next, const struct device_set *accepted, struct arena *arena,
-                         struct error *err)
+int admission_refuse_application_options(const struct device_set *own, struct error *err)
+{
+    for (size_t i = 0; i < own->count; i++) {
+        const struct device device = device_of(&own->items[i]);
+        if (refuse_application_option(&device, err) != STATUS_OK) {
+            return error_prefix(err, "Invalid devices");
+        }
+    }
+    return STATUS_OK;
+}
+
+/* Whether a new container is an application is known only from its original, or when its image has been unpacked. */
+static bool may_have_application_option(const struct instance *next, const struct spec *original, const char *device)
+{
+    if (next->type == INSTANCE_TYPE_MACHINE) {
+        return false;
+    }
+    if (original == NULL || settings_get(&original->config, OCI_INSTANCE_KEY) != NULL) {
+        return true;
+    }
+    const struct device_settings *stored = devices_find(&original->devices, device);
+    const struct device had = stored != NULL ? device_of(stored) : (struct device){0};
+    return nic_application_option(&had) != NULL;
+}
+
+static int check_application_options(const struct instance *next, const struct device *device, bool is_new,
+                                     const struct spec *original, struct error *err)
+{
+    if (devices_find(&next->own.devices, device->name) == NULL ||
+        settings_get(&next->own.config, OCI_INSTANCE_KEY) != NULL ||
+        (is_new && may_have_application_option(next, original, device->name))) {
+        return STATUS_OK;
+    }
+    return refuse_application_option(device, err);
+}
+
+static int check_devices(const struct instance *next, const struct device_set *accepted, const struct spec *original,
+                         struct arena *arena, struct error *err)
 {
     const struct device_set changed = devices_changed(accepted, &next->expanded.devices, arena);
     for (size_t i = 0; i < changed.count; i++) {
         const struct device_settings *one = &changed.items[i];
-        const struct device device = {one->name, (const struct device_option *)one->options.items, one->options.count};
+        const struct device device = device_of(one);
         const bool ignored = devices_find(&next->own.devices, one->name) == NULL &&
                              !device_type_applies(device_get(&device, "type"), next->type);
         if ((!ignored && device_check_type(&device, next->type, err) != STATUS_OK) ||
-            check_application_options(next, &device, accepted->count == 0, err) != STATUS_OK) {
+            check_application_options(next, &device, accepted->count == 0, original, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
     return next->type == INSTANCE_TYPE_MACHINE ? check_counts(&changed, &next->expanded.devices, err) : STATUS_OK;
 }
 
-int admission_check_type(const struct instance *next, const struct spec *accepted, struct arena *arena,
-                         struct error *err)
+int admission_check_type(const struct instance *next, const struct spec *accepted, const struct spec *original,
+                         struct arena *arena, struct error *err)
 {
     if (check_keys(next, &accepted->config, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return check_devices(next, &accepted->devices, arena, err) == STATUS_OK ? STATUS_OK
-                                                                            : error_prefix(err, "Invalid devices");
+    return check_devices(next, &accepted->devices, original, arena, err) == STATUS_OK
+               ? STATUS_OK
+               : error_prefix(err, "Invalid devices");
 }

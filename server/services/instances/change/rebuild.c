@@ -5,6 +5,8 @@
 #include "server/model/instances/image_requirements.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/admission.h"
+#include "server/services/instances/admission/admission_audit.h"
+#include "server/services/instances/admission/by_type.h"
 #include "server/services/instances/admission/requirements.h"
 #include "server/services/instances/create/create.h"
 #include "server/services/instances/handlers.h"
@@ -126,6 +128,9 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
         if (config_put(sql, id, keys->volatile_[i]->key, keys->volatile_[i]->value, err) != STATUS_OK) {
             return (int)err->code;
         }
+    }
+    if (admission_refuse_application_options(&in->instance->own.devices, ERROR_IGNORED) != STATUS_OK) {
+        admission_audit_request(); /* It may have ceased to be an application. */
     }
     if (transfer_claim(sql, &in->transfer, err) != STATUS_OK) {
         return (int)err->code;

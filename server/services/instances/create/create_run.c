@@ -5,6 +5,8 @@
 #include "server/core/base/features.h"
 #include "server/core/operations/interrupt.h"
 #include "server/model/instances/oci_rules.h"
+#include "server/services/instances/admission/admission_audit.h"
+#include "server/services/instances/admission/by_type.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/run/lifecycle.h"
@@ -48,7 +50,7 @@ struct filling {
     struct transfer transfer;
     const struct instance *instance;
     const struct instance_source *source;
-    bool from_image, overrides_profiles;
+    bool from_image, is_empty, overrides_profiles;
 };
 
 /* The default of oci.streams serves applications of earlier versions and their copies, so a new one gets the key. */
@@ -63,6 +65,29 @@ static int end_creating(struct sql *sql, int64_t id, enum instance_phase phase, 
 {
     return sql_exec(sql, err, "UPDATE instances SET phase = ?2, operation = '' WHERE id = ?1 AND phase = ?3", "iii", id,
                     (int64_t)phase, (int64_t)PHASE_CREATING);
+}
+
+/* Only the host has found out whether the container is an application. A copy keeps what its original has stored. */
+static int check_application_options(struct sql *sql, const struct filling *in, struct error *err)
+{
+    struct error refusal = ERROR_INIT;
+    int64_t is_application = 0;
+    if (admission_refuse_application_options(&in->instance->own.devices, &refusal) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (sql_get_int(sql, &is_application, err,
+                    "SELECT count(*) FROM instances_config WHERE instance_id = ?1 AND key = ?2 AND value <> ''", "is",
+                    in->instance->id, OCI_INSTANCE_KEY) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (is_application == 0 && (in->from_image || in->is_empty)) {
+        *err = refusal;
+        return (int)err->code;
+    }
+    if (is_application == 0) {
+        admission_audit_request();
+    }
+    return STATUS_OK;
 }
 
 static int write_created(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -80,6 +105,9 @@ static int write_created(struct sql *sql, void *ud, struct buf *result, struct e
             (str_eq(key, OCI_INSTANCE_KEY) && !str_empty(value) && choose_streams(sql, in, err) != STATUS_OK)) {
             return (int)err->code;
         }
+    }
+    if (check_application_options(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (in->overrides_profiles) { /* the snapshots of a copy within the cluster have rows already, with the profiles */
         root_transfer_set_profiles(&in->transfer, instance->profiles, instance->profile_count);
@@ -118,6 +146,7 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
     struct filling in = {.instance = instance,
                          .source = source,
                          .from_image = str_eq(from != NULL ? from->type : "", "image"),
+                         .is_empty = from == NULL || str_eq(from->type, "none"),
                          .overrides_profiles = from != NULL && from->override_snapshot_profiles};
     spec->operation = (char *)op_uuid(op);
     transfer_init(&in.transfer, op);

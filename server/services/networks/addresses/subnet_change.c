@@ -3,6 +3,11 @@
 
 #include "proto/rpc/response_warnings.h"
 #include "server/model/network_rules.h"
+#include "server/services/networks/read/nic_networks.h"
+
+#include <stdatomic.h>
+
+static atomic_bool has_changed;
 
 struct search {
     struct rpc_call *call;
@@ -49,4 +54,68 @@ void subnet_change_warn(struct rpc_call *call, const char *network, const struct
             daemon_read(the_daemon, DB_LOCAL, warn_of_addresses, &search, NULL, ERROR_IGNORED);
         }
     }
+}
+
+void subnet_change_note(void)
+{
+    atomic_store(&has_changed, true);
+}
+
+bool subnet_change_take(void)
+{
+    return atomic_exchange(&has_changed, false);
+}
+
+static const struct family {
+    const char *address, *dhcp, *filter;
+} families[] = {{"ipv4.address", "ipv4.dhcp", "security.ipv4_filtering"},
+                {"ipv6.address", "ipv6.dhcp.stateful", "security.ipv6_filtering"}};
+
+/* An address that DHCP does not assign may be meant for the filter. */
+static bool must_be_in_subnet(const struct device_settings *nic, const struct stored_network *network,
+                              const struct family *family)
+{
+    const char *filter = settings_get(&nic->options, family->filter);
+    const bool is_named = settings_get(&nic->options, "network") != NULL;
+    bool is_filtered = false;
+    is_filtered = filter != NULL && parse_bool(filter, &is_filtered) == 0 && is_filtered;
+    return network_flag(&network->config, family->dhcp) ? is_named || !is_filtered : is_named && !is_filtered;
+}
+
+static int check_nic(struct sql *sql, int64_t project, const struct device_settings *nic, const struct family *family,
+                     struct arena *arena, struct error *err)
+{
+    const char *text = settings_get(&nic->options, family->address);
+    struct stored_network network;
+    struct subnet address;
+    struct subnet subnet;
+    if (text == NULL || address_parse(text, &address) != 0 || settings_get(&nic->options, "vlan") != NULL) {
+        return STATUS_OK;
+    }
+    if (networks_load_for_nic(sql, project, nic, &network, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool has_subnet = network.driver != NULL && network.driver->manages_addresses;
+    const char *own = has_subnet ? settings_get(&network.config, family->address) : NULL;
+    if (own == NULL || subnet_parse(own, &subnet) != 0 || subnet_contains(&subnet, &address) ||
+        !must_be_in_subnet(nic, &network, family)) {
+        return STATUS_OK;
+    }
+    return error_set(
+        err, STATUS_INVALID_ARGUMENT,
+        "The %s %s of device \"%s\" is not within the subnet of network \"%s\", so the next start can fail",
+        family->address, text, nic->name, network.row.name);
+}
+
+int subnet_change_check(struct sql *sql, int64_t project, const struct device_set *devices, struct arena *arena,
+                        struct error *err)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        const struct device_settings *nic = &devices->items[i];
+        if (networks_of_device(nic) != NULL && (check_nic(sql, project, nic, &families[0], arena, err) != STATUS_OK ||
+                                                check_nic(sql, project, nic, &families[1], arena, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
