@@ -38,11 +38,11 @@ def create_lan(cluster, name=NAME, **config):
     cluster[1].covey("network", "create", name, "--type", "physical", *(f"{key}={config[key]}" for key in config))
 
 
-class LanCluster(OverlayCluster):
-    """Has the network `lan`, which the default profile uses, and the image."""
+class Lan:
+    """For a cluster of hosts that is formed."""
 
-    def __init__(self, count, **options):
-        super().__init__(count, **options)
+    def add_lan(self):
+        """Adds the network `lan`, which the default profile uses, and the image."""
         self.router = Place(self.switch, ROUTER)
         self.lease_file = f"{harness.CURRENT.dir}/router.leases"
         add_switch(self)
@@ -51,6 +51,9 @@ class LanCluster(OverlayCluster):
         create_lan(self)
         self[1].covey("profile", "device", "add", "default", "eth0", "nic", f"network={NAME}", "name=eth0")
         self.import_image()
+
+    def asked(self):
+        return self.running()[0]
 
     @contextlib.contextmanager
     def dhcp(self):
@@ -88,3 +91,16 @@ class LanCluster(OverlayCluster):
         """The port to which the switch sends frames for this MAC address."""
         entries = json.loads(self.router.run("bridge", "-j", "fdb", "show", "br", SWITCH))
         return next((one["ifname"] for one in entries if one["mac"] == hwaddr), None)
+
+
+class LanCluster(Lan, OverlayCluster):
+    def __init__(self, count, **options):
+        super().__init__(count, **options)
+        self.add_lan()
+
+
+def suitable_members(member, nic):
+    """The members that a dry run accepts for a container with this NIC."""
+    request = {"name": "new", "source": {"type": "none"}, "start": True, "devices": {"eth0": {"type": "nic"} | nic}}
+    return sorted(one["member"] for one in member.rest.post("/1.0/instances?dry-run=1", request)["members"]
+                  if one["suitable"])

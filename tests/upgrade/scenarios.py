@@ -19,7 +19,11 @@ from crashes import allow_crashes, crash_during
 from frozen_guests import freeze_problems, take_snapshot
 from grants import holder
 from harness import Cluster, Member, Skip, execute, main, refused, test, wait_until
+from host_cluster import HostMember
+from lan_cluster import NAME as LAN
+from lan_cluster import ROUTER, LanCluster, bridge_of, suitable_members
 from moving import create_pool
+from ovn_lab import OUTSIDE, UPLINK, UPLINK_KEYS, UPLINK_PARENT, OvnCluster, OvnMember, ping
 from restic_program import use_restic
 from restic_targets import back_up, directory_config
 from typed_api import Api, fails
@@ -717,6 +721,81 @@ def new_target_key_names_the_earlier_leader():
     leader.rest.patch("/1.0", {"config": directory_config(format="archive")})
     said = upgraded.covey("backup", "target", "edit", "off", "expire_superseded=true", check=False).stderr
     assert '"expire_superseded"' in said and "Upgrade that member first" in said, said
+
+
+class LanHosts(LanCluster):
+    class member_class(Host, HostMember):
+        pass
+
+
+@test(400)
+def lan_and_placement_across_an_upgrade():
+    """A member that reports no facts stays a candidate. A physical network on a bridge becomes a LAN in the end."""
+    if BEFORE_0_4 or not BEFORE_0_5:
+        raise Skip("the steps need version 0.4")
+    earlier, upgraded = cluster = LanHosts(2)
+    upgraded.upgrade()
+    hand_over_to(cluster, upgraded)
+    earlier.shell("ip", "link", "add", "name", "only1", "up", "type", "bridge")
+    for member in cluster:
+        member.shell("ip", "link", "add", "name", "both", "up", "type", "bridge")
+
+    def launch_on(bridge, name):
+        upgraded.covey("launch", "busybox", name, "--no-profiles", "--storage", "default", "--device",
+                       f"eth0,type=nic,nictype=bridged,parent={bridge}")
+        return upgraded.rest.get(f"/1.0/instances/{name}")["location"]
+    assert launch_on("only1", "unknown") == earlier.name
+    assert launch_on("both", "stays") == launch_on("both", "moves") == upgraded.name
+    upgraded.covey("config", "set", "moves", "cluster.evacuate=migrate")
+    upgraded.covey("cluster", "evacuate", upgraded.name, "--force")
+    for name, member, status in ("stays", upgraded, "Stopped"), ("moves", earlier, "Running"):  # as in version 0.4
+        shown = upgraded.rest.get(f"/1.0/instances/{name}")
+        assert (shown["location"], shown["status"]) == (member.name, status), shown
+    upgraded.covey("cluster", "restore", upgraded.name, "--force")
+    assert not [one for one in upgraded.rest.get("/1.0/cluster/problems") if one["check"] in ("lan", "network")]
+
+    earlier.upgrade()
+    cluster.wait_online(SECONDS)
+    wait_until(lambda: suitable_members(upgraded, {"nictype": "bridged", "parent": "only1"}) == [earlier.name], SECONDS,
+               "the facts of both members")
+    with cluster.dhcp():
+        for member in cluster:
+            wait_until(lambda member=member: "covey probe" in member.shell("ip", "link", "show", "master",
+                                                                           bridge_of(member)), SECONDS, f"the {LAN}")
+            assert cluster.router.reach(cluster.launch(f"on-{member.name}", member)) == ROUTER
+
+
+class OvnHosts(OvnCluster):
+    class member_class(Host, OvnMember):
+        pass
+
+
+@test(600)
+def ovn_uplink_on_a_bridge_outlasts_an_upgrade():
+    if BEFORE_0_4 or not BEFORE_0_5:
+        raise Skip("the steps need version 0.4")
+    cluster = OvnHosts(2)
+    cluster.import_image()
+    for member in cluster:
+        member.shell("sh", "-ec", f"ip link add name br0 up type bridge; ip link set {UPLINK_PARENT} master br0 up")
+        cluster[1].covey("network", "create", UPLINK, "--type=physical", "--target", member.name, "parent=br0")
+    cluster[1].rest.post("/1.0/networks", {"name": UPLINK, "type": "physical", "config": UPLINK_KEYS})
+    config = {"ipv4.address": "10.50.0.1/24", "ipv4.nat": "true", "ipv6.address": "none"}
+    cluster.create_network("blue", config)
+    places = [cluster.launch(f"c{member.index}", member, "blue") for member in cluster]
+    for member in None, *cluster:
+        if member:
+            member.upgrade()
+            cluster.wait_online(SECONDS)
+        for place in places:
+            ping(place, OUTSIDE)
+    wait_until(lambda: all("covey probe" in one.shell("ip", "link", "show", "master", "br0") for one in cluster),
+               SECONDS, "the probes of the LAN")
+    cluster.create_network("red", config)
+    for place in *places, cluster.launch("new", cluster[2], "red"):
+        ping(place, OUTSIDE)
+    problems = cluster[1].rest.get("/1.0/cluster/problems")
+    assert not [one for one in problems if one["check"] in ("lan", "network", "uplink")], problems
 
 
 main()

@@ -1,5 +1,5 @@
 """`covey cluster form` on hosts with bridges, and `covey admin bridge-config`."""
-from forming import Form, unattended
+from forming import Form, unattended, write_preseed
 from harness import main, test
 from host_cluster import HostCluster
 from lan_cluster import add_bridge, add_switch, bridge_of
@@ -35,6 +35,23 @@ def form_offers_lan():
     unattended(second, "--expect", "3", "--yes").ends(0)
     joining.ends(0)
     assert parent(first, late) == bridge_of(late)
+
+
+@test(300, cost="long")
+def form_creates_lan_of_preseed():
+    cluster = HostCluster(2, formed=False)
+    add_switch(cluster)
+    for member in cluster:
+        add_bridge(cluster, member)
+    path = write_preseed(cluster.members, network={"lan": True})
+    for _ in range(2):  # the second run finds nothing to do
+        for command in [Form(member, "--preseed", path) for member in cluster]:
+            command.ends(0)
+        assert [parent(cluster[1], member) for member in cluster] == [bridge_of(member) for member in cluster]
+    cluster.import_image()
+    cluster[1].covey("launch", "busybox", "c1", "--network", "lan", "--target", cluster[2].name)
+    port = cluster[1].rest.get("/1.0/instances/c1")["config"]["volatile.eth0.host_name"]
+    assert f"master {bridge_of(cluster[2])} " in cluster[2].shell("ip", "link", "show", "dev", port)
 
 
 @test(120, cost="long")

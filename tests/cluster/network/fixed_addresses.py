@@ -42,6 +42,11 @@ def plant_leases(member, network, text):
     member.covey("network", "set", network, f"dns.search=p{pid}.test")
 
 
+def invalid_values(member):
+    return {one["entity_url"].rpartition("/")[2]: one["description"]
+            for one in member.rest.get("/1.0/cluster/problems") if one["check"] == "stored-value"}
+
+
 def check_former_holders(member):
     set_nic(member, "one", ipv4_address="10.60.0.11", hwaddr="00:16:3e:00:00:01")
     power(member, "one", "start")
@@ -64,9 +69,11 @@ def check_former_holders(member):
     said = member.covey("network", "set", "lan", "ipv4.dhcp=true", "ipv4.address=10.61.0.1/24").stderr
     assert "of instance two in project default has the address 10.60.0.11, which is outside" in said, said
     refused((400, 500), "10.60.0.11 is not within the subnet", power, member, "two", "start")
+    wait_until(lambda: "10.60.0.11" in invalid_values(member).get("two", ""), SECONDS, "the doctor's finding")
     member.covey("delete", "two")
     assert "10.60.0.11" not in leases(member)
     member.covey("network", "set", "lan", "ipv4.address=10.60.0.1/24")
+    wait_until(lambda: not invalid_values(member), SECONDS, "the end of the finding")
 
 
 def check_addresses_in_use(member):
@@ -184,13 +191,22 @@ def application_has_own_gateway():
         assert result.returncode == 1 and text in result.stderr, result
     member.covey("config", "device", "set", "leased", "eth0", "ipv4.address=10.60.0.77/24")
     assert address_of(member, "leased") == "10.60.0.77" and f"inet {leased}/" not in run_inside(member, "leased", look)
-    said = member.covey("launch", "busybox", "plain", "-d", f"eth0,type=nic,{bridged},ipv4.address=192.0.2.6/25").stderr
-    assert "ipv4.address of device eth0 has no effect" in said, said
 
     refused(400, "leave out the prefix length", lambda: set_nic(member, "managed", ipv4_address="10.60.0.5/24"))
     refused(400, "no interface can have", lambda: set_nic(member, "managed", ipv4_gateway="224.0.0.1"))
     member.lxc("init", "busybox", "system")
     refused(400, "needs an application", lambda: set_nic(member, "system", ipv4_gateway="10.60.0.9"))
+    nic = f"eth0,type=nic,{bridged},ipv4.address=192.0.2.6/25"
+    for command in ("launch", "busybox"), ("init", "--empty"), ("copy", "system"):
+        result = member.covey(*command, "plain", "-d", nic, check=False)
+        assert result.returncode == 1 and "needs an application" in result.stderr, result
+        assert "/1.0/instances/plain" not in member.rest.get("/1.0/instances")
+    member.covey("copy", "static", "second", "-d", "eth0,ipv4.address=192.0.2.6/25")
+
+    member.covey("rebuild", "busybox", "second")
+    assert "ipv4.gateway of device eth0 has no effect" in member.covey("start", "second").stderr
+    found = wait_until(lambda: invalid_values(member), SECONDS, "the doctor's finding")
+    assert list(found) == ["second"] and "needs an application" in found["second"], found
 
 
 if __name__ == "__main__":

@@ -1,14 +1,23 @@
 """Instances on a physical network whose parent is a bridge, with real packets. tests/vm/lan-vlans has the VLANs."""
+import json
 import os
+import socket
+import subprocess
 
+import guest_checker
 import harness
 import machines
 import proxmox
+from application_host import output_of
 from background import speed_up
+from ceph_hosts import CephHosts
 from harness import main, test, wait_until
-from lan_cluster import NAME, LanCluster, bridge_of, create_lan
+from host_cluster import HostCluster, pid_of, run_inside
+from lan_cluster import NAME, ROUTER, SUBNET, SWITCH, Lan, LanCluster, bridge_of, create_lan, suitable_members
 from leftovers import power_off
-from overlay_cluster import SECONDS
+from live_moves import Traveller
+from oci_images import application_file
+from overlay_cluster import PORT, SECONDS
 
 
 def fails(member, text, *arguments):
@@ -147,6 +156,171 @@ def member_that_needs_its_interface_is_not_chosen():
         first.covey("launch", "busybox", name, "--no-profiles", "--storage", "default", "--device", nic)
         assert listed(first, name, "sL").strip() == f"RUNNING,{second.name}"
     first.covey("stop", "--force", "--all")
+
+
+@test(200, cost="long")
+def facts_follow_routes_and_addresses():
+    """A dry run that one member passes does not ask the hosts again, and no link changes here."""
+    first, second = HostCluster(2)
+    for member in first, second:
+        member.shell("sh", "-ec", "ip link add name spare type veth peer name far; for one in spare far; do "
+                     "ip link set $one addrgenmode none; ip link set $one up; done; "
+                     "until ip link show spare | grep -q 'state UP'; do sleep 0.1; done")
+
+    def expect(*members):
+        nic = {"nictype": "physical", "parent": "spare"}
+        wait_until(lambda: suitable_members(first, nic) == [one.name for one in members], 20, "the facts", every=0.3)
+    expect(first, second)
+    for change in "-4 route {} default", "-6 route {} default", f"address {{}} {second.host}/32":
+        second.shell("ip", *change.format("add").split(), "dev", "spare")
+        expect(first)
+        second.shell("ip", *change.format("delete").split(), "dev", "spare")
+        expect(first, second)
+
+
+def mtu_of(member, name):
+    return json.loads(member.shell("ip", "-j", "link", "show", "dev", name))[0]["mtu"]
+
+
+@test(200, cost="long")
+def lan_mtu_leaves_the_bridge_alone():
+    cluster = LanCluster(2)
+    first, second = cluster
+    fails(first, 'Config key "mtu" must be at most 1500', "network", "set", NAME, "mtu=9000")
+    assert "mtu" not in first.rest.get(f"/1.0/networks/{NAME}")["config"]
+
+    first.covey("network", "set", NAME, "mtu=1300")
+    command = [*first.inside, "ip", "-oneline", "monitor", "link"]
+    with cluster.dhcp(), subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as monitor:
+        try:
+            small = cluster.launch("small", first)
+            assert small.link("eth0")["mtu"] == 1300 and cluster.router.reach(small, size=9000) == ROUTER
+            first.covey("config", "device", "add", "small", "eth1", "nic", "nictype=bridged", "mtu=1280",
+                        f"parent={bridge_of(first)}")
+            pid = pid_of(first, "small")
+            first.covey("exec", "small", "--", "reboot", "-f", check=False)
+            wait_until(lambda: pid_of(first, "small") not in (pid, 0, -1), SECONDS, "the reboot")
+            small = cluster.instance("small")
+            wait_until(lambda: small.link("eth1")["mtu"] == 1280, SECONDS, "the second NIC")
+            assert small.link("eth0")["mtu"] == 1300 and cluster.router.reach(small) == ROUTER
+        finally:
+            monitor.terminate()
+        events = [line for line in monitor.stdout if f": {bridge_of(first)}: " in line]
+        assert mtu_of(first, bridge_of(first)) == 1500 and all(" mtu 1500 " in line for line in events), events
+
+        second.shell("ip", "link", "set", "eth1", "mtu", "1290")
+        found = wait_until(lambda: lan_problems(first), SECONDS, "the condition", every=1)
+        assert list(found) == [second.name] and "has the MTU 1290" in found[second.name], found
+        assert cluster.launch("smaller", second).link("eth0")["mtu"] == 1290
+        first.covey("network", "set", NAME, "mtu=1290")
+        wait_until(lambda: not lan_problems(first), SECONDS, "the end of the condition", every=1)
+
+
+@test(200, cost="long")
+def lan_applications():
+    cluster = LanCluster(2)
+    first, second = cluster
+    first.covey("image", "import", application_file(["sh"]), "--alias", "app")
+    with cluster.dhcp():
+        text = output_of(first, "leased", "ip addr; ip route", "--target", first.name)
+        leased = cluster.instance("leased")
+        assert f"inet {leased.ipv4}/24" in text and f"default via {ROUTER}" in text, text
+        assert cluster.router.reach(leased) == ROUTER and leased.ipv4 in listed(second, "leased")
+        first.covey("cluster", "evacuate", first.name, "--force")
+        assert listed(first, "leased", "sL").strip() == f"RUNNING,{second.name}"
+        assert cluster.instance("leased").ipv4 == leased.ipv4
+        first.covey("cluster", "restore", first.name, "--force")
+
+        output_of(first, "static", "true", "--target", second.name, "-d", f"eth0,ipv4.address={SUBNET}.5/24")
+        run_inside(first, "static", f"ip addr | grep -q 'inet {SUBNET}.5/24'")
+        switch = cluster.router.link(SWITCH)["address"]
+        for number, (option, user) in enumerate(((f"ipv4.address={ROUTER}/24", switch),
+                                                 ("ipv6.address=fd66::1/64", switch),
+                                                 (f"ipv4.address={leased.ipv4}/24", cluster.hwaddr("leased")))):
+            fails(first, f"is in use by {user}", "launch", "app", f"twin{number}", "--target", second.name,
+                  "-d", f"eth0,{option}")
+            assert listed(first, f"twin{number}", "s").strip() == "STOPPED"
+            first.covey("delete", f"twin{number}")
+        fails(first, "is in use by", "config", "device", "set", "static", "eth0", f"ipv4.address={ROUTER}/24")
+        run_inside(first, "static", f"ip addr | grep -q 'inet {SUBNET}.5/24'")
+
+
+@test(120, cost="long")
+def network_in_use_names_each_user_once():
+    member = LanCluster(1)[1]
+    member.covey("network", "acl", "create", "closed")
+    member.covey("init", "busybox", "router")
+    for name in "eth1", "eth2", "eth3":
+        member.covey("config", "device", "add", "router", name, "nic", f"network={NAME}", "security.acls=closed")
+        member.rest.post("/1.0/instances/router/snapshots", {"name": name})
+    fails(member, 'used by profile "default" and instance "router"\n', "network", "delete", NAME)
+    fails(member, 'used by instance "router"\n', "network", "acl", "delete", "closed")
+
+
+class CephLan(Lan, CephHosts):
+    pass
+
+
+@test(1200, cost="long", needs="ceph")
+def lan_instance_on_ceph_keeps_its_address():
+    with CephLan(3) as lab:
+        lab.form_with_ceph()
+        leader, home = lab.leader(), lab.followers()[0]
+        leader.covey("config", "set", "cluster.offline_threshold=10", "cluster.healing_threshold=20")
+        leader.covey("storage", "set", "ceph", "volume.size=200MiB")
+        leader.covey("profile", "device", "remove", "default", "eth0", check=False)
+        lab.add_lan()
+
+        def serves(at_home):
+            def runs():
+                shown = leader.rest.get("/1.0/instances/printer")
+                return shown["status"] == "Running" and (shown["location"] == home.name) == at_home
+            wait_until(runs, 600, f"the instance to run {'at home' if at_home else 'elsewhere'}", every=1)
+            place = lab.instance("printer", leader)
+            assert place.ipv4 == address and lab.router.reach(place) == ROUTER and address in listed(leader, "printer")
+            assert run_inside(leader, "printer", "cat /queue") == "job\n"
+
+        with lab.dhcp():
+            leader.covey("launch", "busybox", "printer", "--target", home.name, "--storage", "ceph", seconds=600)
+            address = lab.instance("printer", leader).ipv4
+            run_inside(leader, "printer", "echo job >/queue; sync /queue")
+            leader.covey("cluster", "evacuate", home.name, "--force", seconds=600)
+            serves(at_home=False)
+            leader.covey("cluster", "restore", home.name, "--force", seconds=600)
+            serves(at_home=True)
+            home.power_off()
+            serves(at_home=False)
+
+
+@test(900, cost="long", needs="live-move")
+def lan_machine_moves_live():
+    """The connection is idle during the move, so the switch learns the new port from the announcement."""
+    cluster = LanCluster(2)
+    first, second = cluster
+    machines.prepare(cluster)
+    first.covey("network", "set", NAME, "mtu=1400")
+    with cluster.dhcp():
+        machines.launch(first, "vm", "--target", first.name)
+        machine, address = Traveller(cluster, "vm"), cluster.leased("vm")
+        guest_checker.serve(first, "vm", PORT)
+
+        def connect():
+            client = cluster.router.socket(socket.SOCK_STREAM, address)
+            if client.connect_ex((address, PORT)) == 0:
+                return client
+            return client.close()
+
+        def echoes(text):
+            connection.sendall(text)
+            return connection.recv(100) == text
+        with wait_until(connect, SECONDS, "the guest's service") as connection:
+            assert echoes(b"before")
+            machine.move(second)
+            wait_until(lambda: cluster.switch_port(cluster.hwaddr("vm")) == "lan2", 10, "the announcement")
+            assert echoes(b"after")
+        machine.expect(second)
+        assert address in listed(first, "vm") and machines.shell(first, "vm", "cat /sys/class/net/eth0/mtu") == "1400"
+        assert mtu_of(second, bridge_of(second)) == 1500
 
 
 @test(400, cost="long", needs="machine")
