@@ -35,6 +35,7 @@ const struct flag flag_table[] = {
     {"passphrase-file", "passphrase-file", 0, "file", "Read the passphrase from a file"},
     {"expect", "expect", 0, "count", "Continue when there are this many hosts, including existing members"},
     {"form-disk", "disk", 0, "path", "Block device for this host's storage pool"},
+    {"form-mirror", "mirror", 0, "path", "Second block device, which mirrors that of --disk"},
     {"wipe", "wipe", 0, NULL, "Erase the disk that --disk names"},
     {"form-lan", "lan", 0, NULL, "Also create the network \"lan\" on the hosts' bridges"},
     {"bridge-name", "bridge", 0, "name", "Name of the bridge (default: br0)"},

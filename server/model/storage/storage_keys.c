@@ -1,6 +1,7 @@
 /* The keys of storage pools and custom volumes. See storage_keys.h. */
 #include "storage_keys.h"
 
+#include "mirror_source.h"
 #include "proto/core/size.h"
 #include "server/model/backups/bucket_rules.h"
 #include "server/model/expiry.h"
@@ -130,8 +131,8 @@ static const struct value_type rbd_features = {
 
 static const struct config_key pool_rows[] = {
     {"source", &any_string, NULL, KEY_AT_CREATION,
-     "Location of the data: a directory, an empty block device, or an existing volume group, ZFS dataset, OSD pool "
-     "or CephFS path.",
+     "Location of the data: a directory, an empty block device, two of them as `mirror=DISK,DISK`, or an existing "
+     "volume group, ZFS dataset, OSD pool or CephFS path.",
      .local = true, .fixed = true},
     {"volatile.initial_source", &any_string, NULL, KEY_AT_CREATION, "The value that `source` had at creation.",
      .local = true, .fixed = true},
@@ -231,7 +232,7 @@ static int check_pool_setting(const char *driver, const char *name, const char *
 {
     const struct config_key *key = NULL;
     const enum key_verdict verdict = key_validate(&pool_keys, driver, name, value, &key, err);
-    if (verdict == KEY_VALID) {
+    if (verdict == KEY_VALID && (!str_eq(name, "source") || mirror_source_check(driver, value, err) == STATUS_OK)) {
         return STATUS_OK;
     }
     if (verdict == KEY_UNKNOWN) {
@@ -240,7 +241,7 @@ static int check_pool_setting(const char *driver, const char *name, const char *
     }
     if (verdict == KEY_TOO_LONG) {
         error_set(err, STATUS_INVALID_ARGUMENT, "more than %d bytes", POOL_VALUE_BYTES_MAX);
-    } else if (verdict != KEY_CHECK_FAILED) {
+    } else if (verdict != KEY_CHECK_FAILED && verdict != KEY_VALID) {
         error_set(err, STATUS_INVALID_ARGUMENT, "%s: \"%.64s\"", key->type->rule, value);
         (key->type->kind == VALUE_BOOL ? key_hint_value : key_hint_form)(&pool_keys, key, value, err);
     }

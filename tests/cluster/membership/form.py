@@ -2,12 +2,12 @@
 import os
 import re
 import signal
-import subprocess
 
 import harness
 from forming import Form, assert_formed, state, unattended, write_file, write_preseed
 from harness import execute, main, test, wait_until
 from host_cluster import HostCluster
+from spare_disks import Disk
 
 QUESTION = "Continue? (yes/no) [default=no]: "
 
@@ -131,27 +131,6 @@ def form_by_preseed():
     assert cluster[3].rest.get("/1.0")["config"]["cluster.evacuation_parallelism"] == "4"
 
 
-class Disk:
-    """A loop device, linked in the directory `disks`. The kernel detaches it once it is closed here and unused."""
-
-    def __init__(self, name, mebibytes=512, formatted=True):
-        image = os.path.join(harness.CURRENT.dir, name)
-        with open(image, "wb") as file:
-            file.truncate(mebibytes << 20)
-        if formatted:
-            subprocess.run(["mkfs.ext4", "-q", image], check=True)
-        self.path = subprocess.run(["losetup", "--find", "--show", image], check=True, capture_output=True,
-                                   text=True).stdout.strip()
-        self.file = open(self.path, "rb")
-        subprocess.run(["losetup", "--detach", self.path], check=True)
-        os.makedirs(os.path.join(harness.CURRENT.dir, "disks"), exist_ok=True)
-        os.symlink(self.path, os.path.join(harness.CURRENT.dir, "disks", name))
-
-    def content(self):
-        return subprocess.run(["blkid", "-p", "-o", "value", "-s", "TYPE", self.path], check=False, capture_output=True,
-                              text=True).stdout.strip()
-
-
 def check_disk_filter(cluster, hosts):
     """A filter selects the only empty disk that fits, and only on a host that lacks the pool."""
     new, directory = cluster.add(), os.path.join(harness.CURRENT.dir, "disks")
@@ -211,6 +190,33 @@ def form_with_disks():
     cluster[1].covey("storage", "volume", "delete", "fast", "kept")
     check_disk_filter(cluster, hosts)
     assert spare.content() == "ext4"
+
+
+@test(300, cost="long")
+def form_with_mirrors():
+    cluster = HostCluster(2, formed=False)
+    a, b, c, d = (Disk(name, formatted=name == "d") for name in "abcd")
+    own = ("--disk", a.path, "--mirror", b.path, "--expect", "2")
+
+    def refused(arguments, text):
+        first = unattended(cluster[1], *own, "--yes")
+        unattended(cluster[2], "--join", *arguments).ends(1, text)
+        first.ends(1, "nothing was changed", text)
+    refused(("--disk", c.path, "--mirror", d.path), f"{d.path} contains data (ext4)")
+    refused(("--disk", c.path, "--mirror", os.path.join(harness.CURRENT.dir, "disks", "c")), "two different disks")
+    assert [disk.content() for disk in (a, b, c, d)] == ["", "", "", "ext4"]
+
+    first = unattended(cluster[1], *own, "--print-preseed")
+    other = unattended(cluster[2], "--join", "--disk", c.path, "--mirror", d.path, "--wipe")
+    first.ends(0, f"mirror: {b.path}", f"mirror: {d.path}")
+    other.process.wait(60)
+    path = write_preseed([{"name": "node1", "disk": a.path, "mirror": b.path},
+                          {"name": "node2", "disk": c.path, "mirror": d.path, "wipe": True}], storage={"name": "safe"})
+    for command in [Form(member, "--preseed", path) for member in cluster]:
+        command.ends(0)
+    for member, pair in zip(cluster, ((a, b), (c, d))):
+        source = cluster[1].rest.get(f"/1.0/storage-pools/safe?target={member.name}")["config"]["source"]
+        assert [disk.content("UUID") for disk in pair] == [source] * 2
 
 
 main()

@@ -22,6 +22,7 @@ def check_settings(member):
     own = {"name": "node1"}
     flags = [
         (("--wipe",), "--wipe requires --disk"),
+        (("--mirror", "/dev/null"), "--mirror requires --disk"),
         (("--expect", "0"), "--expect must be a positive number"),
         (("--join", "--expect", "2"), "--expect cannot be used with --join"),
         (("--preseed", "x", "--disk", "/dev/x"), "--disk cannot be used with --preseed"),
@@ -41,6 +42,7 @@ def check_settings(member):
         ([own], {"storage": {"config": "x"}}, "storage.config: must be a map of strings"),
         ([own, own], {}, "hosts[1].name: \"node1\" is listed twice"),
         ([own | {"wipe": True}], {}, "hosts[0].wipe: requires a disk"),
+        ([own | {"mirror": "/dev/null"}], {}, "hosts[0].mirror: requires a disk"),
         ([own | {"address": "node1.example"}], {}, "hosts[0].address:"),
         ([{"name": "other"}], {}, "no entry is named \"node1\""),
         ([own | {"address": "127.0.0.1"}], {}, "the overlay network cannot use the loopback address"),

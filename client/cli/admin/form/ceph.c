@@ -44,8 +44,9 @@ const char *form_ceph_inspect(struct form *form, FormFacts *facts)
         facts->ceph_disks[facts->n_ceph_disks++] = arena_strdup(&form->arena, json_string_value(path));
     }
     const char *local = form->disk != NULL ? form->disk : json_text(form->storage_config, "source");
-    if (form_ceph_names_disk(form, local)) {
-        return arena_printf(&form->arena, "%s cannot serve both Ceph and the local pool", local);
+    if (form_ceph_names_disk(form, local) || (form->mirror != NULL && form_ceph_names_disk(form, form->mirror))) {
+        return arena_printf(&form->arena, "%s cannot serve both Ceph and the local pool",
+                            form_ceph_names_disk(form, local) ? local : form->mirror);
     }
     json_t *request = json_pack("{s:O*,s:b}", "paths", form->ceph_disks, "find_spare", form->find_spare);
     if (client_call(form->daemon, "covey.internal.v1.CephAgent/Inspect", request, &answer, &why) != STATUS_OK) {
@@ -55,7 +56,8 @@ const char *form_ceph_inspect(struct form *form, FormFacts *facts)
     }
     json_t *spare = json_object_get(answer, "spare");
     for (i = json_array_size(spare); i-- > 0;) {
-        if (is_same_disk(local, json_string_value(json_array_get(spare, i)))) {
+        const char *offered = json_string_value(json_array_get(spare, i));
+        if (is_same_disk(local, offered) || is_same_disk(form->mirror, offered)) {
             json_array_remove(spare, i);
         }
     }

@@ -3,6 +3,7 @@
 
 #include "ceph.h"
 #include "programs.h"
+#include "server/model/storage/mirror_source.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <glob.h>
@@ -48,29 +49,56 @@ static int read_signature(struct arena *arena, const char *path, char **content,
     return status ? error_prefix(err, "cannot inspect %s", path) : STATUS_OK;
 }
 
-int disk_inspect(struct form *form, FormFacts *facts, struct error *err)
+struct named_disk {
+    char *name; /* one that survives a reboot, if there is one */
+    char *content;
+    dev_t device;
+    bool busy;
+};
+
+static int inspect_named(struct arena *arena, const char *path, struct named_disk *out, struct error *err)
 {
     struct stat info;
-    if (form->disk[0] != '/' || stat(form->disk, &info) != 0 || !S_ISBLK(info.st_mode))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "%s is not the absolute path of a block device", form->disk);
-    facts->disk = stable_disk_name(&form->arena, form->disk, info.st_rdev);
-    facts->wipe = form->wipe;
-    const int fd = open_exclusively(form->disk);
-    facts->disk_busy = fd < 0 && errno == EBUSY;
+    if (path[0] != '/' || stat(path, &info) != 0 || !S_ISBLK(info.st_mode))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "%s is not the absolute path of a block device", path);
+    out->name = stable_disk_name(arena, path, info.st_rdev);
+    out->device = info.st_rdev;
+    const int fd = open_exclusively(path);
+    out->busy = fd < 0 && errno == EBUSY;
     if (fd >= 0)
         close(fd);
-    return read_signature(&form->arena, form->disk, &facts->disk_content, err);
+    return read_signature(arena, path, &out->content, err);
+}
+
+int disk_inspect(struct form *form, FormFacts *facts, struct error *err)
+{
+    struct named_disk first = {.content = ""}, second = {.content = ""};
+    if (inspect_named(&form->arena, form->disk, &first, err) ||
+        (form->mirror && inspect_named(&form->arena, form->mirror, &second, err)))
+        return (int)err->code;
+    if (form->mirror && first.device == second.device)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "a mirror needs two different disks, but %s and %s are the same",
+                         form->disk, form->mirror);
+    facts->disk =
+        form->mirror ? arena_printf(&form->arena, MIRROR_PREFIX "%s,%s", first.name, second.name) : first.name;
+    facts->wipe = form->wipe;
+    facts->disk_busy = first.busy || second.busy;
+    facts->disk_content = *first.content ? first.content : second.content;
+    return STATUS_OK;
 }
 
 int disk_wipe_if_asked(const struct form *form, struct error *err)
 {
-    if (!form->disk || !form->wipe)
-        return STATUS_OK;
-    /* Without --force, wipefs refuses a disk that is in use. */
-    struct process_result result = {0};
-    const int status = form_run_program((const char *[]){"wipefs", "--all", form->disk, NULL}, &result, err);
-    process_result_free(&result);
-    return status ? error_prefix(err, "Cannot wipe %s", form->disk) : STATUS_OK;
+    const char *const disks[] = {form->disk, form->mirror, NULL};
+    for (const char *const *disk = disks; form->wipe && *disk; disk++) {
+        /* Without --force, wipefs refuses a disk that is in use. */
+        struct process_result result = {0};
+        const int status = form_run_program((const char *[]){"wipefs", "--all", *disk, NULL}, &result, err);
+        process_result_free(&result);
+        if (status)
+            return error_prefix(err, "Cannot wipe %s", *disk);
+    }
+    return STATUS_OK;
 }
 
 /* ---- the filter ---- */

@@ -4,11 +4,11 @@
 
 #include "form.h"
 
-/* Sets the facts about form->disk. */
+/* Sets the facts about form->disk. With form->mirror, they describe both disks, and name them as a pool's source. */
 int disk_inspect(struct form *form, FormFacts *facts, struct error *err);
 /* Sets form->disk to the only whole, empty and unused disk that form->disk_filter matches. */
 int disk_select(struct form *form, struct error *err);
-/* Erases the signatures on the disk if this host's own settings name it and ask for that. */
+/* Erases the signatures on the disk and its mirror if this host's own settings name them and ask for that. */
 int disk_wipe_if_asked(const struct form *form, struct error *err);
 
 #endif

@@ -55,7 +55,8 @@ struct form {
     const char *passphrase;     /* NULL until it is generated or typed */
     const char *pool;           /* NULL until the first host has chosen it */
     const char *disk;           /* NULL if none was named or selected */
-    bool wipe;
+    const char *mirror;         /* the disk that mirrors it, or NULL */
+    bool wipe;                  /* both */
     bool wants_lan;
     json_t *ceph_disks; /* this host's paths for Ceph, or NULL; owned */
     bool ceph_wipe;

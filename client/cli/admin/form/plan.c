@@ -6,6 +6,7 @@
 #include "inspect.h"
 #include "preseed_file.h"
 #include "server/model/network_rules.h"
+#include "server/model/storage/mirror_source.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -63,6 +64,8 @@ static void check_disk(struct plan *plan, const FormFacts *facts)
     const char *name = facts->name, *disk = facts->disk;
     if (!driver_takes_disks(plan->driver)) {
         plan_add_problem(plan, name, "cannot use %s, because the %s driver takes no disk", disk, plan->driver);
+    } else if (source_is_mirror(disk) && !driver_takes_mirror(plan->driver)) {
+        plan_add_problem(plan, name, "cannot mirror its disks with the %s driver; choose btrfs or zfs", plan->driver);
     } else if (facts_pool_driver(facts, plan->pool)) {
         /* After an interrupted run, the pool itself is using the disk. */
         if (!facts->disk_busy)
@@ -315,16 +318,24 @@ void plan_describe(const struct plan *plan, struct buf *out)
         buf_puts(out, "Joining hosts replace their own settings, profiles and images with those of the cluster.\n");
 }
 
+static void add_disks(json_t *host, const FormFacts *facts)
+{
+    struct mirror_source mirror;
+    const bool mirrors = source_is_mirror(facts->disk) && !mirror_source_parse(facts->disk, &mirror, ERROR_IGNORED);
+    json_object_set_new(host, "disk", json_string(mirrors ? mirror.disks[0] : facts->disk));
+    if (mirrors)
+        json_object_set_new(host, "mirror", json_string(mirror.disks[1]));
+    json_object_set_new(host, "wipe", json_boolean(facts->wipe));
+}
+
 json_t *plan_preseed(const struct plan *plan, const char *passphrase)
 {
     json_t *hosts = json_array();
     for (size_t i = 0; i < plan->host_count; i++) {
         const FormFacts *facts = plan->hosts[i].facts;
         json_t *host = json_pack("{s:s,s:s}", "name", facts->name, "address", facts->address);
-        if (*facts->disk) {
-            json_object_set_new(host, "disk", json_string(facts->disk));
-            json_object_set_new(host, "wipe", json_boolean(facts->wipe));
-        }
+        if (*facts->disk)
+            add_disks(host, facts);
         json_array_append_new(hosts, host);
     }
     json_t *network = plan->overlay ? json_pack("{s:s}", "name", plan->network) : json_pack("{s:b}", "enabled", 0);

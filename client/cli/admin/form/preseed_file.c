@@ -25,14 +25,9 @@ static const struct field top_fields[] = {
     {"storage", FIELD_MAP},       {"network", FIELD_MAP},     {"ceph", FIELD_MAP},   {NULL, FIELD_STRING},
 };
 static const struct field host_fields[] = {
-    {"name", FIELD_STRING},
-    {"address", FIELD_STRING},
-    {"disk", FIELD_STRING},
-    {"wipe", FIELD_BOOLEAN},
-    {"storage_config", FIELD_STRING_MAP},
-    {"ceph_disks", FIELD_LIST},
-    {"ceph_wipe", FIELD_BOOLEAN},
-    {NULL, FIELD_STRING},
+    {"name", FIELD_STRING},     {"address", FIELD_STRING},    {"disk", FIELD_STRING},
+    {"mirror", FIELD_STRING},   {"wipe", FIELD_BOOLEAN},      {"storage_config", FIELD_STRING_MAP},
+    {"ceph_disks", FIELD_LIST}, {"ceph_wipe", FIELD_BOOLEAN}, {NULL, FIELD_STRING},
 };
 static const struct field storage_fields[] = {
     {"name", FIELD_STRING}, {"driver", FIELD_STRING}, {"config", FIELD_STRING_MAP},
@@ -283,6 +278,8 @@ static int check_host(const json_t *preseed, size_t index, json_t *host, struct 
         return error_prefix(err, "%saddress", prefix);
     if (json_is_true(json_object_get(host, "wipe")) && !json_object_get(host, "disk"))
         return error_set(err, STATUS_INVALID_ARGUMENT, "%swipe: requires a disk", prefix);
+    if (json_object_get(host, "mirror") && !*json_text(host, "disk"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "%smirror: requires a disk", prefix);
     if (json_object_get(host, "disk") && json_object_get(storage_config, "source"))
         return error_set(err, STATUS_INVALID_ARGUMENT, "%sdisk: cannot be combined with storage_config.source", prefix);
     if (check_pool_keys(json_object_get(preseed, "storage"), storage_config, true, err))

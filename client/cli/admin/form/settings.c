@@ -84,6 +84,7 @@ static int adopt_own_entry(struct form *form, struct error *err)
     if (ip_parse(json_text(first, "address"), FORM_MEMBER_PORT, &ip))
         form->first_address = ip_text(&ip, FORM_PORT, &form->arena);
     form->disk = *json_text(own, "disk") ? json_text(own, "disk") : NULL;
+    form->mirror = *json_text(own, "mirror") ? json_text(own, "mirror") : NULL;
     form->wipe = json_is_true(json_object_get(own, "wipe"));
     form->ceph_disks = json_incref(json_object_get(own, "ceph_disks"));
     form->ceph_wipe = json_is_true(json_object_get(own, "ceph_wipe"));
@@ -161,14 +162,15 @@ static int read_flags(struct form *form, struct error *err)
     form->joining = cli_switch(cli, "form-join");
     form->confirmed = cli_switch(cli, "yes");
     form->disk = cli_flag(cli, "form-disk");
+    form->mirror = cli_flag(cli, "form-mirror");
     form->wipe = cli_switch(cli, "wipe");
     form->wants_lan = cli_switch(cli, "form-lan");
     if (form->joining && refuse_flags(cli, first_host_only, "join", err))
         return (int)err->code;
     if (read_ceph_flags(form, err))
         return (int)err->code;
-    if (form->wipe && !form->disk)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "--wipe requires --disk");
+    if ((form->wipe || form->mirror) && !form->disk)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--%s requires --disk", form->wipe ? "wipe" : "mirror");
     if (cli_flag(cli, "expect") && parse_i64(cli_flag(cli, "expect"), 1, INT32_MAX, &expected))
         return error_set(err, STATUS_INVALID_ARGUMENT, "--expect must be a positive number of hosts");
     form->expected = (size_t)expected;
@@ -188,9 +190,9 @@ static int read_flags(struct form *form, struct error *err)
 
 int form_read_settings(struct form *form, struct error *err)
 {
-    static const char *const in_preseed[] = {"form-join", "form-address", "member-address", "expect",
-                                             "form-disk", "wipe",         "print-preseed",  "ceph-disk",
-                                             "ceph-wipe", "ceph-network", "form-lan",       NULL};
+    static const char *const in_preseed[] = {
+        "form-join", "form-address", "member-address", "expect",   "form-disk",   "wipe", "print-preseed",
+        "ceph-disk", "ceph-wipe",    "ceph-network",   "form-lan", "form-mirror", NULL};
     const struct cli *cli = form->cli;
     const char *preseed = cli_flag(cli, "form-preseed"), *passphrase_file = cli_flag(cli, "passphrase-file");
     form->name = cli_flag(cli, "form-name") ? cli_flag(cli, "form-name") : short_host_name(form);

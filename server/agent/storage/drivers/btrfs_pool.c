@@ -1,8 +1,10 @@
-/* A btrfs pool is on a loop file in the state directory (without `source`), on a block device, or in a directory or
- * subvolume of a btrfs that the administrator has mounted. The first two are mounted in the state directory when they
- * are needed, also after a reboot. Any thread. */
+/* A btrfs pool is on a loop file in the state directory (without `source`), on a block device or a mirror of two,
+ * or in a directory or subvolume of a btrfs that the administrator has mounted. All but the last are mounted in the
+ * state directory when they are needed, also after a reboot. Any thread. */
 #include "btrfs.h"
 #include "disks.h"
+#include "mirrors.h"
+#include "proto/core/cleanup.h"
 #include <btrfsutil.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -24,6 +26,8 @@ static enum source_kind source_kind_of(const struct host *host, const PoolSpec *
     const char *source = pools__key(spec, "source");
     if (loop__is_source(host, spec))
         return LOOP_FILE;
+    if (source_is_mirror(source))
+        return DEVICE;
     if (source[0] != '/') /* a file system's UUID, which stays valid if the device is renamed */
         return strlen(source) == UUID_LENGTH ? DEVICE : DIRECTORY;
     return disks__is_device(source) ? DEVICE : DIRECTORY;
@@ -44,29 +48,47 @@ static int format_btrfs(const char *pool, const char *path, struct error *err)
 
 /* A btrfs whose label is this pool's name is left from an earlier attempt or from a removed pool. It is not formatted,
  * and pools.c decides by its content. */
+static int format_device(const char *pool, const char *device, struct error *err)
+{
+    struct stat st;
+    if (stat(device, &st) < 0 || !S_ISBLK(st.st_mode))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Source \"%.200s\" isn't a block device", device);
+    AUTO(free_memory) char *type = disks__property(device, "TYPE");
+    AUTO(free_memory) char *label = disks__property(device, "LABEL");
+    if (!str_eq(type, "btrfs"))
+        return format_btrfs(pool, device, err);
+    if (str_eq(label, pool))
+        return STATUS_OK;
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "Source \"%.200s\" has an existing filesystem. To use that btrfs, mount it and name an empty "
+                     "directory in it as the source",
+                     device);
+}
+
+/* The pool's source becomes the UUID, because device names can change. */
+static int answer_uuid(const char *device, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
+{
+    AUTO(free_memory) char *uuid = disks__property(device, "UUID");
+    if (strlen(uuid) != UUID_LENGTH)
+        return error_set(err, STATUS_INTERNAL, "Failed to find the file system that was created on \"%.200s\"", device);
+    answer[0] = (struct pool_answer){"source", xstrdup(uuid)};
+    return STATUS_OK;
+}
+
 static int create_on_device(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
 {
     const char *source = pools__key(pool->spec, "source");
-    struct stat st;
+    struct mirror_source mirror;
+    if (source_is_mirror(source)) {
+        if (mirror_find_disks(source, &mirror, err) || btrfs_mirror_format(pool->spec->name, &mirror, err))
+            return (int)err->code;
+        return answer_uuid(mirror.disks[0], answer, err);
+    }
     if (source[0] != '/') { /* a repeated call, after the UUID was stored */
         answer[0] = (struct pool_answer){"source", xstrdup(source)};
         return STATUS_OK;
     }
-    if (stat(source, &st) < 0 || !S_ISBLK(st.st_mode))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Source \"%.200s\" isn't a block device", source);
-    char *type = disks__property(source, "TYPE"), *label = disks__property(source, "LABEL");
-    bool ours = str_eq(type, "btrfs") && str_eq(label, pool->spec->name);
-    int status = ours ? STATUS_OK : format_btrfs(pool->spec->name, source, err);
-    char *uuid = status ? NULL : disks__property(source, "UUID");
-    if (!status && strlen(uuid) != UUID_LENGTH)
-        status =
-            error_set(err, STATUS_INTERNAL, "Failed to find the file system that was created on \"%.200s\"", source);
-    if (!status)
-        answer[0] = (struct pool_answer){"source", xstrdup(uuid)};
-    free(type);
-    free(label);
-    free(uuid);
-    return status;
+    return format_device(pool->spec->name, source, err) ? (int)err->code : answer_uuid(source, answer, err);
 }
 
 /* ---- a directory on the administrator's btrfs ---- */
@@ -103,15 +125,37 @@ int btrfs__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER
     return btrfs__mount(pool, err);
 }
 
-static bool device_is_missing(const char *source)
+static int mount_loop_file(const struct pool *pool, const char *options, struct error *err)
 {
-    return source[0] == '/' ? access(source, F_OK) < 0 : RUN(NULL, ERROR_IGNORED, "blkid", "-U", source) != STATUS_OK;
+    AUTO(free_memory) char *file = loop__path(pool->host, pool->spec->name);
+    AUTO(free_memory) char *all_options = xasprintf("loop,%s", options);
+    if (access(file, F_OK) < 0)
+        return disks__missing(pool, "file", file, err);
+    if (RUN(NULL, err, "mount", "-t", "btrfs", "-o", all_options, file, pool->folder))
+        return error_prefix(err, "Failed to mount storage pool \"%s\"", pool->spec->name);
+    return STATUS_OK;
+}
+
+/* The source names devices only until the creation has ended. */
+static int mount_device(const struct pool *pool, const char *options, struct error *err)
+{
+    const char *source = pools__key(pool->spec, "source");
+    struct mirror_source mirror = {0};
+    if (source_is_mirror(source) && mirror_source_parse(source, &mirror, err))
+        return (int)err->code;
+    const char *device = source_is_mirror(source) ? mirror.disks[0] : source;
+    if (device[0] != '/')
+        return btrfs_mount_disks(pool, source, options, err);
+    AUTO(free_memory) char *type = disks__property(device, "TYPE");
+    AUTO(free_memory) char *uuid = disks__property(device, "UUID");
+    return str_eq(type, "btrfs") ? btrfs_mount_disks(pool, uuid, options, err)
+                                 : disks__missing(pool, "device", device, err);
 }
 
 int btrfs__mount(const struct pool *pool, struct error *err)
 {
     enum source_kind kind = source_kind_of(pool->host, pool->spec);
-    const char *source = pools__key(pool->spec, "source"), *wanted = pools__value(pool->spec, "btrfs.mount_options");
+    const char *options = pools__value(pool->spec, "btrfs.mount_options");
     if (kind == DIRECTORY)
         return error_set(err, STATUS_NOT_FOUND,
                          "Storage pool \"%s\" is not available on this member: %s does not contain it",
@@ -120,24 +164,12 @@ int btrfs__mount(const struct pool *pool, struct error *err)
         return STATUS_OK;
     if (dir_make(pool->folder, 0711, err))
         return err->code;
-    char *loop = loop__path(pool->host, pool->spec->name);
-    char *what = kind == LOOP_FILE ? xstrdup(loop) : source[0] == '/' ? xstrdup(source) : xasprintf("UUID=%s", source);
-    char *options = xasprintf("%s%s", kind == LOOP_FILE ? "loop," : "", wanted);
-    int status = STATUS_OK;
-    if (kind == LOOP_FILE && access(loop, F_OK) < 0)
-        status = disks__missing(pool, "file", loop, err);
-    else if (kind == DEVICE && device_is_missing(source))
-        status = disks__missing(pool, "device", source, err);
-    else if (RUN(NULL, err, "mount", "-t", "btrfs", "-o", options, what, pool->folder))
-        status = error_prefix(err, "Failed to mount storage pool \"%s\"", pool->spec->name);
-    else if (RUN(NULL, ERROR_IGNORED, "btrfs", "qgroup", "clear-stale", pool->folder)) /* left by removed volumes */
+    if (kind == LOOP_FILE ? mount_loop_file(pool, options, err) : mount_device(pool, options, err))
+        return (int)err->code;
+    if (RUN(NULL, ERROR_IGNORED, "btrfs", "qgroup", "clear-stale", pool->folder)) /* left by removed volumes */
         log_debug("pool.quotas", "pool=%s text=\"quotas are not enabled\"", pool->spec->name);
-    if (status == STATUS_OK)
-        btrfs__repair_quotas(pool->folder, false);
-    free(loop);
-    free(what);
-    free(options);
-    return status;
+    btrfs__repair_quotas(pool->folder, false);
+    return STATUS_OK;
 }
 
 int btrfs__remove(const struct pool *pool, struct error *err)

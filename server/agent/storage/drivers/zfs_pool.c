@@ -1,8 +1,10 @@
-/* A zfs pool is a ZFS pool on a loop file in the state directory (without `source`) or on a block device, or it is a
+/* A zfs pool is a ZFS pool on a loop file in the state directory (without `source`) or on one or two block devices, or it is a
  * pool or dataset that the administrator created. The child dataset `covey` holds the pool's directory and is the
  * parent of the volumes' datasets. What covey created has a marker property, and is deleted with the storage pool. Any
  * thread. */
 #include "disks.h"
+#include "mirrors.h"
+#include "proto/core/cleanup.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/tools.h"
 #include "zfs.h"
@@ -25,7 +27,8 @@ static enum source_kind source_kind_of(const struct host *host, const PoolSpec *
 {
     if (loop__is_source(host, spec))
         return LOOP_FILE;
-    return pools__key(spec, "source")[0] == '/' ? DEVICE : GIVEN;
+    const char *source = pools__key(spec, "source");
+    return source[0] == '/' || source_is_mirror(source) ? DEVICE : GIVEN;
 }
 
 const char *zfs__root(const struct host *host, const PoolSpec *spec)
@@ -95,8 +98,31 @@ static bool is_ours(const struct pool *pool, const char *dataset)
 
 /* ---- creation ---- */
 
+/* ZFS changes neither disk if one of them is in use or has a file system. */
+static int create_mirror(const struct pool *pool, const char *name, const char *source, struct error *err)
+{
+    struct mirror_source mirror;
+    if (mirror_find_disks(source, &mirror, err))
+        return (int)err->code;
+    const char *first = mirror.disks[0], *second = mirror.disks[1];
+    /* An attempt before a reboot may have created it. */
+    if (RUN(NULL, ERROR_IGNORED, "zpool", "import", "-N", "-d", first, "-d", second, name) == STATUS_OK)
+        return STATUS_OK;
+    for (size_t i = 0; i < MIRROR_DISKS; i++) {
+        AUTO(free_memory) char *type = disks__property(mirror.disks[i], "TYPE");
+        if (*type)
+            return error_set(err, STATUS_FAILED_PRECONDITION, "Source \"%.200s\" has an existing filesystem or use: %s",
+                             mirror.disks[i], type);
+    }
+    AUTO(free_memory) char *made = xasprintf(OWNER_PROPERTY "=%s", pool->spec->name);
+    return RUN(NULL, err, "zpool", "create", "-m", "none", "-O", "compression=on", "-O", made, name, "mirror", first,
+               second);
+}
+
 static int create_zpool(const struct pool *pool, const char *name, const char *path, struct error *err)
 {
+    if (source_is_mirror(path))
+        return create_mirror(pool, name, path, err);
     char *made = xasprintf(OWNER_PROPERTY "=%s", pool->spec->name), *type = disks__property(path, "TYPE");
     int status = STATUS_OK;
     if (str_eq(type, "zfs_member")) /* left by an attempt before a reboot */
@@ -207,7 +233,7 @@ static int ensure_root(const struct pool *pool, enum source_kind kind, struct po
     answer[0] = (struct pool_answer){"source", xstrdup(root)}; /* device names can change */
     if (kind == GIVEN)
         return ensure_given_root(pool, root, err);
-    if (check_device(source, err))
+    if (!source_is_mirror(source) && check_device(source, err))
         return (int)err->code;
     return ensure_zpool(pool, root, source, err);
 }

@@ -1,0 +1,231 @@
+/* Creates btrfs mirrors, and mounts a pool's disks; see mirrors.h.
+ *
+ * A mirror that lacks a disk is mounted without it, so that its instances start. btrfs would later take that disk back
+ * without copying what it has missed, and then return old blocks of files without checksums, such as the disks of
+ * machines. Two rules prevent that, both based on the generation in each disk's superblock:
+ * - A disk that is behind the others stays out until "btrfs replace" has copied to it.
+ * - A file in the state directory has the generation of the last mount. Disks that are all older are not mounted. */
+#include "mirrors.h"
+
+#include "disks.h"
+#include "proto/core/cleanup.h"
+#include "server/agent/system/files.h"
+#include "server/agent/system/host_context.h"
+#include <endian.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+enum {
+    SUPERBLOCK_OFFSET = 64 << 10,
+    GENERATION_OFFSET = SUPERBLOCK_OFFSET + 0x48,
+    DISK_COUNT_OFFSET = SUPERBLOCK_OFFSET + 0x88,
+    CRASH_LAG = 1, /* a power loss can come between the superblocks of two disks, after the data of both */
+    BOOT_S = 120,  /* until then, a missing disk may only be slow */
+    SLOW_DISK_WAIT_S = 20,
+    RECORD_BYTES_MAX = 32,
+};
+
+struct btrfs_disks {
+    struct btrfs_disk {
+        const char *path;
+        int64_t generation;
+    } * items;
+    size_t count;
+    const char *newest; /* the path of the disk with the highest generation */
+    int64_t generation; /* of that disk */
+    int64_t wanted;     /* the number of disks according to it */
+};
+
+/* ---- creation ---- */
+
+static bool is_own_mirror(const char *pool, const struct mirror_source *mirror)
+{
+    AUTO(free_memory) char *type = disks__property(mirror->disks[0], "TYPE");
+    AUTO(free_memory) char *label = disks__property(mirror->disks[0], "LABEL");
+    AUTO(free_memory) char *uuid = disks__property(mirror->disks[0], "UUID");
+    AUTO(free_memory) char *other_uuid = disks__property(mirror->disks[1], "UUID");
+    return str_eq(type, "btrfs") && str_eq(label, pool) && str_eq(uuid, other_uuid);
+}
+
+/* mkfs.btrfs changes neither disk if one of them has a file system. */
+int btrfs_mirror_format(const char *pool, const struct mirror_source *mirror, struct error *err)
+{
+    if (is_own_mirror(pool, mirror)) {
+        return STATUS_OK;
+    }
+    return RUN(NULL, err, "mkfs.btrfs", "-q", "-L", pool, "--data", "raid1", "--metadata", "raid1", mirror->disks[0],
+               mirror->disks[1]);
+}
+
+/* ---- the disks that are present ---- */
+
+/* Returns -1 if the disk cannot be read. */
+static int64_t read_number(const char *path, off_t offset)
+{
+    uint64_t number = 0;
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return -1;
+    }
+    const bool whole = pread(fd, &number, sizeof number, offset) == sizeof number;
+    close(fd);
+    return whole ? (int64_t)(le64toh(number) & INT64_MAX) : -1;
+}
+
+static struct btrfs_disks find_disks(const char *uuid, struct arena *arena)
+{
+    struct btrfs_disks disks = {.generation = -1};
+    struct buf out = {0};
+    const int status = RUN(&out, ERROR_IGNORED, "blkid", "--cache-file", "/dev/null", "--output", "device",
+                           "--match-token", arena_printf(arena, "UUID=%s", uuid));
+    char *rest = status == STATUS_OK ? out.data : NULL;
+    for (const char *path; (path = strsep(&rest, "\n")) != NULL;) {
+        const struct btrfs_disk disk = {arena_strdup(arena, path), read_number(path, GENERATION_OFFSET)};
+        if (disk.generation < 0) {
+            continue;
+        }
+        disks.items = arena_grow(arena, disks.items, disks.count, sizeof disk);
+        disks.items[disks.count++] = disk;
+        if (disk.generation > disks.generation) {
+            disks.generation = disk.generation;
+            disks.newest = disk.path;
+        }
+    }
+    buf_free(&out);
+    disks.wanted = disks.newest != NULL ? read_number(disks.newest, DISK_COUNT_OFFSET) : 0;
+    return disks;
+}
+
+static bool host_is_booting(void)
+{
+    struct timespec uptime;
+    return clock_gettime(CLOCK_BOOTTIME, &uptime) == 0 && uptime.tv_sec < BOOT_S;
+}
+
+static struct btrfs_disks await_disks(const char *uuid, struct arena *arena)
+{
+    struct btrfs_disks disks = find_disks(uuid, arena);
+    for (int i = 0; i < SLOW_DISK_WAIT_S && (int64_t)disks.count < disks.wanted && host_is_booting(); i++) {
+        sleep(1);
+        disks = find_disks(uuid, arena);
+    }
+    return disks;
+}
+
+/* Tells the kernel which disks to use, which udev does not do on every host. Returns their number in *used. */
+static int register_disks(const struct pool *pool, const struct btrfs_disks *disks, int64_t *used, struct error *err)
+{
+    *used = 0;
+    /* The kernel forgets only the disks of file systems that are not mounted, and fails if it knows none. */
+    for (const struct btrfs_disk *disk = disks->items; disk < disks->items + disks->count; disk++) {
+        (void)RUN(NULL, ERROR_IGNORED, "btrfs", "device", "scan", "--forget", disk->path);
+    }
+    for (const struct btrfs_disk *disk = disks->items; disk < disks->items + disks->count; disk++) {
+        if (disk->generation < disks->generation - CRASH_LAG) {
+            log_warn("pool.mirror", "pool=%s disk=%s text=\"it has missed writes, and is not used\"", pool->spec->name,
+                     disk->path);
+        } else if (RUN(NULL, err, "btrfs", "device", "scan", disk->path) != STATUS_OK) {
+            return (int)err->code;
+        } else {
+            ++*used;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* ---- the generation of the last mount ---- */
+
+static const char *record_path(const struct pool *pool, const char *uuid, struct arena *arena)
+{
+    return arena_printf(arena, "%s/disks/%s.generation", pool->host->state_dir, uuid);
+}
+
+static int check_not_outdated(const struct pool *pool, const struct btrfs_disks *disks, const char *record,
+                              struct error *err)
+{
+    struct buf text = {0};
+    int64_t last = 0;
+    const bool is_known = file_read(record, RECORD_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK && text.data != NULL &&
+                          parse_i64(text.data, 0, INT64_MAX, &last) == 0;
+    buf_free(&text);
+    if (!is_known || disks->generation >= last) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_NOT_FOUND,
+                     "Storage pool \"%s\" is not available on this member: its disk %.64s has missed writes, and the "
+                     "disk that has them is missing. Connect that disk, or remove %s to accept the older data",
+                     pool->spec->name, disks->newest, record);
+}
+
+/* Commits so often that a disk which is not mounted now is more than CRASH_LAG behind. */
+static int advance_generation(const char *folder, struct error *err)
+{
+    int status = STATUS_OK;
+    const int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    for (int i = 0; status == STATUS_OK && i <= 2 * CRASH_LAG; i++) {
+        if (fd < 0 || futimens(fd, NULL) != 0 || syncfs(fd) != 0) {
+            status = error_errno(err, errno, "Failed to write to %s", folder);
+        }
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    return status;
+}
+
+/* A full or read-only pool must still be mounted, so that its files can be deleted or rescued. */
+static void record_mount(const struct pool *pool, const struct btrfs_disks *disks, const char *record,
+                         struct arena *arena)
+{
+    struct error why = ERROR_INIT;
+    int status = advance_generation(pool->folder, &why);
+    const int64_t generation = read_number(disks->newest, GENERATION_OFFSET);
+    const char *text = arena_printf(arena, "%" PRId64, generation - CRASH_LAG);
+    if (status == STATUS_OK) {
+        status = dir_make(arena_printf(arena, "%s/disks", pool->host->state_dir), 0700, &why);
+    }
+    if (status != STATUS_OK || file_write_atomic(record, text, strlen(text), 0600, &why) != STATUS_OK) {
+        log_warn("pool.mirror", "pool=%s text=\"%s\"", pool->spec->name, why.text);
+    }
+}
+
+/* ---- mounting ---- */
+
+static int mount_disk(const struct pool *pool, const char *disk, const char *options, struct error *err)
+{
+    if (RUN(NULL, err, "mount", "-t", "btrfs", "-o", options, disk, pool->folder) != STATUS_OK) {
+        return error_prefix(err, "Failed to mount storage pool \"%s\"", pool->spec->name);
+    }
+    return STATUS_OK;
+}
+
+int btrfs_mount_disks(const struct pool *pool, const char *uuid, const char *options, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    const struct btrfs_disks disks = await_disks(uuid, &arena);
+    const char *record = record_path(pool, uuid, &arena);
+    int64_t used = 0;
+    if (disks.count == 0) {
+        return disks__missing(pool, "device", uuid, err);
+    }
+    if (disks.wanted == 1) {
+        return mount_disk(pool, disks.count == 1 ? disks.newest : arena_printf(&arena, "UUID=%s", uuid), options, err);
+    }
+    if (check_not_outdated(pool, &disks, record, err) != STATUS_OK ||
+        register_disks(pool, &disks, &used, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *all_options = used < disks.wanted ? arena_printf(&arena, "degraded,%s", options) : options;
+    if (mount_disk(pool, disks.newest, all_options, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    record_mount(pool, &disks, record, &arena);
+    return STATUS_OK;
+}

@@ -1,0 +1,19 @@
+/* Pools on two mirrored disks. Any thread; every function may block on the disks. */
+#ifndef COVEY_SERVER_AGENT_STORAGE_DRIVERS_MIRRORS_H
+#define COVEY_SERVER_AGENT_STORAGE_DRIVERS_MIRRORS_H
+
+#include "drivers.h"
+#include "server/model/storage/mirror_source.h"
+
+/* Parses the source, and checks that it names two different block devices of this host. */
+int mirror_find_disks(const char *source, struct mirror_source *out, struct error *err);
+
+/* ---- btrfs_mirror.c ---- */
+
+/* Formats the disks, unless an earlier attempt has made them this pool's mirror. */
+int btrfs_mirror_format(const char *pool, const struct mirror_source *mirror, struct error *err);
+/* Mounts the btrfs with this UUID at the pool's directory, from those of its disks that are present and up to date.
+ * Returns NOT_FOUND if there is none. */
+int btrfs_mount_disks(const struct pool *pool, const char *uuid, const char *options, struct error *err);
+
+#endif
