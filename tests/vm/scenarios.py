@@ -122,6 +122,17 @@ def lvm_existing_groups():
 
 
 @scenario(HOUR, needs="kernel-storage")
+def lvm_on_new_disks():
+    in_machine(USER_MODE, script("new-disks"), "lvm")
+
+
+@scenario(2 * HOUR, needs="kernel-storage")
+def zfs_on_new_disks():
+    run(script("add-zfs"))
+    in_machine(QEMU, script("new-disks"), "zfs")
+
+
+@scenario(HOUR, needs="kernel-storage")
 def lvm_cluster_moves():
     in_machine(USER_MODE, script("cluster_moves.py"), "lvm")
 

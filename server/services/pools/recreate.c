@@ -9,7 +9,9 @@
 #include "server/core/base/rehearsal.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/sql_values.h"
+#include "server/model/storage/mirror_source.h"
 #include <inttypes.h>
+#include <string.h>
 
 struct recreation {
     const struct phased_request *request;
@@ -17,6 +19,7 @@ struct recreation {
     uint64_t member;
     struct phased_row row;
     struct settings shared, former; /* `former` has the member's own keys */
+    struct settings wanted;         /* the member's new keys */
     struct settings chosen;         /* the keys that the host has chosen */
     int64_t instances, volumes;     /* which were on the lost disk */
 };
@@ -35,10 +38,6 @@ static int check_request(const struct phased_request *request, struct error *err
     }
     if (pool_driver_remote(request->type)) {
         return error_invalid(err, "recreate", "A pool with the driver %s is on no member's own disk", request->type);
-    }
-    /* The drivers lvm and zfs would reuse a damaged group or pool of the same name, instead of the new disk. */
-    if (!str_eq(request->type, "dir") && !str_eq(request->type, "btrfs")) {
-        return error_invalid(err, "recreate", "Only dir and btrfs pools can be created again; replace the member");
     }
     if (request->shared.count > 0) {
         return error_invalid(err, "config", "Config key \"%.200s\" may not be used as member-specific key",
@@ -80,21 +79,61 @@ static int read_pool(struct sql *sql, void *ud, struct error *err)
                        "ii", in->row.id, member);
 }
 
+static bool names_disks(const char *source)
+{
+    return source != NULL && (str_prefix(source, "/dev/") || source_is_mirror(source));
+}
+
 /* The former source is no default, because the name of a device may now be that of another disk. */
 static int check_source(const struct recreation *in, struct error *err)
 {
     const char *former = settings_get(&in->former, "volatile.initial_source");
     const char *source = settings_get(&in->request->local, "source");
+    const bool wants_loop_file = str_empty(source) && !str_empty(settings_get(&in->request->local, "size"));
     /* The host would mount the device through its link to the former directory. */
-    if (!str_empty(former) && !str_prefix(former, "/dev/") && !str_empty(source) && str_prefix(source, "/dev/") &&
+    if (!str_empty(former) && !names_disks(former) && (names_disks(source) || wants_loop_file) &&
         str_eq(in->row.type, "btrfs") && former[0] == '/') {
         return error_invalid(err, "config", "The pool was in a directory, so mount the new disk and name a directory");
     }
-    if (str_empty(former) || !str_empty(source)) {
+    if (str_empty(former) || !str_empty(source) || wants_loop_file) {
         return STATUS_OK;
     }
     return error_invalid(err, "config", "Name the new disk with the key \"source\"; the former one was \"%.200s\"",
                          former);
+}
+
+/* Returns "fast-2" after any other name, and "fast-3" after that. */
+static const char *next_name(const char *pool, const char *former, struct arena *arena)
+{
+    const char *prefix = arena_printf(arena, "%s-", pool);
+    int64_t number = 1;
+    if (former != NULL && str_prefix(former, prefix)) {
+        (void)parse_i64(former + strlen(prefix), 1, INT32_MAX, &number); /* a failure leaves it unchanged */
+    }
+    return arena_printf(arena, "%s%" PRId64, prefix, number + 1);
+}
+
+/* A volume group or ZFS pool that covey creates gets a new name. With the former one, the host would reuse what is left
+ * of the lost disk, and could not tell the two apart if that disk came back. */
+static int choose_keys(struct recreation *in, struct error *err)
+{
+    const struct settings *given = &in->request->local;
+    for (size_t i = 0; i < given->count; i++) {
+        settings_set(&in->wanted, given->items[i].key, given->items[i].value, in->arena);
+    }
+    const bool is_lvm = str_eq(in->row.type, "lvm");
+    const char *source = settings_get(given, "source"), *key = is_lvm ? "lvm.vg_name" : "zfs.pool_name";
+    const bool creates = str_empty(source) || source[0] == '/' || source_is_mirror(source);
+    if (!creates || (!is_lvm && !str_eq(in->row.type, "zfs"))) {
+        return STATUS_OK;
+    }
+    const char *former = settings_get(&in->former, key), *name = settings_get(given, key);
+    if (str_empty(name)) {
+        settings_set(&in->wanted, key, next_name(in->row.name, former, in->arena), in->arena);
+    } else if (str_eq(name, former)) {
+        return error_invalid(err, "config", "%s must differ from the name on the lost disk, \"%s\"", key, former);
+    }
+    return STATUS_OK;
 }
 
 static Covey__Internal__V1__PoolSpec *spec_with(const struct recreation *in, const struct settings *own)
@@ -169,7 +208,7 @@ static int write_recreated(struct sql *sql, void *ud, struct buf *result, struct
 {
     const struct recreation *in = ud;
     if (store_keys(sql, in, &in->former, true, err) != STATUS_OK ||
-        store_keys(sql, in, &in->request->local, false, err) != STATUS_OK ||
+        store_keys(sql, in, &in->wanted, false, err) != STATUS_OK ||
         store_keys(sql, in, &in->chosen, false, err) != STATUS_OK || report_loss(sql, in, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -185,10 +224,10 @@ static int recreate(struct rpc_call *call, struct recreation *in, struct error *
 {
     static const struct change_kind change = {.step = "recreate", .write = write_recreated, .tell = emit_updated};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_pool, in, NULL, err) != STATUS_OK ||
-        check_source(in, err) != STATUS_OK || check_lost(in, err) != STATUS_OK) {
+        check_source(in, err) != STATUS_OK || choose_keys(in, err) != STATUS_OK || check_lost(in, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct phased_task task = {.call = call, .member = in->member, .spec = &spec_with(in, &in->request->local)->base};
+    struct phased_task task = {.call = call, .member = in->member, .spec = &spec_with(in, &in->wanted)->base};
     if (pool_kind.make(&task, &in->chosen, in->arena, err) != STATUS_OK ||
         change_write(call, &change, in, NULL, NULL, err) != STATUS_OK) {
         return (int)err->code;

@@ -137,7 +137,7 @@ def pool_is_recreated_in_a_new_loop_file():
     os.unlink(file)
     member.start()
     fails(member, "not available", "start", "lost")
-    fails(member, "Only dir and btrfs", "storage", "create", "data", "lvm", "--recreate", "--target", member.name)
+    fails(member, "driver", "storage", "create", "data", "lvm", "--recreate", "--target", member.name)
     member.covey("storage", "create", "data", "btrfs", "size=300MiB", "--recreate", "--target", member.name)
     assert os.path.getsize(file) == 300 << 20
     member.covey("delete", "lost")
