@@ -70,10 +70,11 @@ static struct host_facts *collect(const struct pass *pass, struct arena *arena)
         }
     }
     host_sources_list_cpus(&list, arena);
+    struct expected_mounts mounts = {.arena = arena};
     for (size_t i = 0; pass->sources != NULL && i < pass->sources->count; i++) {
         struct host_fact fact = pass->sources->items[i];
         const bool is_due = pass->tests_hardware || fact.kind == SOURCE_PATH || fact.kind == SOURCE_ADDRESS;
-        if (is_due ? host_sources_test(&fact, arena)
+        if (is_due ? host_sources_test(&fact, &mounts, arena)
                    : host_facts_find(pass->before, fact.kind, fact.name, &fact.traits)) {
             add_fact(&list, fact, arena);
         }

@@ -2,6 +2,7 @@
  * running container. */
 #include "devices.h"
 #include "disk_subpaths.h"
+#include "host_mounts.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/links.h"
 #include "server/agent/storage/owners.h"
@@ -169,8 +170,7 @@ static int check_source(const struct device *device, const char *source, struct 
                         struct error *err)
 {
     *there = stat(source, st) == 0;
-    bool required = devices__required(device) && !devices__flag(device, "optional", false);
-    return *there || (!required && errno == ENOENT)
+    return *there || (errno == ENOENT && !disks__is_required(device))
                ? STATUS_OK
                : error_set(err, STATUS_FAILED_PRECONDITION, "Missing source path \"%.200s\" for disk \"%s\"", source,
                            device->name);
@@ -338,7 +338,8 @@ static int add_source(struct device_view *view, const struct device *device, con
     struct stat st;
     bool there = true;
     if ((*subpath != '\0' ? disk_subpaths__find(view, device, source, &st, err)
-                          : check_source(device, source, &st, &there, err)) != STATUS_OK) {
+                          : check_source(device, source, &st, &there, err)) != STATUS_OK ||
+        (there && disks__check_mounted(view, device, &there, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (!there) {

@@ -5,7 +5,9 @@
 #include "node_search.h"
 #include "server/agent/network/host_use.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/netlink.h"
+#include "server/agent/system/nvidia.h"
 #include "server/agent/system/step.h"
 #include "server/agent/system/sysfs.h"
 #include "server/agent/system/tools.h"
@@ -198,11 +200,14 @@ void host_sources_list_cpus(struct host_fact_list *list, struct arena *arena)
     free(online);
 }
 
-static uint32_t path_traits(const char *path)
+static uint32_t path_traits(const char *path, struct expected_mounts *mounts)
 {
     struct stat st;
     if (stat(path, &st) != 0) {
         return 0;
+    }
+    if (S_ISDIR(st.st_mode) && expected_mounts_find_absent(mounts, path) != NULL) {
+        return TRAIT_PRESENT | TRAIT_UNMOUNTED;
     }
     return TRAIT_PRESENT | (S_ISCHR(st.st_mode) ? TRAIT_CHARACTER : 0) | (S_ISBLK(st.st_mode) ? TRAIT_BLOCK : 0);
 }
@@ -247,7 +252,14 @@ static uint32_t hardware_traits(const char *type, const struct host_fact *source
     return count > 0 ? TRAIT_PRESENT : 0;
 }
 
-bool host_sources_test(struct host_fact *source, struct arena *arena)
+/* Whether enough of them are free shows only at the start. */
+static bool has_huge_pages(void)
+{
+    return sysfs_number("", 0, "/proc/sys/vm/nr_hugepages") > 0 ||
+           sysfs_number("", 0, "/proc/sys/vm/nr_overcommit_hugepages") > 0;
+}
+
+bool host_sources_test(struct host_fact *source, struct expected_mounts *mounts, struct arena *arena)
 {
     static const char *const types[] = {[SOURCE_USB] = "usb",
                                         [SOURCE_HOTPLUG] = "unix-hotplug",
@@ -257,7 +269,7 @@ bool host_sources_test(struct host_fact *source, struct arena *arena)
     source->traits = 0;
     switch (source->kind) {
     case SOURCE_PATH:
-        source->traits = path_traits(source->name);
+        source->traits = path_traits(source->name, mounts);
         return true;
     case SOURCE_ADDRESS:
         return test_address(source);
@@ -270,6 +282,15 @@ bool host_sources_test(struct host_fact *source, struct arena *arena)
         return true;
     case SOURCE_TPM:
         source->traits = tpms__traits();
+        return true;
+    case SOURCE_MODULES:
+        source->traits = kernel_modules_need(source->name, false, ERROR_IGNORED) == STATUS_OK ? TRAIT_PRESENT : 0;
+        return true;
+    case SOURCE_NVIDIA:
+        source->traits = nvidia_check_tools(ERROR_IGNORED) == STATUS_OK ? TRAIT_PRESENT : 0;
+        return true;
+    case SOURCE_HUGE_PAGES:
+        source->traits = has_huge_pages() ? TRAIT_PRESENT : 0;
         return true;
     default: /* a newer leader may know more kinds */
         return false;

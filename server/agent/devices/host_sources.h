@@ -4,6 +4,7 @@
 #define COVEY_SERVER_AGENT_DEVICES_HOST_SOURCES_H
 
 #include "proto/core/core.h"
+#include "server/agent/system/expected_mounts.h"
 #include "server/model/device_rules.h"
 #include "server/model/devices/host_facts.h"
 
@@ -20,7 +21,7 @@ int host_sources_list_interfaces(struct host_fact_list *list, struct arena *aren
 void host_sources_list_cpus(struct host_fact_list *list, struct arena *arena);
 /* Sets the traits of a source of another kind. Returns false if they cannot be found out. Blocks as long as the file
  * system of a path does. */
-bool host_sources_test(struct host_fact *source, struct arena *arena);
+bool host_sources_test(struct host_fact *source, struct expected_mounts *mounts, struct arena *arena);
 /* From now on, calls `changed` on the watcher's thread when the interfaces or their traits may have changed.
  * Changes that are not urgent can be very frequent. Call this once. */
 void host_sources_watch(struct host *host, void (*changed)(bool is_urgent));

@@ -4,6 +4,7 @@
 #include "instance.h"
 #include "server/agent/devices/device_parts.h"
 #include "server/agent/devices/devices.h"
+#include "server/agent/devices/host_mounts.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/pools.h"
 #include "server/agent/system/host_context.h"
@@ -51,7 +52,9 @@ static int check_devices(struct host *host, const InstanceSpec *spec, struct are
     }
     id_ranges_plain(&ids, host->map.uid, host->map.gid, host->map.size);
     for (size_t i = 0; i < count; i++) {
-        if (disks__validate(&devices[i], err) != STATUS_OK) {
+        bool there = false;
+        if (disks__validate(&devices[i], err) != STATUS_OK ||
+            disks__check_mounted(&view, &devices[i], &there, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (uses_hardware(&devices[i])) {

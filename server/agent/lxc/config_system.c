@@ -5,6 +5,7 @@
 #include "server/agent/devices/devices.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/lxcfs.h"
+#include "server/agent/system/nvidia.h"
 #include "server/agent/system/tools.h"
 #include "server/model/keys/key_table.h"
 #include <glob.h>
@@ -66,7 +67,6 @@ static int add_apparmor_rules(struct config_builder *b, struct error *err)
 /* Mounts the libraries and programs of the host's NVIDIA driver. Device nodes come from devices of type gpu. */
 static int add_nvidia_runtime(struct config_builder *b, struct error *err)
 {
-    static const char hook[] = "/usr/share/lxc/hooks/nvidia";
     static const struct {
         const char *key, *name;
     } settings[] = {{"nvidia.driver.capabilities", "NVIDIA_DRIVER_CAPABILITIES"},
@@ -76,19 +76,15 @@ static int add_nvidia_runtime(struct config_builder *b, struct error *err)
         return STATUS_OK;
     if (b->privileged)
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot apply nvidia.runtime: the instance is privileged");
-    if (access(hook, X_OK) < 0)
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Cannot apply nvidia.runtime: The NVIDIA LXC hook couldn't be found");
-    if (!host__has_tool("nvidia-container-cli"))
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Cannot apply nvidia.runtime: The NVIDIA container tools couldn't be found");
+    if (nvidia_check_tools(err))
+        return error_prefix(err, "Cannot apply nvidia.runtime");
     CONFIG_LINE("nvidia.runtime", "lxc.environment = NVIDIA_VISIBLE_DEVICES=none");
     for (size_t i = 0; i < sizeof(settings) / sizeof(settings[0]); i++) {
         const char *value = key_value(&instance_keys, settings[i].key, config__get(b->spec, settings[i].key));
         if (value)
             CONFIG_LINE(settings[i].key, "lxc.environment = %s=%s", settings[i].name, value);
     }
-    CONFIG_LINE("nvidia.runtime", "lxc.hook.mount = %s", hook);
+    CONFIG_LINE("nvidia.runtime", "lxc.hook.mount = %s", NVIDIA_HOOK);
     return STATUS_OK;
 }
 

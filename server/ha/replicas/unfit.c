@@ -57,7 +57,7 @@ static struct unfit_finding *find_or_add(struct unfit_survey *survey, const stru
         .member = member->id,
         .part = arena_strdup(arena, part),
         .pool = is_pool ? arena_strdup(arena, fit->source) : NULL,
-        .cause = arena_printf(arena, "%s%s %s", member->name, is_pool ? ":" : "", fit_explain(fit, scratch)),
+        .cause = arena_printf(arena, is_pool ? "On %s, %s" : "%s %s", member->name, fit_explain(fit, scratch)),
         .fix = advise(member, arena)};
     return &survey->findings[survey->count++];
 }

@@ -129,3 +129,8 @@ bool interface_is_of_instance(const char *name)
     const size_t count = strspn(digits, "0123456789abcdef");
     return count >= GENERATED_DIGITS_MIN && digits[count] == '\0';
 }
+
+bool disk_follows_mounts(const char *propagation)
+{
+    return propagation != NULL && (strstr(propagation, "shared") != NULL || strstr(propagation, "slave") != NULL);
+}

@@ -21,8 +21,11 @@ enum source_kind {
     SOURCE_PCI_GPU = 6, /* for a virtual machine */
     SOURCE_PCI = 7,
     SOURCE_TPM = 8,
-    SOURCE_POOL = 9,  /* not reported as a fact: its state is in the conditions */
-    SOURCE_CPUS = 10, /* a list such as "0-3,5"; a member reports the one list of its online CPUs */
+    SOURCE_POOL = 9,     /* not reported as a fact: its state is in the conditions */
+    SOURCE_CPUS = 10,    /* a list such as "0-3,5"; a member reports the one list of its online CPUs */
+    SOURCE_MODULES = 11, /* a list of kernel modules */
+    SOURCE_NVIDIA = 12,
+    SOURCE_HUGE_PAGES = 13,
 };
 
 enum source_trait {
@@ -33,9 +36,10 @@ enum source_trait {
     TRAIT_INFINIBAND = 1 << 4,
     TRAIT_CHARACTER = 1 << 5,
     TRAIT_BLOCK = 1 << 6,
-    TRAIT_TPM_PROXY = 1 << 7, /* the kernel can give a TPM to a container */
-    TRAIT_VITAL = 1 << 8,     /* the member would be cut off without this interface */
-    TRAIT_PORT = 1 << 9,      /* of a bridge or a bond, which leaves no frames to a macvlan or an ipvlan */
+    TRAIT_TPM_PROXY = 1 << 7,  /* the kernel can give a TPM to a container */
+    TRAIT_VITAL = 1 << 8,      /* the member would be cut off without this interface */
+    TRAIT_PORT = 1 << 9,       /* of a bridge or a bond, which leaves no frames to a macvlan or an ipvlan */
+    TRAIT_UNMOUNTED = 1 << 10, /* the directory of a mount that the host has not made */
 };
 
 struct host_fact {
@@ -60,6 +64,8 @@ bool host_facts_equal(const struct host_facts *a, const struct host_facts *b);
 /* Finds the traits of a source. Returns false if they are not known, as always when `facts` is NULL. */
 bool host_facts_find(const struct host_facts *facts, enum source_kind kind, const char *name, uint32_t *traits);
 
+/* Whether a disk with this option `propagation`, or NULL, gets the mounts that the host makes later. */
+bool disk_follows_mounts(const char *propagation);
 /* Whether covey gives such a name to the host's end of a NIC. These change with every start, and are not reported. */
 bool interface_is_of_instance(const char *name);
 

@@ -75,6 +75,7 @@ struct placement_query {
     bool insists;        /* the user has asked for the move, so a member need not be known to have the NICs' parents */
     bool waives_sources; /* it is not started now, so it may wait for a source that no member has yet */
     bool waives_faults;  /* as a last resort, a missing source, a full pool or a broken LAN refuses no member */
+    bool is_dry_run;     /* no start follows, so the needs are checked even if there is only one member */
     bool refreshed;      /* set by placement_refresh() */
     uint64_t moves_from; /* the instance's member in a move; while it is online, the volumes that follow come along */
     struct online_members online;

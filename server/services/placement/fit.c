@@ -110,22 +110,28 @@ struct fit fit_check(const struct fit_instance *instance, const struct fit_host 
 
 /* ---- explanations ---- */
 
+static const char *const nouns[] = {[SOURCE_INTERFACE] = "interface",
+                                    [SOURCE_PATH] = "path",
+                                    [SOURCE_ADDRESS] = "address",
+                                    [SOURCE_USB] = "USB device",
+                                    [SOURCE_HOTPLUG] = "hardware",
+                                    [SOURCE_GPU] = "GPU",
+                                    [SOURCE_PCI_GPU] = "assignable GPU",
+                                    [SOURCE_PCI] = "assignable PCI device",
+                                    [SOURCE_TPM] = "swtpm",
+                                    [SOURCE_POOL] = "storage pool",
+                                    [SOURCE_CPUS] = "CPUs",
+                                    [SOURCE_MODULES] = "kernel modules",
+                                    [SOURCE_NVIDIA] = "NVIDIA container tools",
+                                    [SOURCE_HUGE_PAGES] = "huge pages"};
+
 static const char *describe_source(const struct fit *fit, struct arena *arena)
 {
-    static const char *const nouns[] = {[SOURCE_INTERFACE] = "interface",
-                                        [SOURCE_PATH] = "path",
-                                        [SOURCE_ADDRESS] = "address",
-                                        [SOURCE_USB] = "USB device",
-                                        [SOURCE_HOTPLUG] = "hardware",
-                                        [SOURCE_GPU] = "GPU",
-                                        [SOURCE_PCI_GPU] = "assignable GPU",
-                                        [SOURCE_PCI] = "assignable PCI device",
-                                        [SOURCE_TPM] = "swtpm",
-                                        [SOURCE_POOL] = "storage pool"};
     static const struct {
         uint32_t trait;
         const char *noun;
     } refinements[] = {{TRAIT_BRIDGE, "bridge"},
+                       {TRAIT_UNMOUNTED, "mounted path"},
                        {TRAIT_VLAN_FILTERING, "VLAN filtering on bridge"},
                        {TRAIT_INFINIBAND, "InfiniBand interface"},
                        {TRAIT_SRIOV, "SR-IOV interface"},
@@ -143,14 +149,32 @@ static const char *describe_source(const struct fit *fit, struct arena *arena)
     return str_empty(fit->source) ? noun : arena_printf(arena, "%s \"%.200s\"", noun, fit->source);
 }
 
+/* Returns NULL for the need of a device. */
+static const char *explain_key(const struct fit *fit, struct arena *arena)
+{
+    const struct need *need = fit->need;
+    const bool is_known = fit->cause != FIT_UNREPORTED;
+    const char *unknown = "has not reported whether it has";
+    switch (need->kind) {
+    case SOURCE_CPUS:
+    case SOURCE_MODULES:
+        return arena_printf(arena, "%s the %s %.200s of %s", is_known ? "lacks some of" : unknown, nouns[need->kind],
+                            need->name, need->device);
+    case SOURCE_NVIDIA:
+    case SOURCE_HUGE_PAGES:
+        return arena_printf(arena, "%s %s for %s", is_known ? "has no" : unknown, nouns[need->kind], need->device);
+    default:
+        return NULL;
+    }
+}
+
 const char *fit_explain(const struct fit *fit, struct arena *arena)
 {
     const struct need *need = fit->need;
     covey_assert(need != NULL);
-    if (need->kind == SOURCE_CPUS) {
-        return arena_printf(arena, "%s the CPUs %.200s of limits.cpu",
-                            fit->cause == FIT_UNREPORTED ? "has not reported whether it has" : "lacks some of",
-                            need->name);
+    const char *of_key = explain_key(fit, arena);
+    if (of_key != NULL) {
+        return of_key;
     }
     const char *user = need->network != NULL && !str_eq(need->network, fit->source)
                            ? arena_printf(arena, "device \"%s\" on network \"%s\"", need->device, need->network)

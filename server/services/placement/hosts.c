@@ -157,7 +157,8 @@ int placement__load_hosts(struct sql *sql, struct placement_query *query, struct
     if (devices != NULL) {
         query->needs = needs_of_instance(query->config, devices, query->type, arena);
     }
-    if (query->count == 1) { /* there is no choice, and the host itself says best why a start fails */
+    if (query->count == 1 &&
+        !query->is_dry_run) { /* there is no choice, and the host itself says best why a start fails */
         query->needs.count = 0;
     }
     for (size_t i = 0; i < query->online.host_count && query->needs.count > 0; i++) {

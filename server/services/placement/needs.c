@@ -6,6 +6,8 @@
 #include "server/model/devices/proxy_rules.h"
 #include <string.h>
 
+enum { KEY_NEEDS_MAX = 4 }; /* the needs that come from configuration keys */
+
 struct subject {
     const struct device_settings *device;
     enum instance_type type;
@@ -41,6 +43,7 @@ static bool disk_needs(const struct subject *in, struct need *out)
     }
     out->kind = SOURCE_PATH;
     out->name = source;
+    out->obstacles = disk_follows_mounts(option(in->device, "propagation")) ? 0 : TRAIT_UNMOUNTED;
     return source != NULL && source[0] == '/' && is_required(in->device) &&
            !option_is_true(in->device, "optional", false);
 }
@@ -232,7 +235,7 @@ bool needs_know_type(const char *type)
 
 struct needs needs_of_devices(const struct device_set *devices, enum instance_type type, struct arena *arena)
 {
-    struct needs needs = {.items = arena_alloc(arena, (devices->count + 1) * sizeof *needs.items)};
+    struct needs needs = {.items = arena_alloc(arena, (devices->count + KEY_NEEDS_MAX) * sizeof *needs.items)};
     for (size_t i = 0; i < devices->count; i++) {
         const struct subject in = {&devices->items[i], type, arena};
         const struct device_rules *row = find_rules(option(in.device, "type"));
@@ -244,15 +247,37 @@ struct needs needs_of_devices(const struct device_set *devices, enum instance_ty
     return needs;
 }
 
+static void add_key_need(struct needs *needs, const char *key, enum source_kind kind, const char *name)
+{
+    needs->items[needs->count++] = (struct need){.device = key, .kind = kind, .name = name, .traits = TRAIT_PRESENT};
+}
+
+static bool key_is_true(const struct settings *config, const char *key)
+{
+    bool value = false;
+    return settings_get(config, key) != NULL && parse_bool(settings_get(config, key), &value) == 0 && value;
+}
+
 struct needs needs_of_instance(const struct settings *config, const struct device_set *devices, enum instance_type type,
                                struct arena *arena)
 {
-    const char *cpus = config != NULL ? settings_get(config, "limits.cpu") : NULL;
-    struct needs needs = needs_of_devices(devices, type, arena); /* has space for one more */
+    struct needs needs = needs_of_devices(devices, type, arena); /* has space for those of the keys */
+    if (config == NULL) {
+        return needs;
+    }
+    const char *cpus = settings_get(config, "limits.cpu"), *modules = settings_get(config, "linux.kernel_modules");
     int64_t count = 0;
     if (cpus != NULL && cpu_limit_parse(cpus, &count, ERROR_IGNORED) == STATUS_OK && count == 0) {
-        needs.items[needs.count++] =
-            (struct need){.device = "limits.cpu", .kind = SOURCE_CPUS, .name = cpus, .traits = TRAIT_PRESENT};
+        add_key_need(&needs, "limits.cpu", SOURCE_CPUS, cpus);
+    }
+    if (type == INSTANCE_TYPE_MACHINE && key_is_true(config, "limits.memory.hugepages")) {
+        add_key_need(&needs, "limits.memory.hugepages", SOURCE_HUGE_PAGES, "");
+    }
+    if (type != INSTANCE_TYPE_MACHINE && !str_empty(modules)) {
+        add_key_need(&needs, "linux.kernel_modules", SOURCE_MODULES, modules);
+    }
+    if (type != INSTANCE_TYPE_MACHINE && key_is_true(config, "nvidia.runtime")) {
+        add_key_need(&needs, "nvidia.runtime", SOURCE_NVIDIA, "");
     }
     return needs;
 }

@@ -8,7 +8,7 @@
 
 /* A source without which a device does not start. */
 struct need {
-    const char *device; /* "limits.cpu" for SOURCE_CPUS */
+    const char *device; /* or the configuration key, such as "limits.cpu" */
     enum source_kind kind;
     const char *name;    /* NULL for the parent of a network, which each member has for itself */
     uint32_t traits;     /* that the source must have */
@@ -27,7 +27,7 @@ struct needs {
 
 /* `devices` are expanded. The result borrows their text. */
 struct needs needs_of_devices(const struct device_set *devices, enum instance_type type, struct arena *arena);
-/* The same, with the CPUs to which the expanded configuration binds the instance. `config` may be NULL. */
+/* The same, with the needs of the expanded configuration, such as pinned CPUs. `config` may be NULL. */
 struct needs needs_of_instance(const struct settings *config, const struct device_set *devices, enum instance_type type,
                                struct arena *arena);
 /* Whether both need the same sources. The names of the devices do not count. */

@@ -68,12 +68,31 @@ static int read_devices(struct sql *sql, const char *text, struct sources *out, 
     return sql_done(rows, err);
 }
 
+#define KEYS_QUERY(table)                                                                                              \
+    "SELECT key, value FROM " table                                                                                    \
+    " WHERE key IN ('limits.memory.hugepages', 'linux.kernel_modules', 'nvidia.runtime')"
+
+static int read_keys(struct sql *sql, struct sources *out, struct error *err)
+{
+    const struct device_set no_devices = {0};
+    struct sql_stmt *rows = sql_query(sql, KEYS_QUERY("profiles_config") " UNION " KEYS_QUERY("instances_config"), "");
+    while (sql_next(rows)) {
+        struct settings config = {0};
+        settings_set(&config, sql_text(rows, 0), sql_text(rows, 1), out->arena);
+        const struct needs of_container = needs_of_instance(&config, &no_devices, INSTANCE_TYPE_CONTAINER, out->arena);
+        const struct needs of_machine = needs_of_instance(&config, &no_devices, INSTANCE_TYPE_MACHINE, out->arena);
+        add_sources(out, &of_container);
+        add_sources(out, &of_machine);
+    }
+    return sql_done(rows, err);
+}
+
 static int read_sources(struct sql *sql, void *ud, struct error *err)
 {
     struct sources *out = ud;
     out->count = 0;
     out->items = NULL;
-    if (read_devices(sql, DEVICES_QUERY("profile"), out, err) != STATUS_OK) {
+    if (read_devices(sql, DEVICES_QUERY("profile"), out, err) != STATUS_OK || read_keys(sql, out, err) != STATUS_OK) {
         return (int)err->code;
     }
     return read_devices(sql, DEVICES_QUERY("instance"), out, err);
@@ -105,7 +124,8 @@ static bool is_naming_due(int64_t elapsed_ms)
 
 void placement__register_refresh(void)
 {
-    static const char *const tables[] = {"instances_devices_config", "profiles_devices_config", NULL};
+    static const char *const tables[] = {"instances_devices_config", "profiles_devices_config", "instances_config",
+                                         "profiles_config", NULL};
     static const struct table_watch watch = {.tables = tables, .changed = note_change};
     static const struct scheduler_job job = {.name = "placement.facts", .is_due = is_naming_due, .run = name_sources};
     table_watch_add(&watch);
@@ -118,6 +138,10 @@ bool placement_needs_refresh(const struct placement_query *query)
 {
     if (query->refreshed) {
         return false;
+    }
+    if (query->count ==
+        1) { /* it has needs only in a dry run, and a server without a cluster does not watch its host */
+        return query->needs.count > 0;
     }
     const struct placement_member *chosen = placement_member_of(query, query->member);
     if (chosen != NULL) {

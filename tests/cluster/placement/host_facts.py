@@ -1,6 +1,7 @@
 """Decisions follow a change on a host at once: a new bridge or path, a pool that has filled or been freed, and a new
 leader."""
 import os
+import shutil
 
 import replicated
 from harness import main, refused, test, wait_until
@@ -98,6 +99,50 @@ def placement_follows_the_hosts():
     assert cluster.leader() is first
     first.stop()
     assert create(second, "after", NIC) == "node3"
+
+
+@test(240, cost="long")
+def placement_checks_keys_and_mounts():
+    cluster = HostCluster(3)
+    first, second, third = cluster
+    files = f"{first.test.dir}/files"
+    os.makedirs(f"{files}/modules/only_here")
+    os.mkdir(f"{files}/share")
+    with open(f"{files}/fstab", "w", encoding="ascii") as fstab:
+        fstab.write(f"nas:/media {files}/share nfs nofail 0 0\n")
+
+    def refusals(**fields) -> dict[str, str]:
+        plan = first.rest.post("/1.0/instances?dry-run=1", {"source": {"type": "none"}, "start": True} | fields)
+        return {one["member"]: one["why"] for one in plan["members"] if not one["suitable"]}
+    with hidden(second, "/sys/module", source=f"{files}/modules"):
+        text = "lacks some of the kernel modules only_here of linux.kernel_modules"
+        assert refusals(config={"linux.kernel_modules": "only_here"}) == {"node1": text, "node3": text}
+    if not shutil.which("nvidia-container-cli"):
+        assert set(refusals(config={"nvidia.runtime": "true"}).values()) == {
+            "has no NVIDIA container tools for nvidia.runtime"}
+    disk = {"type": "disk", "source": f"{files}/share", "path": "/media"}
+    with hidden(third, "/etc/fstab", source=f"{files}/fstab"):
+        assert refusals(devices={"d": disk}) == {"node3": f'has no mounted path "{files}/share" for device "d"'}
+        assert refusals(devices={"d": disk | {"propagation": "rslave"}}) == {}
+        in_mounts_of(third, "mount", "-t", "tmpfs", "none", f"{files}/share")
+        wait_until(lambda: not refusals(devices={"d": disk}), SECONDS, "the mounted share")
+
+
+@test(120, cost="long")
+def placement_dry_run_checks_a_single_server():
+    (member,) = HostCluster(1, formed=False)
+    member.covey("storage", "create", "default", "dir")
+    member.covey("profile", "device", "add", "default", "root", "disk", "path=/", "pool=default")
+    member.covey("profile", "device", "add", "default", "eth0", "nic", "nictype=bridged", "parent=lan0")
+
+    def dry_run() -> str:
+        result = member.covey("launch", "--empty", "web", "--dry-run", check=False)
+        return result.stdout + result.stderr
+    assert 'has no bridge "lan0"' in dry_run(), dry_run()
+    member.shell("ip", "link", "add", "lan0", "up", "type", "bridge")
+    assert "web would go to this server" in dry_run(), dry_run()
+    member.shell("ip", "link", "del", "lan0")
+    assert 'has no bridge "lan0"' in dry_run(), dry_run()
 
 
 main()

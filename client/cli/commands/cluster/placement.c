@@ -47,7 +47,7 @@ int placement_dry_run(struct cli *cli, struct covey_client *client, const char *
         cli_say(cli, "%s\n", json_string_value(line));
     }
     if (*member) {
-        cli_say(cli, "%s would go to %s\n", what, member);
+        cli_say(cli, "%s would go to %s\n", what, str_eq(member, "none") ? "this server" : member);
     } else {
         cli_say(cli, "No member can take %s\n", what);
     }

@@ -94,6 +94,7 @@ static int answer_dry_run(struct rpc_call *call, struct creation *work, Covey__V
                           struct error *err)
 {
     struct preview preview = {.work = work, .show = true};
+    work->place.is_dry_run = true;
     int status = run_scriptlet(call, work, err);
     if (status != STATUS_OK || (status = make_preview(&preview, err)) != STATUS_OK) {
         return status;
