@@ -122,6 +122,11 @@ def lvm_existing_groups():
 
 
 @scenario(HOUR, needs="kernel-storage")
+def source_is_mounted_on_demand():
+    in_machine(USER_MODE, script("automount"))
+
+
+@scenario(HOUR, needs="kernel-storage")
 def lvm_on_new_disks():
     in_machine(USER_MODE, script("new-disks"), "lvm")
 
