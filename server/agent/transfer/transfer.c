@@ -204,6 +204,7 @@ struct pull {
     const char *address;      /* of the source */
     const VolumeSpec *source;
     bool cloned;              /* from `like` */
+    bool is_unreadable;       /* the source has answered that it cannot read its data */
 };
 
 static int measure_source(void *ud, int64_t *disk_bytes, struct error *err)
@@ -405,6 +406,7 @@ static int pull_from(struct pull *in, const char *address, const char *method, c
     }
     if (in->stream) {
         rpc_cancel(in->stream);
+        in->is_unreadable = rc == STATUS_DATA_LOSS && rpc_status(in->stream, ERROR_IGNORED) == STATUS_DATA_LOSS;
         rpc_call_unref(in->stream);
     }
     rpc_channel_unref(channel);
@@ -462,12 +464,16 @@ static int pull_like(void *ud, const char *path, struct error *err)
     struct pull in = *pulling->in;
     in.like = path;
     in.make = make_like;
-    return pull_from(&in, pulling->address, "SyncVolume", &first.base, pulling->call, err);
+    const int rc = pull_from(&in, pulling->address, "SyncVolume", &first.base, pulling->call, err);
+    pulling->in->is_unreadable = in.is_unreadable;
+    return rc;
 }
 
 static int pull_update(struct pull *in, struct rpc_call *call, struct error *err)
 {
     const int rc = volumes__read(in->host, in->streamed.like, pull_like, &(struct pulling){in, in->address, in->source, call}, err);
+    if (in->is_unreadable) /* a whole copy would strain the failing disk up to the same file */
+        return rc;
     return rc && sync__falls_back(in->streamed.like, err) ? pull_from(in, in->address, "FetchVolume", &in->source->base, call, err) : rc;
 }
 

@@ -74,7 +74,11 @@ struct visit {
 
 static int read_failed(const struct sender *sender, int why, struct error *err)
 {
-    return error_errno(err, why, "Failed to read \"%.200s\"", sender->path);
+    error_errno(err, why, "Failed to read \"%.200s\"", sender->path);
+    if (why == EIO) { /* the receiver need not try another kind of transfer */
+        err->code = STATUS_DATA_LOSS;
+    }
+    return (int)err->code;
 }
 
 static int vanish_or_fail(const struct sender *sender, struct visit *visit, int why, struct error *err)

@@ -148,6 +148,9 @@ static int write_entry(int stream, struct archive_entry *entry, write_content wr
                            archive_error_string(archive));
     }
     archive_entry_free(entry);
+    if (status != STATUS_OK) { /* or the library would complete an unreadable file with zeros */
+        archive_write_fail(archive);
+    }
     archive_write_free(archive);
     free(part);
     return status;

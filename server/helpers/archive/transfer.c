@@ -202,6 +202,8 @@ static int pack_work(void *ud, struct confined_result *result, struct error *err
         status = pack_tree(transfer, out, result, err);
     if (!status && end_archive(transfer, out) != ARCHIVE_OK)
         status = error_set(err, STATUS_UNAVAILABLE, "The transfer was interrupted: %s", archive_error_string(out));
+    if (status != STATUS_OK) /* or the library would complete an unreadable file with zeros, and end the archive */
+        archive_write_fail(out);
     archive_write_free(out);
     free(transfer->part);
     return status;
