@@ -347,8 +347,8 @@ static bool is_current_copy(const struct verification *in, const struct comparis
            one->replica->taken_ns == in->idle.replicas[0]->taken_ns;
 }
 
-/* A pool that keeps the snapshot has checksums, so its readable data is sound, and updates have missed a write. In
- * other pools, bytes that change without their times point to the disk. */
+/* Readable data with checksums is sound, so updates have missed a write. Without checksums,
+ * bytes that change without their times point to the disk. */
 static void report_silent_change(struct verification *in, struct comparison *one, const struct error *failure)
 {
     const char *member = in->instance->member_name;
@@ -360,7 +360,7 @@ static void report_silent_change(struct verification *in, struct comparison *one
         return;
     }
     one->outcome = OUTCOME_DIFFERENT;
-    if (replica_keeps_base(one->live->pool->driver)) {
+    if (has_checksums(one->live)) {
         one->reason = "it lacks a change that no update has noticed, and will be sent again";
         one->is_replaced = one->lacks_change = in->needs_update = true;
         return;
