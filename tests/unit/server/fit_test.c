@@ -114,6 +114,8 @@ static void pools_and_networks(void **state)
     assert_int_equal(answer(root, (struct need_state){.fault = FIT_POOL_ALMOST_FULL}, NULL), FIT_YES);
     assert_int_equal(answer(volume, (struct need_state){.fault = FIT_POOL_FULL}, NULL), FIT_YES);
     assert_int_equal(answer(volume, (struct need_state){.fault = FIT_POOL_BROKEN}, NULL), FIT_NO);
+    assert_int_equal(answer(root, (struct need_state){.fault = FIT_POOL_DAMAGED}, NULL), FIT_NO);
+    assert_int_equal(answer(volume, (struct need_state){.fault = FIT_POOL_DAMAGED}, NULL), FIT_YES);
     root.items[0].managed = true;
     assert_int_equal(answer(root, (struct need_state){.fault = FIT_POOL_BROKEN}, NULL), FIT_UNKNOWN);
 

@@ -33,6 +33,9 @@ static int read_preview(struct sql *sql, void *ud, struct error *err)
     if (status != STATUS_OK) {
         return status;
     }
+    if (creation_check_pool(sql, work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     in->profiles = arena_alloc(work->arena, (work->profile_count + 1) * sizeof *in->profiles);
     for (size_t i = 0; i < work->profile_count; i++) {
         char *name = NULL;

@@ -17,6 +17,7 @@
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/networks/addresses/proxy_ports.h"
 #include "server/services/placement/candidates.h"
+#include "server/services/placement/damage.h"
 #include "server/services/volumes/admission.h"
 #include <string.h>
 
@@ -354,6 +355,14 @@ int creation_plan(struct sql *sql, struct creation *work, struct error *err)
     return instance_check_nics(sql, &who, NULL, &work->expanded.devices, work->arena, err);
 }
 
+int creation_check_pool(struct sql *sql, const struct creation *work, struct error *err)
+{
+    if (work->former_id != 0) {
+        return STATUS_OK;
+    }
+    return placement_check_damage(sql, work->place.member, work->pool_id, work->arena, err);
+}
+
 int creation_prepare(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     struct creation *work = ud;
@@ -364,6 +373,9 @@ int creation_prepare(struct sql *sql, void *ud, const char *uuid, struct error *
     if (work->place.member == 0 || work->awaits_facts) {
         work->unsuitable = work->place.named != 0;
         return placement_none(&work->place, err);
+    }
+    if (creation_check_pool(sql, work, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (work->source->download == NULL && insert_instance(sql, work, uuid, err) != STATUS_OK) {
         return (int)err->code;

@@ -10,6 +10,7 @@
 #include "server/services/instances/move/relocate.h"
 #include "server/services/instances/move/rename.h"
 #include "server/services/instances/rules.h"
+#include "server/services/placement/damage.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/backup_rows.h"
@@ -166,6 +167,17 @@ static int read_need_of_placement(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
+static int check_destination_pool(struct sql *sql, const struct new_move *move, struct error *err)
+{
+    const struct instance *before = move->plan.before;
+    const int64_t pool = move->plan.after->pool_id;
+    const uint64_t member = move_request_leaves_member(&move->request) ? move->choice.query.member : before->member;
+    if (member == before->member && pool == before->pool_id) {
+        return STATUS_OK;
+    }
+    return placement_check_damage(sql, member, pool, move->arena, err);
+}
+
 static int prepare_move(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     struct new_move *move = ud;
@@ -177,6 +189,9 @@ static int prepare_move(struct sql *sql, void *ud, const char *uuid, struct erro
             return (int)err->code;
         }
     } else if (check_stay(sql, move, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (check_destination_pool(sql, move, err) != STATUS_OK) {
         return (int)err->code;
     }
     return rename__check_name(sql, &move->request, err);
