@@ -111,8 +111,8 @@ static const char *advise_replacement(const struct file_system *fs, uint64_t id,
                             fs->word);
     }
     return arena_printf(arena,
-                        "Connect a new disk, and run \"btrfs replace start -B -r %" PRIu64
-                        " NEW-DISK %s\"; a disk that was used before needs -f. Then run %s%s%s.",
+                        "Connect a new disk; if it was used before, erase it with \"wipefs --all NEW-DISK\". Run "
+                        "\"btrfs replace start -B -r %" PRIu64 " NEW-DISK %s\", and then %s%s%s.",
                         id, fs->word, fs->data->tolerance > 0 ? balance_command(fs, arena) : "",
                         fs->data->tolerance > 0 ? ", " : "", reset_commands(fs, arena));
 }
@@ -210,17 +210,20 @@ static void judge_data(struct inspection *in, const struct file_system *fs)
     char *operation = sysfs_text(in->root, "/sys/fs/btrfs/%s/exclusive_operation", fs->uuid);
     const bool is_busy = fs->is_replacing || !(str_empty(operation) || str_eq(operation, "none"));
     free(operation);
-    const struct scrub_findings findings =
-        scrub_inspect(in, &(struct scrub_subject){.uuid = fs->uuid,
-                                                  .is_running = fs->is_scrubbing,
-                                                  .is_ready = fs->missing == 0 && !is_busy,
-                                                  .read_faults = fs->read_faults});
+    const struct scrub_findings findings = scrub_inspect(
+        in, &(struct scrub_subject){.uuid = fs->uuid,
+                                    .is_running = fs->is_scrubbing,
+                                    .is_ready = fs->missing == 0 && !is_busy,
+                                    .has_spare_copy = fs->absent<fs->data->tolerance, .lacks_device = fs->absent> 0,
+                                    .read_faults = fs->read_faults});
     const char *evidence = NULL;
-    if (findings.has_lost_data) {
+    if (fs->missing > fs->data->tolerance) {
+        inspection_add_damage(
+            in, arena_printf(in->arena, "Too many disks are missing from the btrfs file system %s.", fs->mount_point),
+            "If they were only disconnected, connect them and restart the host.");
+    } else if (findings.has_lost_data) {
         evidence = "A scrub has found data that it cannot repair in";
-    } else if (fs->missing > fs->data->tolerance) {
-        evidence = "Too many disks are missing from";
-    } else if (findings.has_read_faults && fs->absent >= fs->data->tolerance) {
+    } else if (findings.has_read_faults) {
         evidence = "Data without a second copy could not be read in";
     }
     if (evidence != NULL) {

@@ -15,6 +15,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#define NO_ANSWER "a disk or a program does not answer"
+
 enum { ANSWER_MS = 4000 };
 
 /* What is inspected. It outlives the request. */
@@ -40,6 +42,7 @@ static const ProtobufCMessage *inspect(const void *argument, struct arena *arena
     const struct subject *subject = argument;
     struct inspection in;
     inspection_begin(&in, "", arena);
+    in.fresh = subject->fresh;
     if (!str_empty(subject->volume_group)) {
         lvm_inspect(&in, subject->volume_group);
     } else if (!str_empty(subject->dataset)) {
@@ -54,7 +57,7 @@ static const ProtobufCMessage *inspect(const void *argument, struct arena *arena
     if (in.report->incomplete && !str_empty(subject->volume_group) && is_present(subject)) {
         inspect_path(&in, subject->directory);
     }
-    inspection_end(&in, subject->fresh);
+    inspection_end(&in);
     return &in.report->base;
 }
 
@@ -89,7 +92,8 @@ static const char *start_inspection(struct host *host, const PoolSpec *spec, boo
     return key;
 }
 
-/* A late inspection leaves the faults of the previous one, but no claim that the disks are healthy. */
+/* A late inspection leaves the faults of the previous one, but no claim that the disks are healthy. Faults thus also
+ * end on a host whose programs are always slow. */
 static DiskReport *await_inspection(const char *key, int64_t deadline_ms, struct arena *arena)
 {
     bool is_late = false;
@@ -98,16 +102,26 @@ static DiskReport *await_inspection(const char *key, int64_t deadline_ms, struct
         struct inspection empty;
         inspection_begin(&empty, "", arena);
         report = empty.report;
+        report->incomplete = true;
     }
     if (is_late) {
-        report->incomplete = true;
         report->scrubbing = NULL;
-        report->health->error = "a disk or a program does not answer";
+        report->health->error = NO_ANSWER;
         if (str_empty(report->health->state) || str_eq(report->health->state, "healthy")) {
             report->health->state = "unknown";
         }
     }
     return report;
+}
+
+static bool has_seen_all(const Covey__Internal__V1__DiskReports *all)
+{
+    for (size_t i = 0; i < all->n_reports; i++) {
+        if (all->reports[i]->incomplete || str_eq(all->reports[i]->health->error, NO_ANSWER)) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static int inspect_disks(struct rpc_call *call, const Covey__Internal__V1__InspectDisksRequest *request,
@@ -124,14 +138,12 @@ static int inspect_disks(struct rpc_call *call, const Covey__Internal__V1__Inspe
         }
     }
     Covey__Internal__V1__DiskReports *out = arena_alloc(arena, sizeof *out);
-    bool has_seen_all = request->state_directory;
     covey__internal__v1__disk_reports__init(out);
     out->reports = arena_alloc(arena, (count + 1) * sizeof(void *));
     for (out->n_reports = 0; out->n_reports < count; out->n_reports++) {
         out->reports[out->n_reports] = await_inspection(keys[out->n_reports], deadline_ms, arena);
-        has_seen_all = has_seen_all && !out->reports[out->n_reports]->incomplete;
     }
-    if (has_seen_all) {
+    if (request->state_directory && has_seen_all(out)) {
         records_prune();
     }
     *response = out;

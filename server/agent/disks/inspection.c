@@ -210,7 +210,7 @@ static bool is_given_up(const struct inspection *in, const char *name)
     return str_eq(state, "offline") || str_eq(state, "dead");
 }
 
-static void add_disks(struct inspection *in, bool fresh)
+static void add_disks(struct inspection *in)
 {
     const int64_t deadline_ms = time_mono_ms() + SMART_WAIT_MS;
     StorageDevice **disks = arena_alloc(in->arena, (in->leaf_count + 1) * sizeof(void *));
@@ -221,7 +221,7 @@ static void add_disks(struct inspection *in, bool fresh)
         if (is_given_up(in, leaf->name)) {
             device_set_state(disks[i], DEVICE_FAILED, "was taken offline by the kernel", leaf->replacement);
         } else {
-            smart_request(in, leaf->name, disks[i], fresh);
+            smart_request(in, leaf->name, disks[i]);
         }
     }
     for (size_t i = 0; i < in->leaf_count; i++) {
@@ -231,11 +231,11 @@ static void add_disks(struct inspection *in, bool fresh)
     }
 }
 
-void inspection_end(struct inspection *in, bool fresh)
+void inspection_end(struct inspection *in)
 {
     Covey__V1__StorageHealth *health = in->report->health;
     bool has_fault = false;
-    add_disks(in, fresh);
+    add_disks(in);
     for (size_t i = 0; i < health->n_devices; i++) {
         has_fault = has_fault || device_state_of_name(health->devices[i]->state) >= DEVICE_REBUILDING;
     }

@@ -14,6 +14,7 @@ struct inspection {
     struct arena *arena;
     const char *root; /* of /sys, /dev and /run: "" on a host, or a copy in tests */
     DiskReport *report;
+    bool fresh;     /* reads the SMART data of solid-state disks again */
     unsigned depth; /* 0 while the pool's own file system is examined */
     const char **visited;
     size_t visited_count;
@@ -28,7 +29,7 @@ struct inspection {
 
 void inspection_begin(struct inspection *in, const char *root, struct arena *arena);
 /* Adds the disks that the walk has reached, and sets the overall state. Waits a few seconds for SMART data. */
-void inspection_end(struct inspection *in, bool fresh);
+void inspection_end(struct inspection *in);
 
 /* These continue the walk. `replacement` says how to replace the device in the layer above, or is "". */
 void inspect_path(struct inspection *in, const char *path);
@@ -78,6 +79,8 @@ void zfs_inspect(struct inspection *in, const char *dataset);
 void zfs_read_status(struct inspection *in, const char *pool, char *paths, char *guids);
 
 void lvm_inspect(struct inspection *in, const char *group);
+/* Takes the reports of `vgs` and `lvs`. Returns whether they show no fault. */
+bool lvm_read_reports(struct inspection *in, const char *group, const char *physical, const char *logical);
 /* For a device of the device mapper: examines its volume group if it is a part of a RAID volume. */
 void lvm_inspect_mapping(struct inspection *in, const char *name);
 

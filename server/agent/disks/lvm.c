@@ -1,14 +1,17 @@
-/* LVM's physical volumes and RAID volumes. Its programs read every disk, so they run only for a pool of the driver
- * lvm, or where a RAID volume is in use. They take no locks, which a hung disk would make them keep.
- * See inspection.h. */
+/* LVM's physical volumes and RAID volumes, for a pool of the driver lvm, or where a RAID volume is in use. LVM's
+ * programs read, and thus wake, every disk of the host. For a group without a fault, they run again only when a device
+ * has changed. They take no locks, which a hung disk would make them keep. See inspection.h. */
 #include "inspection.h"
+
+#include "server/agent/system/sysfs.h"
+#include "server/agent/system/tools.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #define REPORT_OPTIONS "--nolocking", "--noheadings", "--separator", "|"
 
-enum { COLUMNS_MAX = 6 };
+enum { COLUMNS_MAX = 6, DIGEST_SIZE = 65 };
 
 struct row {
     const char *columns[COLUMNS_MAX];
@@ -22,8 +25,9 @@ enum { LV_NAME, LV_PARENT, LV_TYPE, LV_ATTRIBUTES, LV_SYNC_ACTION, LV_DEVICES };
 enum { ATTRIBUTE_TYPE = 0, ATTRIBUTE_HEALTH = 8 }; /* in lv_attr */
 
 /* Removes the brackets around the names of hidden volumes. */
-static struct table parse_table(char *text, struct arena *arena)
+static struct table parse_table(const char *report, struct arena *arena)
 {
+    char *text = arena_strdup(arena, report);
     struct table table = {0};
     for (char *line = NULL; (line = strsep(&text, "\n")) != NULL && !str_empty(line);) {
         struct row row;
@@ -97,7 +101,8 @@ static bool has_lost_data(const struct table *volumes, const struct row *volume)
     return partial > (str_prefix(type, "raid6") ? 2 : str_eq(type, "raid10") ? images / 2 : 1);
 }
 
-/* The commands that give the RAID volumes a new image for each one that has failed or is missing. */
+/* The commands that give the RAID volumes a new image for each one that has failed or is missing. Unless they name the
+ * new disk, LVM takes free space on the failed one. */
 static const char *advise_repair(const struct inspection *in, const char *group, const struct table *volumes)
 {
     const char *text = arena_printf(in->arena, "Connect a new disk, and run \"vgextend %s NEW-DISK\"", group);
@@ -105,7 +110,7 @@ static const char *advise_repair(const struct inspection *in, const char *group,
         const struct row *volume = &volumes->rows[i];
         if (is_redundant(volume) &&
             (has_attribute(volume, ATTRIBUTE_HEALTH, 'p') || has_attribute(volume, ATTRIBUTE_HEALTH, 'r'))) {
-            text = arena_printf(in->arena, "%s, \"lvconvert --repair --yes %s/%s\"", text, group,
+            text = arena_printf(in->arena, "%s, \"lvconvert --repair --yes %s/%s NEW-DISK\"", text, group,
                                 volume->columns[LV_NAME]);
         }
     }
@@ -139,8 +144,8 @@ static void judge_images(const struct inspection *in, const struct table *volume
     }
 }
 
-static void inspect_physical_volume(struct inspection *in, const char *group, const struct row *row,
-                                    const struct table *volumes)
+static const StorageDevice *inspect_physical_volume(struct inspection *in, const char *group, const struct row *row,
+                                                    const struct table *volumes)
 {
     const char *place = arena_printf(in->arena, "lvm %s", row->columns[PV_UUID]);
     const char *path = row->columns[PV_NAME], *name = block_of_path(in, path);
@@ -160,29 +165,24 @@ static void inspect_physical_volume(struct inspection *in, const char *group, co
                 arena_printf(in->arena, "%s If the disk is sound, run \"vgextend --restoremissing %s %s\" instead.",
                              device->fix, group, path);
         }
-        return;
+        return device;
     }
     judge_images(in, volumes, device);
-    inspect_block(in, name,
-                  arena_printf(in->arena,
-                               "Connect a new disk, and run \"vgextend %s NEW-DISK\", \"pvmove %s NEW-DISK\" and "
-                               "\"vgreduce %s %s\".",
-                               group, path, group, path));
+    const char *replacement = arena_printf(
+        in->arena,
+        "Connect a new disk, and run \"vgextend %s NEW-DISK\", \"pvmove %s NEW-DISK\" and \"vgreduce %s %s\".", group,
+        path, group, path);
+    inspect_block(in, name, device_state_of_name(device->state) == DEVICE_FAILED ? device->fix : replacement);
+    return device;
 }
 
-void lvm_inspect(struct inspection *in, const char *group)
+bool lvm_read_reports(struct inspection *in, const char *group, const char *physical, const char *logical)
 {
-    if (!inspection_visit(in, arena_printf(in->arena, "lvm %s", group))) {
-        return;
-    }
-    const char *const list_physical[] = {"vgs", REPORT_OPTIONS, "-o", "pv_name,pv_uuid,pv_missing", group, NULL};
-    const char *const list_logical[] = {
-        "lvs", REPORT_OPTIONS, "-a", "-o", "lv_name,lv_parent,segtype,lv_attr,raid_sync_action,devices", group, NULL};
-    const struct table physical = parse_table(inspection_run(in, "lvm", group, list_physical), in->arena);
-    const struct table volumes =
-        parse_table(physical.count > 1 ? inspection_run(in, "lvm", group, list_logical) : NULL, in->arena);
-    for (size_t i = 0; i < physical.count; i++) {
-        inspect_physical_volume(in, group, &physical.rows[i], &volumes);
+    const struct table disks = parse_table(physical, in->arena), volumes = parse_table(logical, in->arena);
+    bool is_sound = true;
+    for (size_t i = 0; i < disks.count; i++) {
+        const StorageDevice *device = inspect_physical_volume(in, group, &disks.rows[i], &volumes);
+        is_sound = is_sound && device_state_of_name(device->state) == DEVICE_OK;
     }
     for (size_t i = 0; i < volumes.count; i++) {
         if (has_lost_data(&volumes, &volumes.rows[i])) {
@@ -194,6 +194,131 @@ void lvm_inspect(struct inspection *in, const char *group)
                              group));
         }
     }
+    return is_sound;
+}
+
+/* ---- running LVM's programs ---- */
+
+/* The last reports of each group. Their digest is empty if they have a fault. */
+static pthread_mutex_t known_groups_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct known_group {
+    char *name, *physical, *logical;
+    char devices[DIGEST_SIZE]; /* see digest_devices() */
+    struct known_group *next;
+} * known_groups;
+
+struct reports {
+    const char *physical, *logical; /* NULL after a failure */
+    char devices[DIGEST_SIZE];
+};
+
+static bool is_image_mapping(const char *mapping)
+{
+    return strstr(mapping, "_rimage_") != NULL || strstr(mapping, "_mimage_") != NULL;
+}
+
+/* Digests the host's block devices and the kernel's state of all RAID volumes, which reads no disk. Returns false if
+ * that state is not known. */
+static bool digest_devices(const struct inspection *in, char out[DIGEST_SIZE])
+{
+    json_t *names = sysfs_names(in->root, "/sys/class/block", "");
+    struct buf text = {0};
+    bool is_known = true;
+    for (size_t i = 0; i < json_array_size(names); i++) {
+        const char *name = json_string_value(json_array_get(names, i));
+        json_t *holders = sysfs_names(in->root, arena_printf(in->arena, "/sys/class/block/%s/holders", name), "");
+        const bool is_raid_image = is_image_mapping(block_attribute(in, name, "dm/name"));
+        buf_printf(&text, "\n%s %s %s", name, block_attribute(in, name, "size"),
+                   block_attribute(in, name, "device/state"));
+        for (size_t k = 0; k < json_array_size(holders); k++) {
+            const char *holder = json_string_value(json_array_get(holders, k));
+            buf_printf(&text, " %s", holder);
+            if (is_raid_image && is_known) {
+                const char *const argv[] = {"dmsetup", "status", block_attribute(in, holder, "dm/name"), NULL};
+                struct buf status = {0};
+                is_known = tool__run(argv, NULL, &status, ERROR_IGNORED) == STATUS_OK && status.data != NULL;
+                buf_printf(&text, " %s", is_known ? status.data : "");
+                buf_free(&status);
+            }
+        }
+        json_decref(holders);
+    }
+    sha256_hex(text.data != NULL ? text.data : "", text.len, out);
+    buf_free(&text);
+    json_decref(names);
+    return is_known;
+}
+
+/* The caller holds the lock. */
+static struct known_group *find_known_group(const char *name)
+{
+    struct known_group *group = known_groups;
+    while (group != NULL && !str_eq(group->name, name)) {
+        group = group->next;
+    }
+    return group;
+}
+
+/* Fills the reports if the devices have not changed since they were kept. */
+static void recall_reports(const char *name, struct reports *reports, struct arena *arena)
+{
+    pthread_mutex_lock(&known_groups_lock);
+    const struct known_group *group = find_known_group(name);
+    if (group != NULL && str_eq(group->devices, reports->devices)) {
+        reports->physical = arena_strdup(arena, group->physical);
+        reports->logical = arena_strdup(arena, group->logical);
+    }
+    pthread_mutex_unlock(&known_groups_lock);
+}
+
+static void keep_reports(const char *name, const struct reports *reports)
+{
+    pthread_mutex_lock(&known_groups_lock);
+    struct known_group *group = find_known_group(name);
+    if (group == NULL) {
+        group = xmalloc(sizeof *group);
+        *group = (struct known_group){.name = xstrdup(name), .next = known_groups};
+        known_groups = group;
+    }
+    free(group->physical);
+    free(group->logical);
+    group->physical = xstrdup(reports->physical);
+    group->logical = xstrdup(reports->logical);
+    memcpy(group->devices, reports->devices, sizeof group->devices);
+    pthread_mutex_unlock(&known_groups_lock);
+}
+
+static void run_reports(struct inspection *in, const char *group, struct reports *out)
+{
+    const char *const list_physical[] = {"vgs", REPORT_OPTIONS, "-o", "pv_name,pv_uuid,pv_missing", group, NULL};
+    const char *const list_logical[] = {
+        "lvs", REPORT_OPTIONS, "-a", "-o", "lv_name,lv_parent,segtype,lv_attr,raid_sync_action,devices", group, NULL};
+    out->physical = inspection_run(in, "lvm", group, list_physical);
+    if (out->physical != NULL) {
+        const bool has_one_disk = strchr(out->physical, '\n') == strrchr(out->physical, '\n');
+        out->logical = has_one_disk ? "" : inspection_run(in, "lvm", group, list_logical);
+    }
+}
+
+void lvm_inspect(struct inspection *in, const char *group)
+{
+    struct reports reports = {0};
+    if (!inspection_visit(in, arena_printf(in->arena, "lvm %s", group))) {
+        return;
+    }
+    if (digest_devices(in, reports.devices)) {
+        recall_reports(group, &reports, in->arena);
+    }
+    if (reports.physical == NULL) {
+        run_reports(in, group, &reports);
+    }
+    const bool has_answered = reports.logical != NULL;
+    reports.physical = reports.physical != NULL ? reports.physical : "";
+    reports.logical = has_answered ? reports.logical : "";
+    if (!lvm_read_reports(in, group, reports.physical, reports.logical) || !has_answered) {
+        reports.devices[0] = '\0'; /* a repair need not change any device */
+    }
+    keep_reports(group, &reports);
 }
 
 /* The name of a mapping is GROUP-VOLUME, with each dash in either doubled. */
@@ -201,8 +326,7 @@ void lvm_inspect_mapping(struct inspection *in, const char *name)
 {
     const char *mapping = block_attribute(in, name, "dm/name");
     if (!str_prefix(block_attribute(in, name, "dm/uuid"), "LVM-") ||
-        (strstr(mapping, "_rimage_") == NULL && strstr(mapping, "_mimage_") == NULL &&
-         strstr(mapping, "-missing_") == NULL)) {
+        (!is_image_mapping(mapping) && strstr(mapping, "-missing_") == NULL)) {
         return;
     }
     char *group = arena_alloc(in->arena, strlen(mapping) + 1), *end = group;

@@ -86,7 +86,7 @@ static struct scrub_findings update_findings(const struct inspection *in, const 
 {
     const char *key = arena_printf(in->arena, "damage %s", subject->uuid);
     json_t *stored = record_get(key);
-    json_int_t clean_s = 0, explained = 0; /* the last clean scrub, and the counters after it */
+    json_int_t clean_s = 0, explained = 0; /* the last clean scrub; the faults that have lost no data */
     int is_lost = 0;
     (void)json_unpack(stored, "{s:b, s:I, s:I}", "lost", &is_lost, "clean", &clean_s, "explained", &explained);
     if (status->unrepaired > 0) {
@@ -96,10 +96,13 @@ static struct scrub_findings update_findings(const struct inspection *in, const 
         clean_s = status->started_s;
         explained = (json_int_t)subject->read_faults;
     }
-    if ((json_int_t)subject->read_faults < explained) { /* the counters were reset */
+    const bool has_fallen = (json_int_t)subject->read_faults < explained;
+    if (subject->has_spare_copy || (has_fallen && subject->lacks_device)) {
+        explained = (json_int_t)subject->read_faults;
+    } else if (has_fallen) { /* the counters were reset */
         explained = 0;
     }
-    if (stored != NULL || status->exists) {
+    if (stored != NULL || status->exists || explained > 0) {
         record_put(key, json_pack("{s:b, s:I, s:I}", "lost", is_lost, "clean", clean_s, "explained", explained),
                    ERROR_IGNORED); /* it still counts until the daemon restarts */
     }

@@ -20,11 +20,13 @@ struct scrub_subject {
     const char *uuid;
     bool is_running;
     bool is_ready;        /* no device is missing, and no replacement or balance is running */
-    uint64_t read_faults; /* the sum of the devices' read and checksum errors */
+    bool has_spare_copy;  /* btrfs repairs a failed read from another device */
+    bool lacks_device;    /* one is missing or has missed writes */
+    uint64_t read_faults; /* the sum of the other devices' read and checksum errors */
 };
 struct scrub_findings {
     bool has_lost_data;   /* a scrub could not repair something, and none has come out clean since */
-    bool has_read_faults; /* since the last scrub that came out clean */
+    bool has_read_faults; /* without a spare copy, and since the last scrub that came out clean */
 };
 /* Also adds the scrub to the report if this is the pool's own file system. */
 struct scrub_findings scrub_inspect(struct inspection *in, const struct scrub_subject *subject);

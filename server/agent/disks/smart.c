@@ -216,7 +216,7 @@ static void set_unchecked(StorageDevice *disk, const char *reason, struct arena 
     device_set_state(disk, DEVICE_UNCHECKED, arena_printf(arena, "is not checked: %s", reason), "");
 }
 
-void smart_request(const struct inspection *in, const char *name, StorageDevice *disk, bool fresh)
+void smart_request(const struct inspection *in, const char *name, StorageDevice *disk)
 {
     struct smart_query query = {.type = device_type(in, name)};
     if (query.type == NULL) {
@@ -228,7 +228,9 @@ void smart_request(const struct inspection *in, const char *name, StorageDevice 
     } else {
         snprintf(query.key, sizeof query.key, "%s", key_of(disk, in->arena));
         snprintf(query.path, sizeof query.path, "%s", disk->path);
-        reading_start(query.key, run_smartctl, &query, sizeof query, fresh ? FRESH_MS : INTERVAL_MS);
+        /* An open web UI runs the doctor again and again, which must not keep a disk spinning. */
+        const bool is_fresh = in->fresh && str_eq(block_attribute(in, name, "queue/rotational"), "0");
+        reading_start(query.key, run_smartctl, &query, sizeof query, is_fresh ? FRESH_MS : INTERVAL_MS);
     }
 }
 

@@ -6,7 +6,7 @@
 #include "inspection.h"
 
 /* Has the disk read in the background if that is due, or marks it as not checked. Never blocks. */
-void smart_request(const struct inspection *in, const char *name, StorageDevice *disk, bool fresh);
+void smart_request(const struct inspection *in, const char *name, StorageDevice *disk);
 /* Sets the state of a disk after smart_request(). */
 void smart_await(const struct inspection *in, StorageDevice *disk, const char *replacement, int64_t deadline_ms);
 

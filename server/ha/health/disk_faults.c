@@ -171,7 +171,7 @@ static const char *name_device(const StorageDevice *device, struct arena *arena)
     const char *path = is_missing ? arena_printf(arena, "formerly %s", device->path) : device->path;
     if (!str_empty(device->serial)) {
         return arena_printf(arena, "The disk with the serial number %s (%s%s%s)", device->serial, device->model,
-                            str_empty(device->model) ? "" : ", ", path);
+                            str_empty(device->model) ? "" : ", ", str_empty(device->disk) ? path : device->disk);
     }
     if (str_empty(device->path)) {
         return "A disk";
@@ -247,7 +247,7 @@ static const char *advise_recovery(const struct member_disks *member, const stru
     const char *by_replica = arena_printf(
         arena,
         " To continue a damaged instance from its replica, run \"covey config set NAME replica.schedule=@never\", then "
-        "\"covey admin shutdown --force\" on %s, and \"covey replica promote NAME\".",
+        "\"covey admin shutdown --force\" on %s, and \"covey replica promote NAME\"; then set the schedule again.",
         member->name);
     return arena_printf(arena,
                         "%s " CONDITION_LAST_RESORT

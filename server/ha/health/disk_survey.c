@@ -80,6 +80,20 @@ static void fill_unknown(struct member_disks *member, struct arena *arena)
     }
 }
 
+/* Returns the advice of another layer about the same disk, or NULL. */
+static const char *find_advice(const Covey__V1__StorageHealth *health, const Covey__V1__StorageDevice *device)
+{
+    for (size_t i = 0; i < health->n_devices; i++) {
+        const Covey__V1__StorageDevice *other = health->devices[i];
+        const bool is_same = str_empty(device->serial) ? !str_empty(device->path) && str_eq(other->path, device->path)
+                                                       : str_eq(other->serial, device->serial);
+        if (is_same && !str_empty(other->fix)) {
+            return other->fix;
+        }
+    }
+    return NULL;
+}
+
 /* A host advises only where one of its layers can exchange the disk. */
 static void add_missing_advice(const struct member_disks *member, size_t index, struct arena *arena)
 {
@@ -95,7 +109,8 @@ static void add_missing_advice(const struct member_disks *member, size_t index, 
     for (size_t i = 0; i < health->n_devices; i++) {
         Covey__V1__StorageDevice *device = health->devices[i];
         if (device_state_of_name(device->state) >= DEVICE_REBUILDING && str_empty(device->fix)) {
-            device->fix = (char *)fix;
+            const char *other = find_advice(health, device);
+            device->fix = (char *)(other != NULL ? other : fix);
         }
     }
 }
