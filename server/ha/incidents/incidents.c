@@ -247,6 +247,7 @@ static const struct absence *explain_by_absence(const struct grouping *grouping,
 enum link {
     SAME_MEMBER,
     SAME_POOL,
+    SAME_HOME,   /* the effect's instance is in that member's pool, wherever its replicas are */
     SAME_SOURCE, /* the effect's description names the cause's member, and the first thing that the cause quotes */
 };
 
@@ -262,16 +263,15 @@ static const struct consequence {
     {WARNING_CEPH, SAME_POOL, {WARNING_POOL_FULL, WARNING_POOL_UNAVAILABLE, INSTANCES_IN_POOL}, true},
     {WARNING_DISK_FAULT, SAME_POOL, {WARNING_POOL_DAMAGED}},
     {WARNING_DISK_FAULT, SAME_MEMBER, {WARNING_POOL_DAMAGED}}, /* its object is only one of the pools on the disk */
-    {WARNING_POOL_DAMAGED,
-     SAME_POOL,
-     {WARNING_POOL_UNAVAILABLE, WARNING_POOL_UNWRITABLE, WARNING_REPLICAS_MISSING, WARNING_REPLICA_STALE,
-      WARNING_REPLICA_UNVERIFIED, WARNING_FAILOVER_UNFIT}},
+    {WARNING_POOL_DAMAGED, SAME_HOME, {WARNING_REPLICAS_MISSING, WARNING_REPLICA_STALE, WARNING_REPLICA_UNVERIFIED}},
+    {WARNING_POOL_DAMAGED, SAME_POOL, {WARNING_POOL_UNAVAILABLE, WARNING_POOL_UNWRITABLE, WARNING_FAILOVER_UNFIT}},
     {WARNING_POOL_UNAVAILABLE, SAME_POOL, {WARNING_POOL_UNWRITABLE, WARNING_FAILOVER_UNFIT, INSTANCES_IN_POOL}},
     {WARNING_POOL_FULL,
      SAME_POOL,
      {WARNING_POOL_UNWRITABLE, WARNING_SCHEDULE, WARNING_FAILOVER_UNFIT, INSTANCES_IN_POOL},
      true},
     {WARNING_POOL_UNWRITABLE, SAME_POOL, {WARNING_SCHEDULE, WARNING_FAILOVER_UNFIT, INSTANCES_IN_POOL}},
+    {WARNING_DISK_FAULT, SAME_POOL, {WARNING_POOL_UNAVAILABLE, WARNING_POOL_UNWRITABLE}},
     {WARNING_FAILOVER_UNFIT,
      SAME_SOURCE,
      {WARNING_REPLICA_UNUSABLE, WARNING_REPLICAS_IMPOSSIBLE, WARNING_REPLICAS_MISSING}},
@@ -306,6 +306,9 @@ static bool has_first_quote(const char *text, const char *quoting)
 static bool is_linked(enum link link, const struct scene_condition *cause, const struct scene_condition *effect)
 {
     const char *location = cause->problem->location;
+    if (link == SAME_HOME) {
+        return cause->pool != NULL && str_eq(cause->pool, effect->pool) && str_eq(location, effect->home);
+    }
     if (link == SAME_SOURCE) {
         return !str_empty(location) && names_member(effect->problem->description, location) &&
                has_first_quote(effect->problem->description, cause->problem->description);
@@ -394,6 +397,14 @@ static bool advises_as_effect(enum warning_kind kind)
            kind == WARNING_POOL_DAMAGED;
 }
 
+/* A disk that is beyond repair leaves only the fixes of its pool. */
+static bool is_pool_on_bad_disk(const struct part *part)
+{
+    const enum warning_kind kind = part->condition->kind, cause = part->cause->condition->kind;
+    return (cause == WARNING_DISK_FAULT || cause == WARNING_POOL_DAMAGED) &&
+           (kind == WARNING_POOL_UNAVAILABLE || kind == WARNING_POOL_UNWRITABLE);
+}
+
 static void place_part(const struct grouping *grouping, struct part *part)
 {
     struct scene_condition *condition = part->condition;
@@ -415,7 +426,7 @@ static void place_part(const struct grouping *grouping, struct part *part)
         part->cause = find_cause(grouping, condition);
     }
     part->key = key_of_fault(condition->problem, arena);
-    part->advises = part->cause == NULL || advises_as_effect(condition->kind);
+    part->advises = part->cause == NULL || advises_as_effect(condition->kind) || is_pool_on_bad_disk(part);
 }
 
 static void follow_cause(struct part *part)

@@ -46,7 +46,8 @@ struct scene_condition {
     int64_t began_ns;
     bool ended; /* it joins no incident, but `planned` is set */
     bool acknowledged;
-    bool lost_data; /* of a failover */
+    bool lost_data;   /* of a failover */
+    const char *home; /* the member of its instance, or NULL */
 
     /* incidents_make() sets the rest. */
     enum warning_kind kind; /* 0 if this version does not know it */

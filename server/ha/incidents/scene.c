@@ -219,6 +219,7 @@ static int read_object(struct sql *sql, struct scene_condition *condition, struc
     if (sql_next(row)) {
         condition->pool = arena_strdup(arena, sql_text(row, 0));
         condition->ended = condition->kind == WARNING_INSTANCE_STRANDED && !str_eq(sql_text(row, 1), problem->location);
+        condition->home = arena_strdup(arena, sql_text(row, 1));
     }
     return sql_done(row, err);
 }
