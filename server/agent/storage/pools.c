@@ -3,6 +3,7 @@
  * on first use. */
 #include "pools.h"
 
+#include "pool_space.h"
 #include "server/agent/storage/drivers/ceph_shutdown.h"
 #include "server/agent/storage/drivers/disks.h"
 #include "server/agent/storage/drivers/path_lock.h"
@@ -313,11 +314,13 @@ int pools__resources(struct host *host, const PoolSpec *spec, struct arena *aren
     resources->inodes = arena_alloc(arena, sizeof(*resources->inodes));
     covey__v1__usage__init(resources->space);
     covey__v1__usage__init(resources->inodes);
-    resources->space->total = used >= 0 ? (uint64_t)total : (uint64_t)fs.f_blocks * fs.f_frsize;
+    /* Instances cannot use the space that the file system keeps for root. */
+    resources->space->total =
+        used >= 0 ? (uint64_t)total : (uint64_t)(fs.f_blocks - fs.f_bfree + fs.f_bavail) * fs.f_frsize;
     resources->space->used = used >= 0 ? (uint64_t)used : (uint64_t)(fs.f_blocks - fs.f_bfree) * fs.f_frsize;
-    resources->space->reserved = used >= 0 ? 0 : (uint64_t)(fs.f_bfree - fs.f_bavail) * fs.f_frsize;
     resources->inodes->total = fs.f_files;
     resources->inodes->used = fs.f_files - fs.f_ffree;
+    pool_space__measured(host, spec, resources);
     *out = resources;
     return STATUS_OK;
 }

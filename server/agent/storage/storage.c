@@ -5,6 +5,7 @@
 #include "pools.h"
 #include "shared_uses.h"
 #include "storage_state.h"
+#include "volume_sizes.h"
 #include <stdlib.h>
 
 void storage__init(struct host *host)
@@ -16,6 +17,7 @@ void storage__init(struct host *host)
     storage->removal_runs = true; /* until removal__start() */
     storage->links = link_index_create();
     storage->shared_uses = shared_uses__create();
+    storage->sizes = volume_sizes__create();
     host->storage = storage;
 }
 
@@ -41,6 +43,7 @@ void storage__free(struct host *host)
     struct storage_state *storage = host->storage;
     link_index_destroy(storage->links);
     shared_uses__destroy(storage->shared_uses);
+    volume_sizes__destroy(storage->sizes);
     pthread_mutex_destroy(&storage->removal_lock);
     pthread_mutex_destroy(&storage->idmap_lock);
     pthread_rwlock_destroy(&storage->own_folders);

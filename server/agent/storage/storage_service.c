@@ -2,38 +2,32 @@
 #include "covey/internal/v1/agent.rpc.h"
 #include "links.h"
 #include "pool_probe.h"
+#include "pool_space.h"
 #include "proto/rpc/response_warnings.h"
 #include "proto/rpc/rpc.h"
-#include "server/agent/storage/drivers/disks.h"
 #include "storage.h"
 #include "volume_access.h"
 #include "volume_descriptions.h"
+#include "volume_sizes.h"
 #include "volume_visits.h"
-
-#include <stdlib.h>
-#include <sys/stat.h>
-#include <sys/statvfs.h>
 
 enum { BYTES_PER_GIB = 1 << 30 };
 
-/* A loop file is sparse, so its size can exceed what the host's disk could hold. */
 static void warn_of_oversized_loop_file(struct rpc_call *call, const struct host *host, const PoolSpec *spec)
 {
-    char *path = loop__path(host, spec->name);
-    struct stat file;
-    struct statvfs disk;
-    if (loop__is_source(host, spec) && stat(path, &file) == 0 && statvfs(path, &disk) == 0) {
-        const double size = (double)file.st_size, occupied = (double)file.st_blocks * S_BLKSIZE;
-        const double available = (double)disk.f_bavail * (double)disk.f_frsize;
-        if (size > occupied + available) {
+    struct arena *arena = rpc_arena(call);
+    struct loop_shortage *loops = NULL;
+    const size_t count = pool_space_find_short_loops(host, arena, &loops);
+    for (size_t i = 0; i < count; i++) {
+        if (str_eq(loops[i].pool, spec->name)) {
             rpc_warn(call,
                      "The loop file of storage pool \"%s\" has a size of %.1f GiB, but the host's disk has only "
-                     "%.1f GiB free. Writes in the pool will fail when that disk is full. A pool cannot shrink, so "
-                     "watch the disk's free space.",
-                     spec->name, size / BYTES_PER_GIB, available / BYTES_PER_GIB);
+                     "%.1f GiB free for its loop files. Writes in the pool will fail when that disk is full. A pool "
+                     "cannot shrink, so watch the disk's free space.",
+                     spec->name, (double)loops[i].size_bytes / BYTES_PER_GIB,
+                     (double)loops[i].available_bytes / BYTES_PER_GIB);
         }
     }
-    free(path);
 }
 
 static int create_pool(struct rpc_call *call, const PoolSpec *request, Covey__Internal__V1__PoolResponse **response,
@@ -49,7 +43,12 @@ static int create_pool(struct rpc_call *call, const PoolSpec *request, Covey__In
 static int delete_pool(struct rpc_call *call, const PoolSpec *request, Covey__V1__Empty **response, struct error *err,
                        void *ud)
 {
-    return pools__delete(ud, request, err);
+    volume_sizes__forget(ud, request->name);
+    const int status = pools__delete(ud, request, err);
+    if (status == STATUS_OK) {
+        pool_space__deleted(request->name);
+    }
+    return status;
 }
 
 static int update_pool(struct rpc_call *call, const PoolSpec *request, Covey__V1__Empty **response, struct error *err,
@@ -138,5 +137,6 @@ void storage__bind(struct host *host)
     };
     rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
     pool_probe__bind(host);
+    volume_sizes__bind(host);
     volume_visits__bind(host);
 }

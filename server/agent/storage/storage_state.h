@@ -14,6 +14,7 @@ struct storage_state {
     pthread_rwlock_t own_folders;    /* held for writing while the images or backups directory moves */
     struct link_index *links;        /* has its own lock */
     struct shared_uses *shared_uses; /* has its own lock */
+    struct volume_sizes *sizes;      /* has its own lock */
     atomic_bool pools_down;
 };
 

@@ -1,6 +1,10 @@
 /* See volume_scan.h. */
 #include "volume_scan.h"
 
+#include "proto/core/cleanup.h"
+#include "server/model/storage/pool_fill.h"
+#include "tree_size.h"
+
 #include <errno.h>
 #include <fts.h>
 #include <stdlib.h>
@@ -8,14 +12,9 @@
 #include <sys/statvfs.h>
 
 enum {
-    RESERVE_BYTES = 128 << 20, /* the helper that copies leaves this much free */
-    OVERHEAD_DIVISOR = 10,     /* a file system is smaller than its device */
-};
-
-struct totals {
-    int64_t bytes;
-    struct timespec changed; /* the latest change time */
-    bool complete;
+    RESERVE_BYTES = POOL_SPARE_BYTES,
+    OVERHEAD_DIVISOR = 10, /* a file system is smaller than its device */
+    STEP_MS = 1000,
 };
 
 static bool is_later(struct timespec a, struct timespec b)
@@ -23,38 +22,43 @@ static bool is_later(struct timespec a, struct timespec b)
     return a.tv_sec != b.tv_sec ? a.tv_sec > b.tv_sec : a.tv_nsec > b.tv_nsec;
 }
 
-static struct totals scan_files(const char *path, int options)
+/* Whether no file was changed after `time`, and all could be examined. */
+static bool all_files_predate(const char *path, struct timespec time)
 {
-    struct totals totals = {.complete = true};
     char *root = xasprintf("%s/rootfs", path);
-    FTS *walk = fts_open((char *const[]){root, NULL}, FTS_PHYSICAL | FTS_NOCHDIR | options, NULL);
-    for (const FTSENT *entry; walk != NULL && (entry = fts_read(walk)) != NULL;) {
-        if (entry->fts_info == FTS_NS || entry->fts_info == FTS_DNR || entry->fts_info == FTS_ERR) {
-            totals.complete = false;
-        } else if (entry->fts_info != FTS_DP) {
-            const struct stat *file = entry->fts_statp;
-            totals.bytes += file->st_blocks * S_BLKSIZE /
-                            (S_ISREG(file->st_mode) && file->st_nlink > 1 ? (int64_t)file->st_nlink : 1);
-            totals.changed = is_later(file->st_ctim, totals.changed) ? file->st_ctim : totals.changed;
-        }
+    FTS *walk = fts_open((char *const[]){root, NULL}, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
+    bool predate = walk != NULL;
+    for (const FTSENT *entry; predate && (entry = fts_read(walk)) != NULL;) {
+        predate = entry->fts_info != FTS_NS && entry->fts_info != FTS_DNR && entry->fts_info != FTS_ERR &&
+                  (entry->fts_info == FTS_DP || !is_later(entry->fts_statp->st_ctim, time));
     }
-    totals.complete = totals.complete && walk != NULL && errno == 0; /* fts_read() clears it at the end */
+    predate = predate && errno == 0; /* fts_read() clears it at the end */
     if (walk != NULL) {
         fts_close(walk);
     }
     free(root);
-    return totals;
+    return predate;
+}
+
+/* Returns 0 if the size is unknown. The copy is then tried, and reports its own failure. */
+static int64_t add_up_files(const char *root)
+{
+    struct tree_size *tree = tree_size__create(root);
+    int64_t bytes = -1;
+    while (!tree_size__step(tree, STEP_MS, &bytes)) {
+    }
+    tree_size__destroy(tree);
+    return bytes > 0 ? bytes : 0;
 }
 
 int64_t volume_scan__copy_bytes(const struct pool *pool, const char *path)
 {
+    AUTO(free_memory) char *root = xasprintf("%s/rootfs", path);
     if (!pool->driver->sized) {
-        return scan_files(path, FTS_XDEV).bytes;
+        return add_up_files(root);
     }
     struct statvfs fs;
-    char *root = xasprintf("%s/rootfs", path);
     const int64_t bytes = statvfs(root, &fs) == 0 ? (int64_t)(fs.f_blocks * fs.f_frsize) : 0;
-    free(root);
     return bytes + bytes / OVERHEAD_DIVISOR;
 }
 
@@ -77,6 +81,5 @@ bool volume_scan__is_unchanged(const char *path)
     if (stat(path, &volume) != 0) {
         return false;
     }
-    const struct totals totals = scan_files(path, 0);
-    return totals.complete && !is_later(totals.changed, volume.st_mtim);
+    return all_files_predate(path, volume.st_mtim);
 }

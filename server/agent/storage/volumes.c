@@ -14,6 +14,7 @@
 #include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/system/files.h"
 #include "server/model/instances/instance_type.h"
+#include "volume_sizes.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -766,6 +767,9 @@ int volumes__find(const struct pool *pool, const char *path, enum volume_need ne
     struct error why = ERROR_INIT;
     if (need != VOLUME_DIRECTORY && !is_present(path) && pool__there(pool, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (need != VOLUME_DIRECTORY) {
+        volume_sizes__note_use(pool->host, pool->spec->name, path);
     }
     if (need == VOLUME_FILES && !driver->shared && !pool__clones(pool) && deltas__is_delta(path)) {
         return deltas__merge(pool, path, err);

@@ -7,6 +7,7 @@
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/tools.h"
+#include "sizes.h"
 #include <btrfsutil.h>
 #include <errno.h>
 #include <pthread.h>
@@ -167,6 +168,8 @@ const struct storage_driver driver_btrfs = {
     .volume_remove = remove_volume,
     .volume_resize = btrfs__limit,
     .volume_used = btrfs__used,
+    .volume_generation = btrfs__generation,
+    .volume_count = btrfs__count,
     .volume_limit = btrfs__quota,
     .volume_open_disk = disk_file__open,
     .stream_snapshot = btrfs__snapshot_to_send,

@@ -5,6 +5,7 @@
 
 #include "layout.h"
 #include "path_lock.h"
+#include "sizes.h"
 #include <dirent.h>
 #include <errno.h>
 #include <pthread.h>
@@ -567,6 +568,7 @@ const struct storage_driver driver_ceph = {
     .volume_resize = resize_volume,
     .volume_check_resize = check_resize,
     .volume_used = own_mount__used,
+    .volume_sizes = ceph__volume_sizes,
     .volume_open_disk = disk_file__open,
     .volume_share = share_volume,
     .volume_unshare = unshare_volume,

@@ -7,6 +7,7 @@
 #include "path_lock.h"
 #include "server/agent/system/files.h"
 #include "server/model/instances/id_ranges.h"
+#include "sizes.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -582,6 +583,7 @@ const struct storage_driver driver_cephfs = {
     .volume_remove = remove_volume,
     .volume_resize = resize_volume,
     .volume_used = used_bytes,
+    .volume_sizes = cephfs__volume_sizes,
     .volume_limit = limit_bytes,
     .volume_open_disk = disk_file__open,
     .volume_share = share_volume,

@@ -8,6 +8,7 @@
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/tools.h"
+#include "sizes.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -218,5 +219,6 @@ const struct storage_driver driver_lvm = {
     .volume_resize = resize_volume,
     .volume_check_resize = check_resize,
     .volume_used = own_mount__used,
+    .volume_sizes = lvm__volume_sizes,
     .volume_open_disk = disk_file__open,
 };

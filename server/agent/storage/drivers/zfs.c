@@ -9,6 +9,7 @@
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/tools.h"
+#include "sizes.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -355,6 +356,7 @@ const struct storage_driver driver_zfs = {
     .volume_resize = resize_volume,
     .volume_check_resize = check_resize,
     .volume_used = own_mount__used,
+    .volume_sizes = zfs__volume_sizes,
     .volume_quota = read_quota,
     .volume_open_disk = disk_file__open,
     .stream_snapshot = zfs__snapshot_to_send,

@@ -1,0 +1,19 @@
+/* Adds up the disk space of a directory tree in short steps. It follows no link, enters no mount, changes no access
+ * time, and keeps nothing open between steps. The tree may change meanwhile. Any thread; blocks on the disk. */
+#ifndef COVEY_SERVER_AGENT_STORAGE_TREE_SIZE_H
+#define COVEY_SERVER_AGENT_STORAGE_TREE_SIZE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum { TREE_DEPTH_MAX = 4096 }; /* bounds the memory; the size of a deeper tree is unknown */
+
+struct tree_size;
+
+struct tree_size *tree_size__create(const char *path);
+void tree_size__destroy(struct tree_size *tree); /* takes NULL */
+/* Reads for about `ms`, and at least a few entries. Returns true at the end, with *bytes, which is -1 if a part of the
+ * tree could not be read. A file with several links is shared out among them. */
+bool tree_size__step(struct tree_size *tree, int64_t ms, int64_t *bytes);
+
+#endif
