@@ -5,6 +5,12 @@
 #include "server/model/keys/project_name.h"
 #include <string.h>
 
+#define POOL_SPACE_FIX                                                                                                 \
+    "See what uses the pool with \"covey storage info {name}{target}\". If the pool is in a loop file, enlarge it "    \
+    "with \"covey storage set {name} size=SIZE{target}\". Otherwise enlarge its disk, or move instances to another "   \
+    "pool. " CONDITION_LAST_RESORT                                                                                     \
+    "Delete instances, snapshots or images that you no longer need. Their data is then gone."
+
 static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_OFFLINE_MEMBER] = {.check = "member",
                                 .name = "Offline cluster member",
@@ -400,17 +406,25 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .fix = "Run \"covey replica update {object}\"; it updates the replicas or says why it cannot.",
          .severity = WARNING_MODERATE,
          .periodic = true},
-    [WARNING_POOL_FULL] =
-        {.check = "pool",
-         .name = "Storage pool is almost full",
-         .fix = "See what uses the pool with \"covey storage info {name}{target}\". If the pool is in a loop file, "
-                "enlarge it with \"covey storage set {name} size=SIZE{target}\". Otherwise enlarge its disk, or move "
-                "instances to another pool. " CONDITION_LAST_RESORT
-                "Delete instances, snapshots or images that you no longer need. Their data is then gone.",
-         .escalated_name = "Storage pool is full",
-         .severity = WARNING_MODERATE,
-         .names_object = true,
-         .periodic = true},
+    [WARNING_POOL_FULL] = {.check = "pool",
+                           .name = "Storage pool is almost full",
+                           .fix = POOL_SPACE_FIX,
+                           .escalated_name = "Storage pool is full",
+                           .severity = WARNING_MODERATE,
+                           .names_object = true,
+                           .periodic = true},
+    [WARNING_POOL_FILLING] = {.check = "pool-filling",
+                              .name = "Storage pool is filling up",
+                              .fix = POOL_SPACE_FIX,
+                              .severity = WARNING_MODERATE,
+                              .names_object = true,
+                              .periodic = true},
+    [WARNING_LOOP_FILE] = {.check = "loop-file",
+                           .name = "Loop file exceeds the host's disk",
+                           .fix = "Free space on the disk of the state directory on {member}, or enlarge that disk.",
+                           .severity = WARNING_MODERATE,
+                           .names_object = true,
+                           .periodic = true},
     [WARNING_POOL_UNWRITABLE] = {.check = "pool-write",
                                  .name = "Storage pool takes no writes",
                                  .fix = "Free some space or repair the disk; \"dmesg\" on {member} has the details. If "

@@ -14,6 +14,7 @@
 #include "server/core/warnings/publish.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/services/instances/run/checks.h"
+#include "space_checks.h"
 
 #include <stdatomic.h>
 
@@ -47,13 +48,19 @@ static void replace_kinds(const struct findings *findings, bool by_leader, const
 
 static void check_own(bool probe)
 {
-    static const enum warning_kind kinds[] = {WARNING_PROGRAM,   WARNING_KERNEL,      WARNING_ID_RANGE,
-                                              WARNING_DISK_FULL, WARNING_CERTIFICATE, 0};
+    static const enum warning_kind kinds[] = {WARNING_PROGRAM,
+                                              WARNING_KERNEL,
+                                              WARNING_ID_RANGE,
+                                              WARNING_DISK_FULL,
+                                              WARNING_CERTIFICATE,
+                                              WARNING_LOOP_FILE,
+                                              0};
     struct arena arena;
     struct findings findings = {.arena = &arena};
     arena_init(&arena);
     pthread_mutex_lock(&own_lock);
     check_host(&findings, probe);
+    check_loop_files(&findings);
     runtimes_virtualization()->check_guests(the_daemon->host);
     check_certificates(&findings, false);
     replace_kinds(&findings, false, kinds);
@@ -116,7 +123,7 @@ static int check_state(bool asked, struct error *err)
 /* Two checks find these, and the one that began last counts. */
 static void replace_pool_kinds(const struct findings *findings, int64_t begun_ms)
 {
-    static const enum warning_kind kinds[] = {WARNING_POOL_FULL, WARNING_POOL_UNAVAILABLE, 0};
+    static const enum warning_kind kinds[] = {WARNING_POOL_FULL, WARNING_POOL_FILLING, WARNING_POOL_UNAVAILABLE, 0};
     static int64_t newest_ms; /* protected by state_lock */
     pthread_mutex_lock(&state_lock);
     if (begun_ms >= newest_ms && daemon_leads(the_daemon)) {

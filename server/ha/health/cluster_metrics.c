@@ -208,6 +208,9 @@ static void write_survey(struct buf *out, struct arena *arena)
         cluster_sample(&samples, METRIC_POOL_USED, pool->pool, pool->member, pool->used);
         cluster_sample(&samples, METRIC_POOL_AVAILABLE, pool->pool, pool->member, pool->available);
         cluster_sample(&samples, METRIC_POOL_SIZE, pool->pool, pool->member, pool->total);
+        if (pool->full_in_s > 0) {
+            cluster_sample(&samples, METRIC_POOL_FULL_IN, pool->pool, pool->member, (uint64_t)pool->full_in_s);
+        }
     }
     for (size_t i = 0; i < survey.instance_count; i++) {
         const struct instance_ages *ages = &survey.instances[i];

@@ -4,13 +4,14 @@
 #include "proto/core/time_text.h"
 #include "server/core/warnings/list.h"
 #include "server/ha/replicas/replicas.h"
+#include "server/model/storage/pool_fill.h"
 #include "server/services/networks/networks.h"
 #include "server/services/pools/pools.h"
+#include "space_checks.h"
 
 #include <inttypes.h>
 
 enum {
-    POOL_FULL_PERCENT = 90,
     CERTIFICATE_NOTICE_DAYS = 14,
     SECONDS_PER_DAY = 24 * 3600,
     NS_PER_S = 1000000000,
@@ -45,12 +46,10 @@ void check_certificates(struct findings *findings, bool trusted)
     }
 }
 
-/* Space that the file system reserves for root does not count, because instances cannot use it. */
 static void describe_shortage(const struct pool_usage *pool, struct condition *out, struct arena *arena)
 {
-    const uint64_t usable = pool->used + pool->available;
-    const uint64_t percent = usable > 0 ? pool->used * 100 / usable : 0;
-    if (usable > 0 && pool->available < BYTES_PER_MIB && percent >= POOL_FULL_PERCENT) {
+    const uint64_t percent = pool_fill_percent(pool->used, pool->total);
+    if (pool->available < BYTES_PER_MIB && percent >= POOL_FULL_PERCENT) {
         out->cause = arena_printf(arena, "The storage pool %s is full: %s available.", pool->pool,
                                   pool->available == 0 ? "no space is" : "less than 1 MiB is");
         out->escalation = 1;
@@ -76,6 +75,7 @@ static void check_pool(struct findings *findings, const struct pool_usage *pool)
     } else {
         condition.kind = WARNING_POOL_FULL;
         describe_shortage(pool, &condition, findings->arena);
+        space_add_forecast(pool, &condition, findings->arena);
         if (pool->shared) {
             condition.member = 0;
             condition.fix = "Add disks to Ceph. " CONDITION_LAST_RESORT
@@ -116,6 +116,7 @@ void check_surveyed_pools(struct findings *findings, struct survey *survey)
     for (size_t i = 0; i < survey->pool_count; i++) {
         check_pool(findings, &survey->pools[i]);
     }
+    space_name_largest_users(findings, survey);
 }
 
 int check_pools_and_replicas(struct findings *findings, struct error *err)

@@ -13,6 +13,7 @@
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
 #include "server/services/pools/pools.h"
+#include "server/services/pools/sizes.h"
 #include "server/services/volumes/volumes.h"
 
 #include <stdlib.h>
@@ -205,17 +206,18 @@ static int read_survey(struct sql *sql, void *ud, struct error *err)
 static bool take_answer(struct pool_usage *pool, const struct agent_get_pool_resources_question *question,
                         struct arena *arena)
 {
-    const Covey__V1__StoragePoolResources *answer = question->answer;
+    Covey__V1__StoragePoolResources *answer = question->answer;
     const enum status code = question->err.code;
     if (answer == NULL || answer->space == NULL) {
         pool->failure = arena_strdup(arena, question->err.text);
         pool->timed_out = code == STATUS_DEADLINE_EXCEEDED;
         return code != STATUS_OK && code != STATUS_UNAVAILABLE && code != STATUS_CANCELLED && code != STATUS_UNKNOWN;
     }
+    pool_resources_normalize(answer);
     pool->used = answer->space->used;
     pool->total = answer->space->total;
-    const uint64_t taken = pool->used + answer->space->reserved;
-    pool->available = pool->total > taken ? pool->total - taken : 0;
+    pool->available = pool->total > pool->used ? pool->total - pool->used : 0;
+    pool->full_in_s = answer->full_in_seconds;
     pool->lacks_inodes =
         answer->inodes != NULL && answer->inodes->total > 0 && answer->inodes->used >= answer->inodes->total;
     return true;

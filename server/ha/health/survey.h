@@ -13,6 +13,7 @@ struct pool_usage {
     const char *pool, *member;
     uint64_t member_id;
     uint64_t used, available, total; /* bytes */
+    int64_t full_in_s;               /* 0 if it is not growing steadily */
     bool lacks_inodes;
     bool shared;         /* all members see the same pool, which is on Ceph */
     const char *failure; /* why the member cannot open the pool, or NULL */

@@ -177,7 +177,8 @@ static void add_pool(Covey__V1__ClusterStatus *status, const struct pool_usage *
     one->name = (char *)pool->pool;
     one->location = location;
     one->used_bytes = pool->used;
-    one->total_bytes = pool->used + pool->available;
+    one->total_bytes = pool->total;
+    one->full_in_seconds = pool->full_in_s;
 }
 
 static int add_pools(Covey__V1__ClusterStatus *status, const Covey__Internal__V1__SurveyClusterRequest *request,

@@ -4,6 +4,7 @@
 #include "server/cluster/noun.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/model/keys/spelling.h"
+#include "space.h"
 
 static int check_number(const char *field, int32_t value, int32_t max, struct error *err)
 {
@@ -67,6 +68,11 @@ static int make_plan(struct protection_plan *plan, const char *id, struct error 
     online_members(&plan->online, plan->arena);
     if ((plan->request != NULL && check_options(plan->request, plan->arena, err) != STATUS_OK) ||
         daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, plan, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* A client that names a plan has seen its space already. */
+    if (plan->shown->failover && plan->request != NULL && str_empty(id) &&
+        protection__describe_space(plan, err) != STATUS_OK) {
         return (int)err->code;
     }
     return check_same_plan(plan, id, err);

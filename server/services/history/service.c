@@ -169,6 +169,7 @@ static void bind_methods(struct daemon *daemon)
         RPC_METHOD(Api_UsageHistories, GetInstanceHistory, get_instance_history),
     };
     static const struct rpc_binding member_methods[] = {RPC_METHOD(Internal_HistoryAgent, ReadHistory, read_history)};
+    history__observe_pools();
     rpc_bind("covey.v1.UsageHistories", public_methods, sizeof public_methods / sizeof *public_methods, NULL);
     rpc_bind("covey.internal.v1.HistoryAgent", member_methods, sizeof member_methods / sizeof *member_methods, NULL);
 }

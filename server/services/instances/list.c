@@ -5,6 +5,7 @@
 #include "proto/rpc/roles.h"
 #include "server/model/instances/oci_rules.h"
 #include "server/services/instances/run/ready.h"
+#include "server/services/instances/read/disk_usage.h"
 #include "server/services/instances/read/page.h"
 #include "server/services/instances/read/record.h"
 #include "server/services/instances/read/scan.h"
@@ -33,6 +34,7 @@ struct listed { /* an instance of the answer */
     uint64_t member;
     bool ready;
     const char *volume; /* only of an application, whose logs have its exit status */
+    struct root_usage *root;                 /* only with the state */
     struct rpc_range settings, snapshots;    /* packed, in a share's bytes */
     Covey__V1__InstanceState *state;         /* as its member reported it; NULL = not asked, or no answer */
 };
@@ -213,6 +215,24 @@ static void add_status(struct listing *in)
     }
 }
 
+static void add_disk_usage(struct listing *in)
+{
+    struct wanted_size *sizes = arena_alloc(&in->arena, (in->count + 1) * sizeof *sizes);
+    for (size_t i = 0; i < in->count; i++) {
+        if (!in->items[i]->summary.unreachable) {
+            sizes[i] = in->items[i]->root->size;
+        }
+    }
+    pool_sizes_ask(sizes, in->count, in->is_single ? SIZES_CURRENT : SIZES_RECENT, &in->arena);
+    for (size_t i = 0; i < in->count; i++) {
+        struct listed *one = in->items[i];
+        one->root->size = sizes[i];
+        if (one->state != NULL) {
+            disk_usage_show_root(one->state, one->root, &in->arena);
+        }
+    }
+}
+
 static void add_states(struct listing *in)
 {
     struct listed **alive = NULL;
@@ -232,6 +252,7 @@ static void add_states(struct listing *in)
             set_unreachable(alive[i]);
         }
     }
+    add_disk_usage(in);
 }
 
 /* ---- inside the transaction ---- */
@@ -283,6 +304,10 @@ static int add_instance(struct share *in, const struct instance *instance, struc
     one->ready = instance_is_ready(instance);
     if (in->listing->full && settings_get(&instance->own.config, OCI_INSTANCE_KEY) != NULL) {
         one->volume = arena_strdup(&in->arena, !str_empty(instance->volume) ? instance->volume : settings_get(&instance->own.config, "volatile.uuid"));
+    }
+    if (in->listing->full) {
+        const struct root_usage root = disk_usage_of_root(instance, &in->arena);
+        one->root = arena_memdup(&in->arena, &root, sizeof root);
     }
     in->items = arena_grow(&in->arena, in->items, in->count, sizeof *in->items);
     in->items[in->count++] = one;
@@ -417,6 +442,7 @@ static void pack_rest(struct listing *in, const struct listed *one, bool full)
         stopped.status = (char *)instance_code_name(one->summary.code);
         stopped.memory = &memory;
         stopped.cpu = &cpu;
+        disk_usage_show_root(&stopped, one->root, &in->arena);
         record_add_full(&in->scratch, &stopped, one->snapshots.len);
     }
 }
@@ -636,6 +662,7 @@ int get_instance_state(struct rpc_call *call, const Covey__V1__GetInstanceStateR
     }
     *response = (Covey__V1__InstanceState *)answer;
     show_ready(instance_is_ready(one), *response);
+    disk_usage_complete(*response, one, spec, arena);
     conceal_health(rpc_caller(call), project, *response);
     return STATUS_OK;
 }

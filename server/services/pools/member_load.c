@@ -3,6 +3,7 @@
 
 #include "hidden.h"
 #include "server/cluster/members.h"
+#include "sizes.h"
 
 struct question {
     uint64_t member;
@@ -40,5 +41,8 @@ int member_load(struct rpc_call *call, const Covey__V1__GetMemberStateRequest *r
                             left > 0 && left < AGENT_TIMEOUT_MS ? left : AGENT_TIMEOUT_MS, err);
     }
     *response = (Covey__V1__MemberState *)answer;
+    for (size_t i = 0; answer != NULL && i < (*response)->n_storage_pools; i++) {
+        pool_resources_normalize((*response)->storage_pools[i]->value);
+    }
     return status;
 }

@@ -1,5 +1,7 @@
 /* covey.v1.StoragePools: reading, changing keys, usage of the disk; create.c makes and removes. All handlers run on the leader, on worker threads. */
 #include "hidden.h"
+#include "sizes.h"
+#include "usage.h"
 #include "newer_keys.h"
 #include "pools.h"
 
@@ -453,9 +455,7 @@ static int get_resources(struct rpc_call *call, const Covey__V1__GetStoragePoolR
         status = agent_call(the_daemon, in.member, "GetPoolResources", &in.spec->base, &answer, in.arena, 0, err);
     }
     *response = (Covey__V1__StoragePoolResources *)answer;
-    if (status == STATUS_OK && (*response)->space != NULL) {
-        (*response)->space->reserved = 0; /* LXD's API has no such field */
-    }
+    pool_resources_normalize(*response);
     return status;
 }
 
@@ -473,6 +473,7 @@ static const struct rpc_binding member_bindings[] = {RPC_METHOD(Api_Cluster, Get
 static void bind(struct daemon *daemon)
 {
     rpc_bind("covey.v1.StoragePools", bindings, sizeof bindings / sizeof *bindings, NULL);
+    pool_usage_bind();
     rpc_bind("covey.v1.Cluster", member_bindings, sizeof member_bindings / sizeof *member_bindings, NULL);
 }
 

@@ -13,6 +13,7 @@
 #include "server/core/base/timestamp.h"
 #include "server/model/instances/instance_type.h"
 #include "server/services/pools/pools.h"
+#include "server/services/pools/sizes.h"
 #include <string.h>
 
 typedef Covey__V1__StorageVolume StorageVolume;
@@ -370,12 +371,17 @@ int get_storage_volume_state(struct rpc_call *call, const Covey__V1__StorageVolu
     Covey__V1__StorageVolumeState *out = arena_alloc(arena, sizeof *out);
     covey__v1__storage_volume_state__init(out);
     *response = out;
-    if (told->used < 0) {
+    struct wanted_size size = {.member = in.member, .id = in.spec->id, .bytes = told->used};
+    if (size.bytes < 0 && !in.spec->block && !in.spec->machine) {
+        pool_sizes_ask(&size, 1, SIZES_CURRENT, arena);
+    }
+    if (size.bytes < 0) {
         return STATUS_OK;
     }
+    out->age_seconds = size.age_s;
     out->usage = arena_alloc(arena, sizeof *out->usage);
     covey__v1__usage__init(out->usage);
-    out->usage->used = (uint64_t)told->used;
+    out->usage->used = (uint64_t)size.bytes;
     out->usage->total = (uint64_t)told->total;
     return STATUS_OK;
 }
