@@ -4,6 +4,7 @@
 #include "client/cli/commands/copies/snapshot.h"
 #include "client/cli/commands/copies/protect.h"
 #include "client/cli/commands/networks/expose.h"
+#include "client/cli/commands/usage.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/host_call.h"
 #include "client/cli/core/output.h"
@@ -310,7 +311,7 @@ static void print_network(const json_t *network)
     }
 }
 
-static void print_instance(const json_t *instance, const json_t *state)
+static void print_instance(const struct cli *cli, const json_t *instance, const json_t *state)
 {
     char *status = xstrdup(state != NULL ? json_text(instance, "status") : "Error");
     for (char *c = status; *c; c++)
@@ -354,10 +355,17 @@ static void print_instance(const json_t *instance, const json_t *state)
     cli_local_time(json_text(instance, "last_used_at"), at);
     if (*at)
         printf("Last Used: %s\n", at);
-    if (json_integer_value(json_object_get(state, "pid")) <= 0)
+    const bool runs = json_integer_value(json_object_get(state, "pid")) > 0;
+    const bool has_disks = json_object_size(json_object_get(state, "disk")) > 0 && (runs || !cli_is_stock(cli));
+    if (runs || has_disks)
+        printf("\nResources:\n");
+    if (runs)
+        printf("  Processes: %lld\n", (long long)json_integer_value(json_object_get(state, "processes")));
+    if (has_disks)
+        cli_print_disk_usage(instance, state);
+    if (!runs)
         return;
     const json_t *memory = json_object_get(state, "memory");
-    printf("\nResources:\n  Processes: %lld\n", (long long)json_integer_value(json_object_get(state, "processes")));
     printf("  CPU usage:\n    CPU usage (in seconds): %lld\n", (long long)(json_integer_value(json_object_get(json_object_get(state, "cpu"), "usage")) / 1000000000));
     printf("  Memory usage:\n");
     print_bytes("Memory (current)", json_object_get(memory, "usage"));
@@ -417,7 +425,7 @@ int run_info(struct cli *cli, struct error *err)
         if (!status)
             status = cli_call(cli, client, "Instances/ListInstanceSnapshots", json_pack("{s:s,s:i}", "instance", name, "recursion", 1), &snapshots, err);
         if (!status) {
-            print_instance(instance, state);
+            print_instance(cli, instance, state);
             cli_show_exposures(cli, client, name);
             cli_print_snapshots(json_object_get(snapshots, "snapshots"));
             cli_show_replicas(cli, client, name);

@@ -2,6 +2,7 @@
 #include "noun.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/storage/pool_health.h"
+#include "client/cli/commands/usage.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/host_call.h"
 #include "client/cli/core/output.h"
@@ -210,6 +211,8 @@ int run_storage_info(struct cli *cli, struct error *err)
         status = cli_print_yaml(shown);
         json_decref(shown);
     }
+    if (!status)
+        status = cli_print_pool_usage(cli, client, name, err);
     json_decref(resources);
     json_decref(pool);
     free(name);

@@ -127,4 +127,5 @@
  .description = "Works like `covey file mount`.",
  .examples = "covey storage volume file mount default data /mnt/data"},
 {"storage info", "", "[<remote>:]<pool>", 1, 1, "target,bytes",
- "Show the disk usage and the users of a storage pool", run_storage_info},
+ "Show the disk usage and the users of a storage pool", run_storage_info,
+ .description = "Lists what the pool holds on each member, largest first. With --target, it lists everything on that member."},

@@ -12,6 +12,7 @@ import {
   act,
   api,
   button,
+  card,
   covey,
   expectingFailedRequests,
   field,
@@ -324,7 +325,11 @@ async function storage(page) {
   await screenshot(page, "storage");
   await follow(page, "bulk");
   await act(page, page, "Create volume", SINGLE ? { Name: "data" } : { Name: "data", Member: "node3" });
-  await follow(page, "data");
+  await page.reload();
+  const space = card(page, SINGLE ? "Disk space" : "Disk space on node3");
+  await space.getByRole("row", { name: /^data Volume default [\d.]+ \w*B/ }).waitFor();
+  await screenshot(page, "pool");
+  await follow(space, "data");
   await act(page, page, "Take snapshot");
   await row(page, "snap0").waitFor();
   await screenshot(page, "volume");

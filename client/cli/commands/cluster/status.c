@@ -4,6 +4,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/terminal.h"
 #include "incidents.h"
+#include "server/model/storage/pool_fill.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -35,8 +36,8 @@ static void print_label(const char *label)
 
 static void print_usage(double used_bytes, double total_bytes)
 {
-    printf("%.1f of %.1f GiB (%.0f%%)", used_bytes / BYTES_PER_GIB, total_bytes / BYTES_PER_GIB,
-           total_bytes > 0 ? 100 * used_bytes / total_bytes : 0);
+    printf("%.1f of %.1f GiB (%u%%)", used_bytes / BYTES_PER_GIB, total_bytes / BYTES_PER_GIB,
+           pool_fill_percent((uint64_t)used_bytes, (uint64_t)total_bytes));
 }
 
 /* ---- the verdict and the incidents ---- */
@@ -159,6 +160,25 @@ static double share_used(const json_t *pool)
     return number_of(pool, "total_bytes") > 0 ? number_of(pool, "used_bytes") / number_of(pool, "total_bytes") : 0;
 }
 
+/* For the member on which the pool will be full first. */
+static void print_forecast(const json_t *pools, size_t first, size_t end)
+{
+    const json_t *soonest = NULL;
+    for (size_t i = first; i < end; i++) {
+        const double seconds = number_of(json_array_get(pools, i), "full_in_seconds");
+        if (seconds > 0 && (soonest == NULL || seconds < number_of(soonest, "full_in_seconds"))) {
+            soonest = json_array_get(pools, i);
+        }
+    }
+    if (soonest != NULL) {
+        struct arena arena;
+        arena_init(&arena);
+        line_printf(", full in %s%s%s", pool_fill_time_text((int64_t)number_of(soonest, "full_in_seconds"), &arena),
+                    end - first > 1 ? " on " : "", end - first > 1 ? json_text(soonest, "location") : "");
+        arena_clear(&arena);
+    }
+}
+
 /* One line for each pool. Its entries are adjacent. */
 static void print_pools(const json_t *pools)
 {
@@ -177,8 +197,12 @@ static void print_pools(const json_t *pools)
         line_printf("%s: ", name);
         print_usage(used, total);
         if (end - first > 1) {
-            line_printf(", at most %.0f%% (%s)", 100 * share_used(fullest), json_text(fullest, "location"));
+            line_printf(", at most %u%% (%s)",
+                        pool_fill_percent((uint64_t)number_of(fullest, "used_bytes"),
+                                          (uint64_t)number_of(fullest, "total_bytes")),
+                        json_text(fullest, "location"));
         }
+        print_forecast(pools, first, end);
         printf("\n");
     }
 }

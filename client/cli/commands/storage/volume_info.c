@@ -1,26 +1,31 @@
 /* storage volume info: a volume's disk usage, snapshots and backups. */
 #include "client/cli/commands/noun.h"
+#include "client/cli/commands/usage.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/host_call.h"
 #include "client/cli/core/output.h"
 
 #include "client/cli/core/terminal.h"
+#include "proto/core/cleanup.h"
 #include "server/model/backups/consistency.h"
 #include <stdlib.h>
 #include <string.h>
 
-static void print_size(const char *what, const json_t *usage, const char *key, bool also_none)
+static void print_size(const char *what, const json_t *usage, const char *key, bool also_none, const char *note)
 {
     int64_t bytes = json_integer_value(json_object_get(usage, key));
     if (json_is_object(usage) && (bytes > 0 || also_none)) {
         char *text = cli_bytes((double)bytes);
-        line_printf("%s: %s\n", what, text);
+        line_printf("%s: %s%s\n", what, text, note);
         free(text);
     }
 }
 
-static void print_volume(const json_t *volume, const json_t *usage)
+static void print_volume(const json_t *volume, const json_t *state)
 {
+    const json_t *usage = json_object_get(state, "usage");
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
     const char *description = json_text(volume, "description"), *location = json_text(volume, "location");
     line_printf("Name: %s\n", json_text(volume, "name"));
     if (description[0] != '\0') {
@@ -30,8 +35,8 @@ static void print_volume(const json_t *volume, const json_t *usage)
     if (location[0] != '\0' && strcmp(location, "none") != 0) {
         printf("Location: %s\n", location);
     }
-    print_size("Usage", usage, "used", true);
-    print_size("Total", usage, "total", false);
+    print_size("Usage", usage, "used", true, cli_age_note(state, &arena));
+    print_size("Total", usage, "total", false, "");
 }
 
 static void print_table(const char *title, struct table *table)
@@ -138,7 +143,7 @@ int volume_info(struct cli *cli, struct error *err)
         status = cli_call(cli, client, "Backups/ListVolumeBackups", json_pack("{s:i}", "recursion", 1), &backups, err);
     }
     if (status == STATUS_OK) {
-        print_volume(volume, json_object_get(state, "usage"));
+        print_volume(volume, state);
         if (state == NULL) {
             printf("Usage: unknown, because its member does not answer\n");
         }

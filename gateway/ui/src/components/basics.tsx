@@ -74,7 +74,10 @@ export function Tabs({ base, names, ids = {}, current }: TabsProps): JSX.Element
 const TONES: [RegExp, string][] = [
   [/^(running|ready|online|created|success|active|chosen|resolved|fails over|healthy|ok)$/i, "good"],
   [/^(error|errored|offline|failure|unavailable|high|stays down|unhealthy|damaged|failed|missing)$/i, "bad"],
-  [/^(frozen|evacuated|pending|blocked|new|moderate|cancelling|starting|degraded|draining|faulty|rebuilding)$/i, "warn"],
+  [
+    /^(frozen|evacuated|pending|blocked|new|moderate|cancelling|starting|degraded|draining|faulty|rebuilding)$/i,
+    "warn",
+  ],
 ];
 
 export function Status({ text }: { text: string }): JSX.Element {

@@ -59,6 +59,17 @@ export function formatDuration(seconds: number): string {
   return seconds < 72 * 3600 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86400)} days`;
 }
 
+/** Rounded down, as the server and the command line do. */
+export function formatShare(used: number, total: number): string {
+  return total > 0 ? `${Math.floor((100 * used) / total)} %` : "–";
+}
+
+/** The space of a storage pool. */
+export function formatSpace(used: number, total: number, fullInSeconds = 0): string {
+  const forecast = fullInSeconds > 0 ? `, full in about ${formatDuration(fullInSeconds)}` : "";
+  return `${formatBytes(used)} of ${formatBytes(total)} (${formatShare(used, total)})${forecast}`;
+}
+
 export function plural(count: number, noun: string): string {
   return `${count.toLocaleString()} ${noun}${count === 1 ? "" : "s"}`;
 }

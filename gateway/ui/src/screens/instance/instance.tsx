@@ -9,7 +9,7 @@ import { type Inherited, type InheritedDevices } from "../../components/key_form
 import { Verdicts } from "../../components/verdicts";
 import { Writable } from "../../components/writable";
 import { apiUrl } from "../../data/api";
-import { formatBytes, formatTime, typeName } from "../../data/format";
+import { formatBytes, formatDuration, formatTime, typeName } from "../../data/format";
 import { instanceKey, instanceUrl, instances, isActive, isPlaceholder, markStale } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { operates } from "../../data/roles";
@@ -61,7 +61,8 @@ function Details({ instance }: { instance: Instance }): JSX.Element {
   useEffect(() => void (error && markStale({ project, name })), [error, project, name]);
   const live = isActive(instance) && !error ? state : undefined;
   const limits = Object.entries(instance.expanded_config).filter(([key]) => /^limits\.(?!(cpu|memory)$)/.test(key));
-  const diskBytes = Object.values(state?.disk ?? {}).reduce((total, { usage }) => total + Math.max(0, usage), 0);
+  const diskBytes = state?.disk?.root?.usage ?? 0;
+  const diskAge = state?.disk?.root?.age_seconds ?? 0;
   const application: [string, JSX.Element | string][] = [];
   if (live?.health) {
     application.push([
@@ -89,7 +90,10 @@ function Details({ instance }: { instance: Instance }): JSX.Element {
           ["Profiles", instance.profiles.length > 0 && <Tags names={instance.profiles} />],
           ["Other limits", limits.length > 0 && <Tags names={limits.map((pair) => pair.join("="))} />],
           ["Memory in use", live?.memory && formatBytes(live.memory.usage)],
-          ["Disk space in use", diskBytes > 0 && formatBytes(diskBytes)],
+          [
+            "Disk space in use",
+            diskBytes > 0 && formatBytes(diskBytes) + (diskAge > 0 ? ` (${formatDuration(diskAge)} ago)` : ""),
+          ],
           ["Processes", live?.processes === -1 ? "Unknown: no guest agent runs" : live?.processes],
           // A placeholder has no creation time.
           ["Created", Date.parse(instance.created_at) > 0 && formatTime(instance.created_at)],

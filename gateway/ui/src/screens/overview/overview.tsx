@@ -6,7 +6,7 @@ import { AmountMeter } from "../../components/charts";
 import { UsageHistory } from "../../components/history";
 import { apiUrl } from "../../data/api";
 import { type Amount, type Capacity, useCapacities } from "../../data/capacity";
-import { plural } from "../../data/format";
+import { formatShare, plural } from "../../data/format";
 import { instances, isActive } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { link } from "../../data/route";
@@ -47,7 +47,7 @@ function sum(amounts: Amount[]): Amount {
 }
 
 function share({ used, total }: Amount): string {
-  return total > 0 ? `${Math.round((100 * used) / total)} %` : "–";
+  return formatShare(used, total);
 }
 
 function ClusterFigures({ measured }: { measured: Capacity[] }): JSX.Element {
@@ -80,7 +80,12 @@ function ClusterFigures({ measured }: { measured: Capacity[] }): JSX.Element {
         <AmountMeter amount={memory} />
       </Figure>
       {pools.map((pool) => (
-        <Figure key={pool.name} title={`Pool ${pool.name}`} href={link("storage")} value={share(space(pool))}>
+        <Figure
+          key={pool.name}
+          title={`Pool ${pool.name}`}
+          href={link("storage", pool.name)}
+          value={share(space(pool))}
+        >
           <AmountMeter amount={space(pool)} />
         </Figure>
       ))}

@@ -10,7 +10,7 @@ import { DeleteButton } from "../../components/dialog";
 import { EditButton } from "../../components/editor";
 import { Writable } from "../../components/writable";
 import { apiUrl, segments } from "../../data/api";
-import { formatBytes } from "../../data/format";
+import { formatSpace } from "../../data/format";
 import { useResource } from "../../data/resource";
 import { viewsServer } from "../../data/roles";
 import { link } from "../../data/route";
@@ -58,7 +58,7 @@ function PoolUsage({ pool, target }: { pool: string; target?: string }): JSX.Ele
   const url = apiUrl(segments`/storage-pools/${pool}/resources`, { target });
   const { value, error } = useResource<StoragePoolResources>(url);
   const { used = 0, total = 0 } = value?.space ?? {};
-  const amounts = value ? `${formatBytes(used)} of ${formatBytes(total)}` : error;
+  const amounts = value ? formatSpace(used, total, value.full_in_seconds) : error;
   return <Meter used={used} total={total} label={target ? `${target}: ${amounts}` : amounts} />;
 }
 

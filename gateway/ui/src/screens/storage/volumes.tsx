@@ -37,6 +37,7 @@ import {
   volumesUrl,
 } from "../../data/volumes";
 import { PoolHealth } from "./health";
+import { PoolUsageCards } from "./usage";
 
 const UPLOADS: [string, string][] = [
   ["iso", "An ISO image"],
@@ -185,6 +186,7 @@ export function Volumes({ pool }: { pool: string }): JSX.Element {
           actions={({ name, location }) => actionsOf({ pool, project, name, location })}
         />
       </Card>
+      <PoolUsageCards pool={pool} />
       <PoolHealth pool={pool} />
     </Page>
   );
