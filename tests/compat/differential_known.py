@@ -103,6 +103,7 @@ DIFFERENCES = {
     "Listen addresses": (OTHER_RESULT, [r"server core\.https_address=(127\.0\.0\.1|\[?::1?\]?|0\.0\.0\.0|localhost)"]),
     "Instances of an offline member": (OTHER_RESULT, []),
     "Type prefix of a volume": (OTHER_RESULT, [r"volume-disk source=custom/data"]),
+    "Disk space": (OTHER_RESULT, []),
     "Labels of metrics": (OTHER_RESULT, []),
     "Core scheduling": (OTHER_RESULT, []),
     "Pinned virtual machines": (OTHER_RESULT, []),

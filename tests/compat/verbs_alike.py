@@ -328,7 +328,7 @@ stop rX
 info rX
 """
 
-VOLATILE = re.compile(r"(hwaddr|uuid|created_at|instance-id|line|space used|Bytes \w+|Packets \w+|PID|Memory \(\w+\)|Created|Last Used):? \S+( \d\d:\d\d)?")
+VOLATILE = re.compile(r"(hwaddr|uuid|created_at|instance-id|line|space used|total space|Bytes \w+|Packets \w+|PID|Memory \(\w+\)|Created|Last Used):? \S+( \d\d:\d\d)?")
 
 LXC_TIME, COVEY_TIME = r"\w{3} \d+, \d{4} at \d+:\d\d[ap]m \(UTC\)", r"\d{4}/\d\d/\d\d \d\d:\d\d \S+"
 

@@ -100,7 +100,7 @@ def follow_fix(member, *more, ends, about="", **names):
 def is_about_the_test_host(problem):
     """The machine that runs the tests may lack AppArmor's tools, an ID range or disk space."""
     return (problem["check"] == "id-range" or "apparmor_parser" in problem["description"]
-            or problem["check"] == "pool" and "pool default is" in problem["description"])
+            or problem["check"] in ("pool", "pool-filling") and "pool default is" in problem["description"])
 
 
 def _problems(cluster):

@@ -43,7 +43,7 @@ def pool_with_limit_zero_is_hidden():
         expected = ["closed", "default"] if sees else ["default"]
         assert client.get(f"{POOLS}?project={project}") == [f"{POOLS}/{name}" for name in expected], project
         assert [one["name"] for one in client.get(f"{POOLS}?project={project}&page_size=1")] == expected[:1]
-        for url in (f"{POOLS}/closed?project={project}", f"{POOLS}/closed/resources?project={project}"):
+        for url in (f"{POOLS}/closed{part}?project={project}" for part in ("", "/resources", "/usage")):
             if sees:
                 client.get(url)
             else:

@@ -40,6 +40,21 @@ def restic_faults_are_named_by_the_doctor():
     run_faults("restic", create)
 
 
+@test(300)
+def doctor_names_faults_of_disk_space():
+    """The lab "space": one member with private mounts, and its wall clock as `cluster.clock`."""
+    def create():
+        cluster = Cluster(0, formed=False)
+        cluster.clock = Clock()
+        member = cluster.add(start=False)
+        member.launcher = ("unshare", "--mount", "--propagation", "slave")
+        member.extra_environment["COVEY_TEST_CLOCK_OFFSET_S"] = f"@{cluster.clock.path}"
+        member.start()
+        cluster.form()
+        return cluster
+    run_faults("space", create)
+
+
 def read(path):
     with open(f"{ROOT}/{path}", encoding="utf-8") as file:
         return file.read()

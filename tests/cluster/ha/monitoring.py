@@ -130,7 +130,8 @@ def expect_readiness(member, code):
 def check_healthy(cluster, query):
     """No rule matches, and the doctor finds nothing. The test host itself may lack disk space or AppArmor's tools."""
     rules = " or ".join(f"({rule})" for rule in re.findall(r"expr: (.*)", read("alerts.yml")) if "pool" not in rule)
-    rules = rules.replace("covey_warnings{", 'covey_warnings{type!~"Program is missing|Storage pool is almost full", ')
+    of_the_host = "Program is missing|Storage pool is (almost full|filling up)"
+    rules = rules.replace("covey_warnings{", f'covey_warnings{{type!~"{of_the_host}", ')
     wait_until(lambda: query(f"count(covey_has_leader == 1) == 3 and on() covey_voters and on() absent({rules})"),
                SECONDS, "three scrapes that match no rule", every=0.5)
 

@@ -12,6 +12,7 @@ import background
 import crashes
 import leftovers
 import machines
+import pool_usage
 from browser import run_script
 from harness import Cluster, Skip, execute, main, refused, test, wait_until
 from restic_program import use_restic
@@ -126,6 +127,7 @@ def quota_applies_to_all(cluster):
     fill = "for i in $(seq 40); do dd if=/dev/zero of=/data/fill$i bs=1M count=2 conv=fsync || exit; sleep 0.5; done"
     assert "quota exceeded" in run(first, "b", fill, good=False)
     wait_until(lambda: first.rest.get(f"{VOLUMES}/data/state")["usage"]["used"] > 8 << 20, 30, "the usage", every=1)
+    pool_usage.await_sizes(first, "shared", "", {"volume data": (8, 100)})
     is_refused(first, "more than a size of", "storage", "volume", "set", "shared", "data", "size=1MiB")
     covey(first, "storage", "volume", "set", "shared", "data", "size=1GiB")
     run(first, "a", "dd if=/dev/zero of=/data/fill0 bs=1M count=2 conv=fsync && rm /data/fill*")
