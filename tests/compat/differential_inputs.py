@@ -290,6 +290,7 @@ VOLUME = {
     **each(("true",), "zfs.remove_snapshots zfs.reserve_space zfs.use_refquota"),
     "block.filesystem": ("ext4",),
     "block.mount_options": ("discard",),
+    "nfs.directory": ("media",),
     "zfs.blocksize": ("16KiB",),
 }
 
@@ -305,7 +306,7 @@ POOL = {
                    "zfs.export ceph.cluster_name ceph.osd.pool_name ceph.osd.data_pool_name ceph.osd.pg_num "
                    "ceph.user.name ceph.rbd.clone_copy ceph.rbd.du ceph.rbd.features volatile.ceph.id cephfs.path "
                    "cephfs.cluster_name cephfs.user.name cephfs.fscache cephfs.create_missing cephfs.data_pool "
-                   "cephfs.meta_pool cephfs.osd_pg_num volatile.pool.pristine"),
+                   "cephfs.meta_pool cephfs.osd_pg_num volatile.pool.pristine nfs.host nfs.path nfs.mount_options"),
 }
 
 MEMBER = {"scheduler.instance": ("manual", "never", "all", "group"), "user.note": TEXT, "nonesuch": ("1",),

@@ -28,8 +28,9 @@ char *driver_list(const json_t *server, const bool *remote)
     json_array_foreach(json_object_get(json_object_get(server, "environment"), "storage_supported_drivers"), index,
                        driver)
     {
-        if (remote ? json_is_true(json_object_get(driver, "Remote")) == *remote
-                   : strcmp(json_text(driver, "Name"), "cephfs") != 0)
+        if (!str_eq(json_text(driver, "Name"), "nfs") && /* the dialogue has no questions about an export */
+            (remote ? json_is_true(json_object_get(driver, "Remote")) == *remote
+                    : strcmp(json_text(driver, "Name"), "cephfs") != 0))
             buf_printf(&list, "%s%s", list.len ? ", " : "", json_text(driver, "Name"));
     }
     if (!list.len && (!remote || !*remote))

@@ -182,7 +182,7 @@ static void note_member_of_space(struct cli *cli, struct covey_client *client, c
 {
     json_t *server = NULL;
     if (cli->quiet || cli_is_stock(cli) || !str_empty(cli_flag(cli, "target")) || json_array_size(json_object_get(pool, "locations")) < 2 ||
-        str_prefix(json_text(pool, "driver"), "ceph"))
+        str_prefix(json_text(pool, "driver"), "ceph") || str_eq(json_text(pool, "driver"), "nfs"))
         return;
     if (cli_call(cli, client, "Server/GetServer", NULL, &server, ERROR_IGNORED) == STATUS_OK) { /* the note is optional */
         fprintf(stderr, "The space is that of the member %s. For another member, add --target MEMBER.\n",

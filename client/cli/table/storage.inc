@@ -5,9 +5,11 @@
  "List storage pools", run_storage_list},
 {"storage create", "", "[<remote>:]<name> <driver> [<key>=<value>...]", 2, -1, "target,description,recreate",
  "Create a storage pool", run_storage_create,
- .description = "The driver is dir, btrfs, lvm, zfs or ceph. In a cluster, first define the pool on every member "
-                "with --target, and then create it without --target.",
+ .description = "The driver is dir, btrfs, lvm, zfs, ceph, cephfs or nfs. In a cluster, first define the pool on "
+                "every member with --target, and then create it without --target. An nfs pool needs only the second "
+                "step.",
  .examples = "covey storage create fast btrfs size=50GiB\n"
+             "covey storage create nas nfs source=nas.lan:/covey\n"
              "# In a cluster of two members\n"
              "covey storage create data dir --target node1\n"
              "covey storage create data dir --target node2\n"

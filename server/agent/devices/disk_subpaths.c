@@ -1,7 +1,9 @@
 /* See disk_subpaths.h. */
 #include "disk_subpaths.h"
 
+#include "devices.h"
 #include "proto/core/cleanup.h"
+#include "server/agent/storage/nfs_volumes.h"
 #include "server/agent/system/host_context.h"
 #include "server/model/device_rules.h"
 #include "server/model/devices/volume_source.h"
@@ -70,18 +72,20 @@ static int create_directory(int parent, const char *name, const struct stat *lik
     return fd;
 }
 
+enum if_missing { MISSING_IS_CREATED, MISSING_IS_IGNORED, MISSING_FAILS };
+
 /* Returns 0 or an errno value. */
-static int walk(int fd, char *path, bool creates, const struct ownership *wanted, struct stat *out)
+static int walk(int fd, char *path, enum if_missing missing, const struct ownership *wanted, struct stat *out)
 {
     char *rest = NULL;
     int reason = fd < 0 || fstat(fd, out) < 0 ? errno : 0;
     const struct stat root = *out, last = with_ownership(root, wanted);
     for (char *name = strtok_r(path, "/", &rest); name != NULL && reason == 0; name = strtok_r(NULL, "/", &rest)) {
         int next = openat(fd, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
-        if (next < 0 && errno == ENOENT && !creates) {
+        if (next < 0 && errno == ENOENT && missing == MISSING_IS_IGNORED) {
             break;
         }
-        if (next < 0 && errno == ENOENT) {
+        if (next < 0 && errno == ENOENT && missing == MISSING_IS_CREATED) {
             next = create_directory(fd, name, rest[strspn(rest, "/")] == '\0' ? &last : &root);
         }
         reason = next < 0 || fstat(next, out) < 0 ? errno : S_ISDIR(out->st_mode) || S_ISREG(out->st_mode) ? 0 : ELOOP;
@@ -103,8 +107,17 @@ int disk_subpaths__find(const struct device_view *view, const struct device *dev
     if (read_ownership(view, device, root, &wanted, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int reason = walk(open(root, O_PATH | O_DIRECTORY | O_CLOEXEC), arena_strdup(view->arena, subpath),
-                            !view->dry_run, &wanted, out);
+    const enum if_missing missing = nfs_volume__has_directory(disks__volume(view, device)->volume) ? MISSING_FAILS
+                                    : view->dry_run                                                ? MISSING_IS_IGNORED
+                                                                                                   : MISSING_IS_CREATED;
+    const int reason =
+        walk(open(root, O_PATH | O_DIRECTORY | O_CLOEXEC), arena_strdup(view->arena, subpath), missing, &wanted, out);
+    if (reason == ENOENT && missing == MISSING_FAILS) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Failed to start device \"%s\": The subpath \"%.200s\" does not exist, and covey creates "
+                         "nothing in an existing directory",
+                         device->name, subpath);
+    }
     if (reason == ELOOP) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Failed to start device \"%s\": The subpath \"%.200s\" has a symbolic link or a special file",

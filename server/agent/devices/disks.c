@@ -5,6 +5,7 @@
 #include "host_mounts.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/links.h"
+#include "server/agent/storage/nfs_volumes.h"
 #include "server/agent/storage/owners.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
@@ -155,6 +156,12 @@ static int find_volume(const struct device_view *view, const struct device *devi
 {
     const Covey__Internal__V1__DeviceVolume *attached = disks__volume(view, device);
     struct attached_volume found = {.view = view, .volume = attached != NULL ? attached->volume : NULL};
+    if (found.volume != NULL && nfs_volume__has_directory(found.volume) &&
+        devices__flag(device, "initial.copy", false)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Failed to start device \"%s\": initial.copy would change the owner of an existing directory",
+                         device->name);
+    }
     found.writable = !devices__flag(device, "readonly", false);
     if (disks__use_volume(view, device, prepare_volume, &found, err) != STATUS_OK) {
         return (int)err->code;

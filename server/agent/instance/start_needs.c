@@ -11,17 +11,18 @@
 #include "server/model/device_rules.h"
 #include "server/model/storage/storage_keys.h"
 
-/* A shared pool that does not answer would block the call. */
+/* A Ceph that does not answer would block the call. */
 static int check_pool(struct host *host, const PoolSpec *spec, struct error *err)
 {
-    if (spec == NULL || pool_driver_remote(spec->driver)) {
+    int64_t used = 0, total = 0;
+    if (spec == NULL || (pool_driver_remote(spec->driver) && !str_eq(spec->driver, "nfs"))) {
         return STATUS_OK;
     }
     AUTO(pool__close) struct pool pool = {0};
-    if (pool__open(host, spec, &pool, err) != STATUS_OK) {
+    if (pool__open(host, spec, &pool, err) != STATUS_OK || pool__there(&pool, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return pool__there(&pool, err);
+    return pool.driver->shared ? pool.driver->space(&pool, &used, &total, err) : STATUS_OK;
 }
 
 static bool uses_hardware(const struct device *device)

@@ -4,8 +4,8 @@
 
 #include "server/agent/system/specs.h"
 
-/* Fails like a start if a local pool, the source of a disk, an interface or another device is missing. Mounts a pool
- * whose disk has appeared, and changes nothing else. */
+/* Fails like a start if a local pool, an NFS server, the source of a disk, an interface or another device is missing.
+ * Mounts a pool whose disk has appeared, and changes nothing else. */
 int host_check_start_needs(struct host *host, const InstanceSpec *spec, struct error *err);
 
 #endif

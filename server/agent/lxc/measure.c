@@ -6,6 +6,7 @@
 #include "server/agent/system/mounts.h"
 #include "server/helpers/common/own_groups.h"
 #include "server/model/instances/metrics.h"
+#include "server/model/keys/key_table.h"
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
@@ -216,11 +217,29 @@ static void measure_disks(const struct target *to)
 
 /* ---- file systems ---- */
 
+/* Follows the path only up to such a mount, because any look into it waits for the server. */
+static bool is_on_nfs(const struct mounts *mounts, const char *path)
+{
+    char part[PATH_MAX], real[PATH_MAX];
+    for (const char *end = path; *end != '\0';) {
+        end += 1 + strcspn(end + 1, "/");
+        snprintf(part, sizeof part, "%.*s", (int)(end - path), path);
+        const struct mount *mount = realpath(part, real) != NULL ? mounts_find(mounts, real) : NULL;
+        if (mount != NULL && words_contain("nfs nfs4", mount->type)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void measure_file_system(const struct target *to, const struct mounts *mounts,
                                 const struct container_file_system *one)
 {
     char directory[PATH_MAX];
     struct statfs size;
+    if (one->source != NULL && is_on_nfs(mounts, one->directory)) {
+        return;
+    }
     const struct mount *mount = realpath(one->directory, directory) != NULL ? mounts_find(mounts, directory) : NULL;
     if (mount == NULL || statfs(directory, &size) != 0) {
         return;

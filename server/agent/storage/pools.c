@@ -6,6 +6,7 @@
 #include "pool_space.h"
 #include "server/agent/storage/drivers/ceph_shutdown.h"
 #include "server/agent/storage/drivers/disks.h"
+#include "server/agent/storage/drivers/nfs.h"
 #include "server/agent/storage/drivers/path_lock.h"
 #include "server/agent/system/host_context.h"
 #include "shared_uses.h"
@@ -234,7 +235,7 @@ int pools__create(struct host *host, const PoolSpec *spec, struct arena *arena, 
 /* Removes covey's files from the directory. The marker goes last, so that a repeated call still recognizes the pool. */
 static int clear_directory(const struct pool *pool, struct error *err)
 {
-    if (volumes__check_shared(pool, err) != STATUS_OK ||
+    if (nfs__abandon_if_silent(pool, err) != STATUS_OK || volumes__check_shared(pool, err) != STATUS_OK ||
         volumes__remove_folders(pool->host, pool->folder, pool->spec->name, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -67,7 +67,8 @@ bool volume_scan__fits(const struct pool *pool, int64_t bytes, int growth_percen
 {
     struct statvfs fs;
     int64_t used = 0, total = 0;
-    if (pool->driver->sized) {
+    if (pool->driver->sized || pool->driver->concurrent) {
+        bytes += pool->driver->sized ? 0 : bytes / 100 * growth_percent + RESERVE_BYTES;
         return pool->driver->space(pool, &used, &total, ERROR_IGNORED) != STATUS_OK || bytes <= total - used;
     }
     return statvfs(pool->folder, &fs) != 0 ||

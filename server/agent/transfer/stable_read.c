@@ -4,6 +4,7 @@
 #include "capture.h"
 #include "disk_users.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/nfs_volumes.h"
 #include "server/agent/storage/volume_scan.h"
 #include "server/model/backups/consistency.h"
 #include <stdlib.h>
@@ -40,7 +41,8 @@ static int find_writer_status(const struct opened_volume *volume)
 
 bool stable_read__is_in_use(const struct opened_volume *volume)
 {
-    return instances__alive(find_writer_status(volume)) || writers__exist(volume->pool.host, volume);
+    return instances__alive(find_writer_status(volume)) || writers__exist(volume->pool.host, volume) ||
+           nfs_volume__other_writer(volume->spec) != NULL;
 }
 
 static bool is_running_disk(const struct opened_volume *volume)
@@ -146,13 +148,17 @@ static int read_files_in_place(const struct stable_read *read, struct error *err
 
 /* ---- the choice ---- */
 
-/* For a file system volume in a pool without snapshots. */
+/* For a file system volume in a pool without snapshots. An existing directory may be far too large for a copy. */
 static int read_files(struct stable_read *read, struct error *err)
 {
     const struct opened_volume *volume = &read->volume;
     struct capture_part part = {.source = volume, .plan.pool = &volume->pool};
     struct error why = ERROR_INIT;
+    if (read->backup == NULL && writers__check_local(volume->spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if ((read->backup != NULL && read->backup->without_freeze) || !writers__exist(read->host, volume) ||
+        nfs_volume__has_directory(volume->spec) || nfs_volume__other_writer(volume->spec) != NULL ||
         !capture__fits(&(struct capture){.parts = &part, .count = 1})) {
         return read_files_in_place(read, err);
     }

@@ -74,6 +74,9 @@ static int copy_view(void *ud, const char *path, struct error *err)
 static int copy_pair(struct volume_pair *pair, struct error *err)
 {
     const struct opened_volume *source = &pair->source;
+    if (writers__check_local(source->spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const bool leaves_pool = !str_eq(source->pool.folder, pair->target.pool.folder);
     const bool uses_snapshot =
         capture__has_snapshots(source)

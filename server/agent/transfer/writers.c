@@ -2,8 +2,10 @@
 #include "writers.h"
 
 #include "disk_users.h"
+#include "proto/core/hint.h"
 #include "proto/rpc/rpc.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/nfs_volumes.h"
 #include "server/agent/storage/quiesce.h"
 #include "server/model/backups/consistency.h"
 #include <stdlib.h>
@@ -196,6 +198,7 @@ static bool find_free_writer(struct writers *writers)
     bool found = false;
     for (struct watched_volume *watched = writers->volumes; watched != NULL; watched = watched->next) {
         found |= volumes__take_attachment(&watched->reading);
+        found |= nfs_volume__other_writer(watched->volume->spec) != NULL;
     }
     arena_init(&arena);
     found |= list_free(writers, &arena, &unused) > 0;
@@ -261,6 +264,19 @@ void writers__end(struct writers *writers)
         volumes__read_end(&watched->reading);
         free(watched);
     }
+}
+
+int writers__check_local(const VolumeSpec *volume, struct error *err)
+{
+    const char *writer = nfs_volume__other_writer(volume);
+    if (writer == NULL) {
+        return STATUS_OK;
+    }
+    error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
+                  "The instance \"%s\" can write to the volume on another cluster member, so a copy would show no "
+                  "single instant",
+                  writer);
+    return error_hint(err, "stop that instance, or export the volume, which accepts that");
 }
 
 int writers__refuse(struct error *err)

@@ -43,6 +43,8 @@ const char *writers__resume(struct writers *writers);
 /* Includes writers__resume(). */
 void writers__end(struct writers *writers);
 
+/* Refuses a volume with a writer that this member cannot pause, before a copy that would be inconsistent. */
+int writers__check_local(const VolumeSpec *volume, struct error *err);
 /* The error for an inconsistent read whose result cannot be marked as such. */
 int writers__refuse(struct error *err);
 

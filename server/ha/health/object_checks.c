@@ -68,7 +68,14 @@ static void check_pool(struct findings *findings, const struct pool_usage *pool)
     if (pool->failure != NULL) {
         condition.kind = WARNING_POOL_UNAVAILABLE;
         condition.cause = pool->failure;
-        if (pool->shared) {
+        if (pool->is_nfs) {
+            condition.fix = arena_printf(
+                findings->arena,
+                "Start or repair the NFS server that \"covey storage show %s\" names, and let it export that path to "
+                "all members with NFS 4.1 or later. Instances that use it then continue or start automatically. If the "
+                "server has a new address, run \"covey storage set %s nfs.host=ADDRESS\", and restart those instances.",
+                pool->pool, pool->pool);
+        } else if (pool->shared) {
             condition.fix = arena_printf(
                 findings->arena, "Check Ceph with \"ceph status\", and the files in /etc/ceph on %s.", pool->member);
         }
@@ -76,7 +83,10 @@ static void check_pool(struct findings *findings, const struct pool_usage *pool)
         condition.kind = WARNING_POOL_FULL;
         describe_shortage(pool, &condition, findings->arena);
         space_add_forecast(pool, &condition, findings->arena);
-        if (pool->shared) {
+        if (pool->is_nfs) {
+            condition.member = 0;
+            condition.fix = "Free some space on the NFS server, or raise the quota of its export.";
+        } else if (pool->shared) {
             condition.member = 0;
             condition.fix = "Add disks to Ceph. " CONDITION_LAST_RESORT
                             "Delete instances, snapshots or images that you no longer need. Their data is then gone. A "

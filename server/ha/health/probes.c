@@ -149,7 +149,7 @@ static int check_volumes(struct sql *sql, const struct round *round, const struc
 static int check_storage(struct sql *sql, const struct round *round, const struct probe *probe, struct error *err)
 {
     if (!str_empty(probe->storage->failure)) {
-        const bool on_ceph = pool_driver_remote(probe->pool->driver); /* its volumes are only measured */
+        const bool on_ceph = words_contain("ceph cephfs", probe->pool->driver); /* its volumes are only measured */
         const char *cause = arena_printf(round->findings->arena, "%s has failed: %s.",
                                          on_ceph ? "A check of its volumes" : "A test write", probe->storage->failure);
         findings_add(

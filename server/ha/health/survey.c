@@ -54,6 +54,7 @@ static int read_pools(struct sql *sql, void *ud, struct error *err)
         survey->pools[at] = (struct pool_usage){.pool = arena_strdup(arena, sql_text(s, 1)),
                                                 .member = arena_strdup(arena, sql_text(s, 3)),
                                                 .member_id = member,
+                                                .is_nfs = str_eq(spec->driver, "nfs"),
                                                 .shared = sql_int(s, 4) != 0};
         reading->questions = arena_grow(arena, reading->questions, at, sizeof *reading->questions);
         reading->questions[at] = (struct agent_get_pool_resources_question){.member = member, .request = spec};

@@ -15,7 +15,8 @@ struct pool_usage {
     uint64_t used, available, total; /* bytes */
     int64_t full_in_s;               /* 0 if it is not growing steadily */
     bool lacks_inodes;
-    bool shared;         /* all members see the same pool, which is on Ceph */
+    bool shared; /* all members see the same pool, which is on Ceph */
+    bool is_nfs;
     const char *failure; /* why the member cannot open the pool, or NULL */
     bool timed_out;      /* `failure` is only that the online member did not answer in time */
 };

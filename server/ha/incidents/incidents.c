@@ -2,6 +2,7 @@
 #include "story.h"
 
 #include "proto/core/speedup.h"
+#include "server/model/keys/key_table.h"
 
 #include <ctype.h>
 #include <stdlib.h>
@@ -265,7 +266,9 @@ static const struct consequence {
     {WARNING_DISK_FAULT, SAME_MEMBER, {WARNING_POOL_DAMAGED}}, /* its object is only one of the pools on the disk */
     {WARNING_POOL_DAMAGED, SAME_HOME, {WARNING_REPLICAS_MISSING, WARNING_REPLICA_STALE, WARNING_REPLICA_UNVERIFIED}},
     {WARNING_POOL_DAMAGED, SAME_POOL, {WARNING_POOL_UNAVAILABLE, WARNING_POOL_UNWRITABLE, WARNING_FAILOVER_UNFIT}},
-    {WARNING_POOL_UNAVAILABLE, SAME_POOL, {WARNING_POOL_UNWRITABLE, WARNING_FAILOVER_UNFIT, INSTANCES_IN_POOL}},
+    {WARNING_POOL_UNAVAILABLE,
+     SAME_POOL,
+     {WARNING_POOL_UNWRITABLE, WARNING_FAILOVER_UNFIT, WARNING_VOLUME_INCOMPLETE, WARNING_SCHEDULE, INSTANCES_IN_POOL}},
     {WARNING_POOL_FULL,
      SAME_POOL,
      {WARNING_POOL_UNWRITABLE, WARNING_SCHEDULE, WARNING_FAILOVER_UNFIT, INSTANCES_IN_POOL},
@@ -302,6 +305,18 @@ static bool has_first_quote(const char *text, const char *quoting)
     return end != NULL && memmem(text, strlen(text), begin, (size_t)(end - begin) + 1) != NULL;
 }
 
+/* For effects whose object is not in the unavailable pool: an instance that attaches its volumes on NFS, or a periodic
+ * job, which has no object and repeats the pool's error. */
+static bool needs_pool(const struct scene_condition *cause, const struct scene_condition *effect)
+{
+    const char *error = strstr(cause->problem->description, ": ");
+    if (effect->kind == WARNING_SCHEDULE && error != NULL && strstr(effect->problem->description, error) != NULL) {
+        return true;
+    }
+    return cause->pool != NULL && effect->nfs_pools != NULL && words_contain(effect->nfs_pools, cause->pool) &&
+           (effect->kind == WARNING_FAILOVER_UNFIT || str_eq(cause->problem->location, effect->problem->location));
+}
+
 /* A cause without a location affects all members. */
 static bool is_linked(enum link link, const struct scene_condition *cause, const struct scene_condition *effect)
 {
@@ -312,6 +327,9 @@ static bool is_linked(enum link link, const struct scene_condition *cause, const
     if (link == SAME_SOURCE) {
         return !str_empty(location) && names_member(effect->problem->description, location) &&
                has_first_quote(effect->problem->description, cause->problem->description);
+    }
+    if (link == SAME_POOL && cause->kind == WARNING_POOL_UNAVAILABLE && needs_pool(cause, effect)) {
+        return true;
     }
     return (str_empty(location) || str_eq(location, effect->problem->location)) &&
            (link == SAME_MEMBER || (cause->pool != NULL && str_eq(cause->pool, effect->pool)));

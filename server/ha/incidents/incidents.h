@@ -41,8 +41,9 @@ struct scene_member {
 
 struct scene_condition {
     Covey__V1__Problem *problem;
-    const char *warning; /* its UUID, or NULL */
-    const char *pool;    /* that has its object, or NULL */
+    const char *warning;   /* its UUID, or NULL */
+    const char *pool;      /* that has its object, or NULL */
+    const char *nfs_pools; /* of the volumes that its instance attaches, separated by spaces; or NULL */
     int64_t began_ns;
     bool ended; /* it joins no incident, but `planned` is set */
     bool acknowledged;

@@ -201,6 +201,13 @@ static const char *segment_after(const char *url, const char *prefix, struct are
                                    : NULL;
 }
 
+/* Selects the values of the option `pool` in the devices of the instance `i` and of its profiles. */
+#define DEVICE_POOLS                                                                                                   \
+    "SELECT c.value FROM instances_devices d JOIN instances_devices_config c ON c.instance_device_id = d.id"           \
+    " WHERE d.instance_id = i.id AND c.key = 'pool' UNION SELECT c.value FROM instances_profiles u"                    \
+    " JOIN profiles_devices d ON d.profile_id = u.profile_id JOIN profiles_devices_config c"                           \
+    " ON c.profile_device_id = d.id WHERE u.instance_id = i.id AND c.key = 'pool'"
+
 /* A warning that an instance is down with its member outlasts the instance's failover by a few seconds. */
 static int read_object(struct sql *sql, struct scene_condition *condition, struct arena *arena, struct error *err)
 {
@@ -213,11 +220,13 @@ static int read_object(struct sql *sql, struct scene_condition *condition, struc
     const char *project = url_project(arena, problem->entity_url);
     struct sql_stmt *row = sql_query(
         sql,
-        "SELECT o.name, n.name FROM instances i JOIN nodes n ON n.id = i.node_id LEFT JOIN storage_pools o"
+        "SELECT o.name, n.name, (SELECT coalesce(group_concat(name, ' '), '') FROM storage_pools WHERE driver = 'nfs'"
+        " AND name IN (" DEVICE_POOLS ")) FROM instances i JOIN nodes n ON n.id = i.node_id LEFT JOIN storage_pools o"
         " ON o.id = i.storage_pool_id WHERE i.name = ?1 AND i.project_id = (SELECT id FROM projects WHERE name = ?2)",
         "ss", name, project != NULL ? project : "default");
     if (sql_next(row)) {
         condition->pool = arena_strdup(arena, sql_text(row, 0));
+        condition->nfs_pools = arena_strdup(arena, sql_text(row, 2));
         condition->ended = condition->kind == WARNING_INSTANCE_STRANDED && !str_eq(sql_text(row, 1), problem->location);
         condition->home = arena_strdup(arena, sql_text(row, 1));
     }

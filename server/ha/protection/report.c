@@ -10,6 +10,7 @@
 #include "server/services/backups/bucket.h"
 #include "server/services/ceph/ceph.h"
 #include "server/services/instances/policy/protection_record.h"
+#include "server/services/volumes/nfs.h"
 #include <inttypes.h>
 
 enum {
@@ -287,6 +288,37 @@ static void add_warnings(const struct report *in)
     }
 }
 
+static const char *describe_volume_backups(const struct report *in, const struct volume_policy *one)
+{
+    const struct backup_plan *plan = &one->plan;
+    if (!backup_schedule_is_active(plan->schedule)) {
+        return !str_empty(plan->schedule) && volume_has_directory(one->volume)
+                   ? "It is not in the backups: it is an existing directory on NFS, and its backups.schedule is @never."
+               : !str_empty(plan->schedule)
+                   ? arena_printf(in->arena, "It is not in the backups, because its backups.schedule is %s.",
+                                  plan->schedule)
+                   : "It is not in the backups, because neither it nor this instance is backed up to a target.";
+    }
+    return arena_printf(in->arena, "It is in the backups%s: %s, to %s.", one->in_set ? " of this instance" : "",
+                        protection__schedule_text(plan->schedule, in->arena),
+                        str_empty(plan->target) ? "files on its member" : plan->target);
+}
+
+static void add_volumes(const struct report *in)
+{
+    const struct backup_policy *policy = &in->now.backups;
+    in->out->volumes = arena_alloc(in->arena, (policy->volume_count + 1) * sizeof(void *));
+    for (const struct volume_policy *one = policy->volumes; one < policy->volumes + policy->volume_count; one++) {
+        Covey__V1__VolumeProtection *shown = arena_alloc(in->arena, sizeof *shown);
+        covey__v1__volume_protection__init(shown);
+        shown->pool = (char *)one->volume->pool;
+        shown->name = (char *)one->volume->name;
+        shown->scheduled = backup_schedule_is_active(one->plan.schedule);
+        shown->summary = (char *)describe_volume_backups(in, one);
+        in->out->volumes[in->out->n_volumes++] = shown;
+    }
+}
+
 int protection__report(struct rpc_call *call, const Covey__V1__GetInstanceProtectionRequest *request,
                        Covey__V1__InstanceProtection **response, struct error *err, void *ud)
 {
@@ -306,6 +338,7 @@ int protection__report(struct rpc_call *call, const Covey__V1__GetInstanceProtec
         in.out->host_loss = forecast->fails_over ? judge_failover(&in, forecast) : judge_outage(&in, forecast->reason);
     }
     add_warnings(&in);
+    add_volumes(&in);
     *response = in.out;
     return STATUS_OK;
 }

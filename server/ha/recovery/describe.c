@@ -13,6 +13,7 @@
 #include "server/model/sql_values.h"
 #include "server/services/snapshots/references.h"
 #include "server/services/transfer/copies.h"
+#include "server/services/volumes/nfs.h"
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -264,7 +265,7 @@ static int describe_volume(struct sql *sql, struct description_batch *in, const 
     Covey__Internal__V1__VolumeSpec *spec = NULL;
     struct volume_snapshot *snapshots = NULL;
     size_t count = 0;
-    if (is_postponed(one->member)) {
+    if (volume_has_directory(one) || is_postponed(one->member)) { /* such a volume has no place for a description */
         return STATUS_OK;
     }
     if (volume_spec(sql, one, &in->arena, &spec, err) != STATUS_OK ||

@@ -132,7 +132,8 @@ int metadata__apply(struct metadata_target target, const struct file_metadata *w
     if ((file.fd >= 0 ? fstat(file.fd, &st) : lstat(file.name, &st)) < 0) {
         return update_failed(&target, err);
     }
-    const bool other_owner = st.st_uid != wanted->uid || st.st_gid != wanted->gid;
+    enum { UNMAPPED_ID = 65534 }; /* how the host's root appears; see helper__is_nfs() */
+    const bool other_owner = st.st_uid != wanted->uid || st.st_gid != wanted->gid || st.st_uid == UNMAPPED_ID;
     if (other_owner &&
         (file.fd >= 0 ? fchown(file.fd, wanted->uid, wanted->gid) : lchown(file.name, wanted->uid, wanted->gid)) < 0) {
         return update_failed(&target, err);

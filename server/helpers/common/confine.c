@@ -7,7 +7,9 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <linux/capability.h>
+#include <linux/magic.h>
 #include <linux/openat2.h>
+#include <linux/securebits.h>
 #include <sched.h>
 #include <stdlib.h>
 #include <stdio.h>
@@ -19,6 +21,7 @@
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -216,18 +219,40 @@ int helper__limit(int64_t memory_bytes, int namespaces, struct error *err)
     return STATUS_OK;
 }
 
+bool helper__is_nfs(int fd)
+{
+    struct statfs fs;
+    return fd >= 0 && fstatfs(fd, &fs) == 0 && fs.f_type == NFS_SUPER_MAGIC;
+}
+
+/* An NFS server knows no capabilities: only the host's root may read all files and give them away. The child
+ * becomes the container's root before it leaves the host's namespace, where it can still name the host's root for its
+ * file accesses. */
+static int keep_root_for_files(const struct confined *in, struct error *err)
+{
+    const uid_t uid = (uid_t)in->uid;
+    const gid_t gid = (gid_t)in->gid;
+    if (prctl(PR_SET_SECUREBITS, SECBIT_NO_SETUID_FIXUP) < 0 || setgroups(0, NULL) < 0 || setresgid(gid, gid, gid) < 0 || setresuid(uid, uid, uid) < 0 ||
+        !helper__own_files_as(0, 0))
+        return error_errno(err, errno, "Failed to become the mapped root");
+    return STATUS_OK;
+}
+
 /* The child: told by `go` that its map is written. */
 static int child_begin(const struct confined *in, int ready, int go, struct error *err)
 {
     char byte = 0;
     if (in->folder >= 0 && fchdir(in->folder) < 0)
         return error_errno(err, errno, "Failed to enter the target directory");
+    const bool on_nfs = in->uid >= 0 && helper__is_nfs(in->folder);
+    if (on_nfs && keep_root_for_files(in, err))
+        return err->code;
     /* No mount namespace: its copies of the host's mounts would keep the devices of unrelated volumes open. */
     if (helper__limit(CHILD_MEMORY_BYTES_MAX, in->uid >= 0 ? CLONE_NEWUSER : 0, err))
         return err->code;
     if (write(ready, "r", 1) != 1 || read(go, &byte, 1) != 1)
         return error_set(err, STATUS_INTERNAL, "Failed to synchronize with the helper process");
-    if (in->uid >= 0 && (setresgid(0, 0, 0) < 0 || setgroups(0, NULL) < 0 || setresuid(0, 0, 0) < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0))
+    if (in->uid >= 0 && !on_nfs && (setresgid(0, 0, 0) < 0 || setgroups(0, NULL) < 0 || setresuid(0, 0, 0) < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0))
         return error_errno(err, errno, "Failed to become the mapped root");
     umask(0);
     return STATUS_OK;

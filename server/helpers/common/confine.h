@@ -57,6 +57,9 @@ int helper__keep_file_rights(bool devices, struct error *err);
 int helper__keep_admin_rights(bool devices, struct error *err);
 /* Sets the owner of the files that this process creates, and keeps all its capabilities. */
 bool helper__own_files_as(uint32_t uid, uint32_t gid);
+/* Whether the descriptor, which may be -1, is on NFS. There, a confined child's new files belong to the host's root
+ * until it sets their owner. */
+bool helper__is_nfs(int fd);
 /* Returns a descriptor of a new user namespace with this map (id_ranges_json), or -1. */
 int helper__open_users(const json_t *ids, struct error *err);
 

@@ -46,6 +46,7 @@ struct sandbox_job {
     bool machine;  /* the sender merges `rootfs` into the top directory, and leaves out the disk */
     bool trusted;  /* the attributes trusted.* and security.* are transferred, which needs CAP_SYS_ADMIN */
     bool no_btrfs; /* the volume cannot hold the attributes btrfs.* */
+    bool on_nfs;   /* whose server grants privileges only to the host's root, so the program remains that user */
 };
 
 /* ---- the program's root directory ---- */
@@ -86,10 +87,10 @@ static void remove_foreign_marks(int volume)
 }
 
 /* Changing the user also clears the parent-death signal. */
-static int enter_users(int users, struct error *err)
+static int enter_users(const struct sandbox_job *job, struct error *err)
 {
-    if (setns(users, CLONE_NEWUSER) < 0 || setgroups(0, NULL) < 0 || setresgid(0, 0, 0) < 0 || setresuid(0, 0, 0) < 0 ||
-        prctl(PR_SET_PDEATHSIG, SIGKILL) < 0)
+    if (setns(job->users, CLONE_NEWUSER) < 0 || setgroups(0, NULL) < 0 ||
+        (!job->on_nfs && (setresgid(0, 0, 0) < 0 || setresuid(0, 0, 0) < 0)) || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0)
         return error_errno(err, errno, "Failed to become the root user of the volume");
     return STATUS_OK;
 }
@@ -105,7 +106,7 @@ static int attach_folders(const void *ud, struct error *err)
 
 static int drop_privileges(const struct sandbox_job *job, struct error *err)
 {
-    if (job->users >= 0 && enter_users(job->users, err) != STATUS_OK) {
+    if (job->users >= 0 && enter_users(job, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* A receiving rsync cannot be told to skip device nodes. It creates them, and unwanted ones are removed afterwards.
@@ -123,7 +124,7 @@ static int drop_privileges(const struct sandbox_job *job, struct error *err)
 static const char exclude_disk[] = "--exclude=/" MACHINE_DISK_NAME;
 static const char exclude_state[] = "--exclude=/" MACHINE_STATE_NAME "*"; /* no other server uses the guest's memory */
 
-#define ARGUMENTS_MAX 35
+#define ARGUMENTS_MAX 37
 struct arguments {
     const char *list[ARGUMENTS_MAX + 1];
     size_t count;
@@ -146,7 +147,7 @@ static void build_arguments(const struct sandbox_job *job, struct arguments *out
         *const common[] = {"--numeric-ids", "--devices", "--partial", "--sparse", "--modify-window=-1", NULL},
                *const delete[] = {"--delete", NULL}, *const compress[] = {"--compress", "--compress-level=2", NULL},
                *const no_btrfs[] = {"--filter=-x btrfs.*", NULL},
-               *const xattrs[] = {"--xattrs", "--filter=-x security.selinux", NULL},
+               *const xattrs[] = {"--xattrs", "--filter=-x security.selinux", "--filter=-x system.nfs4_*", NULL},
                *const no_trusted[] = {"--filter=-x trusted.*", "--filter=+x security.capability",
                                       "--filter=-x security.*", NULL},
                *const none[] = {NULL};
@@ -169,6 +170,7 @@ static void build_arguments(const struct sandbox_job *job, struct arguments *out
     else
         add_arguments(out, send);
     add_arguments(out, common);
+    add_arguments(out, job->on_nfs && job->receives ? (const char *const[]){"--super", NULL} : none);
     add_arguments(out, job->no_delete ? none : delete);
     add_arguments(out, job->compress ? compress : none);
     add_arguments(out, job->checksums ? (const char *const[]){"--checksum", NULL} : none);
@@ -285,6 +287,7 @@ int helper__rsync(const json_t *in, json_t *out, struct error *err)
         open_pipe(helper__text(in, "to"), O_WRONLY, &job.to, err))
         return err->code;
     job.tree = sandbox__clone(job.volume);
+    job.on_nfs = helper__is_nfs(job.volume);
     job.no_btrfs = job.receives && !helper__is_btrfs(job.volume);
     int status = run_job(&job, err);
     if (guards_marks(&job))

@@ -20,10 +20,11 @@ static inline bool attribute_needs_privilege(const char *name)
     return str_prefix(name, "trusted.") || (str_prefix(name, "security.") && !str_eq(name, ATTRIBUTE_CAPABILITY));
 }
 
-/* Whether XFS shows an ACL under this name a second time, with the host's IDs. Removing it would remove the ACL. */
+/* Whether XFS shows an ACL under this name a second time, with the host's IDs. Removing it would remove the ACL. NFS
+ * lists such a name for every file, and no other file system can store it. */
 static inline bool attribute_is_acl_alias(const char *name)
 {
-    return str_prefix(name, "trusted.SGI_ACL_");
+    return str_prefix(name, "trusted.SGI_ACL_") || str_prefix(name, "system.nfs4_");
 }
 
 /* Whether it needs that privilege, and belongs to the file's data like Samba's security.NTACL. */

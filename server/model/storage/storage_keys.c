@@ -2,6 +2,7 @@
 #include "storage_keys.h"
 
 #include "mirror_source.h"
+#include "nfs_rules.h"
 #include "proto/core/size.h"
 #include "server/model/backups/bucket_rules.h"
 #include "server/model/expiry.h"
@@ -16,7 +17,7 @@
 
 enum { KEY_NAME_BYTES_MAX = 255, VOLUME_VALUE_BYTES_MAX = 64 * 1024 };
 
-#define DRIVERS "btrfs ceph cephfs dir lvm zfs"
+#define DRIVERS "btrfs ceph cephfs dir lvm nfs zfs"
 
 bool pool_driver_remote(const char *driver)
 {
@@ -30,7 +31,7 @@ bool pool_driver_exclusive(const char *driver)
 
 bool pool_driver_concurrent(const char *driver)
 {
-    return str_eq(driver, "cephfs");
+    return str_eq(driver, "cephfs") || str_eq(driver, "nfs");
 }
 
 /* ---- pools ---- */
@@ -125,6 +126,9 @@ static const struct value_type cephfs_path = {VALUE_STRING,
                                               "letters, digits, \"+\", \"_\", \".\" and \"-\", and "
                                               "begin with neither of the last two",
                                               cephfs_path_valid};
+static const struct value_type nfs_host = {VALUE_STRING, .check = nfs_host_check};
+static const struct value_type nfs_path = {VALUE_STRING, .check = nfs_path_check};
+static const struct value_type nfs_options = {VALUE_STRING, .check = nfs_options_check};
 static const struct value_type rbd_features = {
     VALUE_STRING, "not layering, alone or with striping and deep-flatten (others are not implemented)",
     ceph_features_valid};
@@ -132,7 +136,8 @@ static const struct value_type rbd_features = {
 static const struct config_key pool_rows[] = {
     {"source", &any_string, NULL, KEY_AT_CREATION,
      "Location of the data: a directory, an empty block device, two of them as `mirror=DISK,DISK`, or an existing "
-     "volume group, ZFS dataset, OSD pool or CephFS path.",
+     "volume group, ZFS dataset, OSD pool or CephFS path. For `nfs`, `HOST:/PATH` sets `nfs.host` and "
+     "`nfs.path`.",
      .local = true, .fixed = true},
     {"volatile.initial_source", &any_string, NULL, KEY_AT_CREATION, "The value that `source` had at creation.",
      .local = true, .fixed = true},
@@ -214,8 +219,16 @@ static const struct config_key pool_rows[] = {
      "OSD pool for the metadata of a new file system. Default: its name and `-metadata`.", .only = "cephfs"},
     {"cephfs.osd_pg_num", &number, "32", KEY_AT_CREATION, "Number of placement groups of these OSD pools.",
      .only = "cephfs"},
+    {"nfs.host", &nfs_host, NULL, KEY_NEXT_START,
+     "Name or IP address of the NFS server. After a change, running instances keep the former mount.", .only = "nfs"},
+    {"nfs.path", &nfs_path, NULL, KEY_AT_CREATION, "Path of the export, or of a directory in it.", .only = "nfs",
+     .fixed = true},
+    {"nfs.mount_options", &nfs_options, NULL, KEY_NEXT_START,
+     "Further mount options, such as `port=2050,nconnect=4`. The mount is always `hard`, `nosuid` and `nodev`, and "
+     "uses NFS 4.1 or later.",
+     .only = "nfs"},
     {"volatile.ceph.id", &any_string, NULL, KEY_AT_CREATION,
-     "ID by which members recognize their OSD pool or CephFS path.", .only = "ceph cephfs"},
+     "ID by which members recognize their OSD pool, CephFS path or directory on NFS.", .only = "ceph cephfs nfs"},
     {"volatile.pool.pristine", &any_string, NULL, KEY_AT_CREATION,
      "Whether the OSD pool was empty when covey began to use it.", .only = "ceph", .local = true},
     USER_KEYS,
@@ -228,12 +241,21 @@ bool pool_key_member(const char *name)
     return key_is_local(&pool_keys, name);
 }
 
+static int check_volume_default(const char *driver, const char *name, const char *value, struct error *err)
+{
+    const char *problem = str_eq(driver, "nfs") && str_prefix(name, "volume.") && !str_empty(value)
+                              ? nfs_volume_key_problem(name + strlen("volume."), value)
+                              : NULL;
+    return problem == NULL ? STATUS_OK
+                           : error_set(err, STATUS_INVALID_ARGUMENT, "An nfs pool cannot have %s: %s", name, problem);
+}
+
 static int check_pool_setting(const char *driver, const char *name, const char *value, struct error *err)
 {
     const struct config_key *key = NULL;
     const enum key_verdict verdict = key_validate(&pool_keys, driver, name, value, &key, err);
     if (verdict == KEY_VALID && (!str_eq(name, "source") || mirror_source_check(driver, value, err) == STATUS_OK)) {
-        return STATUS_OK;
+        return check_volume_default(driver, name, value, err);
     }
     if (verdict == KEY_UNKNOWN) {
         error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option \"%.200s\"", name);
@@ -277,6 +299,7 @@ static const struct value_type volume_backup_periods = {VALUE_INTEGER, "not a nu
 static const struct value_type volume_backup_count = {VALUE_INTEGER, "not a number from 1 to 1000", .min = 1,
                                                       .max = 1000};
 
+static const struct value_type volume_directory = {VALUE_STRING, .check = nfs_directory_check};
 static const struct value_type volume_id = {VALUE_INTEGER, "not a number from 0 to 4294967294", .max = UINT32_MAX - 1};
 static const struct value_type volume_mode = {VALUE_STRING, "not an octal mode such as 0750", is_octal_mode};
 
@@ -298,6 +321,10 @@ static const struct config_key volume_rows[] = {
     {"initial.gid", &volume_id, "0", KEY_AT_CREATION, "Group of the root directory of a new, empty volume."},
     {"initial.mode", &volume_mode, "0711", KEY_AT_CREATION, "Mode of the root directory of a new, empty volume."},
     {"initial.uid", &volume_id, "0", KEY_AT_CREATION, "Owner of the root directory of a new, empty volume."},
+    {VOLUME_DIRECTORY_KEY, &volume_directory, NULL, KEY_AT_CREATION,
+     "Existing directory that the volume shows, relative to the pool's `nfs.path`. covey never deletes it or changes "
+     "its owners. Only an administrator of the server can set it.",
+     .only = "nfs", .fixed = true},
     {"protection.keep_last_contents", &volume_boolean, "true", KEY_LIVE,
      "While the volume is entirely empty, keep its last backup and replica state with contents. Turn this off for a "
      "spool."},

@@ -12,6 +12,7 @@
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/nfs.h"
 #include "server/services/volumes/snapshots.h"
 #include <stdarg.h>
 #include <stdlib.h>
@@ -470,6 +471,14 @@ static int decide_volume(struct sql *sql, struct recovery *recovery, struct reco
         error_set(err, STATUS_ALREADY_EXISTS, "Volume %s/%s already exists", place->pool, place->name);
         return error_hint(err, "%sreplace its data by the backup with --in-place, or give a new name for a copy",
                           recovery->root != NULL ? "attach it with its present data with --keep-volumes, " : "");
+    }
+    if (part->present != NULL && volume_has_directory(part->present)) {
+        part->action = RECOVERY_KEEP;
+        recovery__note(recovery,
+                       "Volume %s/%s keeps its present data, because covey never replaces an existing directory",
+                       place->pool, place->name)
+            ->incomplete = true;
+        return recovery->root != NULL ? STATUS_OK : volume_check_replaceable(part->present, err);
     }
     if (other != NULL) {
         part->action = RECOVERY_KEEP;

@@ -11,6 +11,7 @@
 #include "server/model/storage/compression.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/nfs.h"
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
@@ -74,7 +75,7 @@ int backup_pool_has_snapshots(struct sql *sql, int64_t pool, uint64_t member, st
         return (int)err->code;
     }
     settings_from_map(&config, spec->config, spec->n_config, arena);
-    *has = !str_eq(spec->driver, "dir") &&
+    *has = !words_contain("dir nfs", spec->driver) &&
            (!str_eq(spec->driver, "lvm") ||
             key_bool(&pool_keys, "lvm.use_thinpool", settings_get(&config, "lvm.use_thinpool")));
     return STATUS_OK;
@@ -86,7 +87,7 @@ static int can_capture(struct sql *sql, const struct instance *instance, const s
                        struct arena *arena, bool *can, struct error *err)
 {
     *can = false;
-    if (volume->member != instance->member || volume->iso) {
+    if (volume->member != instance->member || volume->iso || volume_has_directory(volume)) {
         return STATUS_OK;
     }
     int status = backup_pool_has_snapshots(sql, volume->pool_id, volume->member, arena, can, err);
@@ -173,7 +174,8 @@ int backup_set_add_volumes(struct sql *sql, const struct instance *instance, con
     covey_assert(rows == 1);
     for (size_t i = 0; i < policy.volume_count; i++) {
         const struct volume_policy *volume = &policy.volumes[i];
-        const bool is_included = !first->scheduled || (volume->in_set && str_eq(volume->plan.target, target));
+        const bool is_library = volume_has_directory(volume->volume) && str_eq(volume->plan.schedule, "@never");
+        const bool is_included = first->scheduled ? volume->in_set && str_eq(volume->plan.target, target) : !is_library;
         if (is_included && add_volume_row(sql, first, volume, err) != STATUS_OK) {
             return (int)err->code;
         }

@@ -16,6 +16,7 @@
 #include "server/services/instances/run/power.h"
 #include "server/services/instances/run/selection.h"
 #include "server/services/instances/read/snapshots.h"
+#include "server/services/volumes/nfs.h"
 
 #include "covey/internal/v1/instance.pb-c.h"
 #include "proto/core/hint.h"
@@ -133,6 +134,9 @@ static int do_stop(struct op *op, const struct change *change, const struct inst
         }
     }
     bulk_end_wait(idle);
+    if (status == STATUS_DEADLINE_EXCEEDED && request.force) {
+        volumes_explain_stuck_stop(spec, err);
+    }
     if (status == STATUS_OK) {
         instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);
     }

@@ -228,7 +228,7 @@ static int begin_alone(struct sql *sql, struct creation *in, struct error *err)
 
 static int begin_in_cluster(struct sql *sql, struct creation *in, bool exists, struct error *err)
 {
-    if (!in->request->members_catch_up) {
+    if (!in->request->members_catch_up && !in->request->needs_no_first_phase) {
         return begin_defined(sql, in, exists, err);
     }
     if (define_everywhere(sql, in, exists, err) != STATUS_OK) {

@@ -94,6 +94,7 @@ struct phased_request {
     /* Offline members do not block the request: the kind's make and unmake let them catch up later. A creation then
      * needs no first phase, and defines the object on every member that lacks it. */
     bool members_catch_up;
+    bool needs_no_first_phase;                                  /* likewise, but every member must be online */
     int (*check)(struct sql *sql, void *ud, struct error *err); /* runs first in each transaction; may be NULL */
     void *ud;
     /* Emits the event, within the write that completes the creation or the deletion. */

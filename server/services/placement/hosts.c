@@ -78,10 +78,12 @@ static int load_faults(const struct loading *in, struct need *need, const struct
     return STATUS_OK;
 }
 
+/* A member that cannot reach an NFS server certainly cannot start its users, so only Ceph counts as managed. */
 static int load_pool(const struct loading *in, struct need *need, struct error *err)
 {
     int64_t shared = 0;
-    if (sql_get_int(in->sql, &shared, err, "SELECT count(*) FROM storage_pools o WHERE o.name = ?1 AND o." POOL_REMOTE,
+    if (sql_get_int(in->sql, &shared, err,
+                    "SELECT count(*) FROM storage_pools o WHERE o.name = ?1 AND o.driver <> 'nfs' AND o." POOL_REMOTE,
                     "s", need->name) != STATUS_OK) {
         return (int)err->code;
     }

@@ -7,7 +7,9 @@
 #include "proto/rpc/response_warnings.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/features.h"
 #include "server/model/keys/spelling.h"
+#include "server/model/storage/nfs_rules.h"
 #include <string.h>
 
 static ProtobufCMessage *build_spec(const struct phased_row *row, const struct settings *config, struct arena *arena)
@@ -100,6 +102,58 @@ static int add_ceph_id(struct phased_request *in, struct arena *arena, struct er
     return status;
 }
 
+/* All members mount the same export, so an nfs pool has no keys of a member. */
+static int convert_nfs_source(struct phased_request *in, struct arena *arena, struct error *err)
+{
+    const char *source = settings_get(&in->local, "source"), *host = NULL, *path = NULL;
+    if (source == NULL) {
+        return STATUS_OK;
+    }
+    if (in->target != 0 && daemon_clustered(the_daemon)) {
+        return error_invalid(err, "config.source", "An nfs pool has one source for all members: leave out --target");
+    }
+    if (!nfs_source_split(source, arena, &host, &path) || settings_get(&in->shared, "nfs.host") != NULL ||
+        settings_get(&in->shared, "nfs.path") != NULL) {
+        return error_invalid(err, "config.source", "Give either source=HOST:/PATH, or nfs.host and nfs.path");
+    }
+    if (pool_key_check("nfs", "nfs.host", host, err) != STATUS_OK ||
+        pool_key_check("nfs", "nfs.path", path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->local = (struct settings){0};
+    settings_set(&in->shared, "nfs.host", host, arena);
+    settings_set(&in->shared, "nfs.path", path, arena);
+    return STATUS_OK;
+}
+
+static int require_nfs_support(struct sql *sql, void *ud, struct error *err)
+{
+    return feature_require(sql, FEATURE_RELEASE_0_5, err) == STATUS_OK
+               ? STATUS_OK
+               : error_prefix(err, "Cannot create an nfs pool yet");
+}
+
+/* A creation that is resumed has its keys already. */
+static int prepare_nfs(struct phased_request *in, struct arena *arena, struct error *err)
+{
+    if (convert_nfs_source(in, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->check = require_nfs_support;
+    in->needs_no_first_phase = true;
+    struct ceph_id_lookup resumed = {in->name, arena, NULL};
+    if (in->target != 0 ||
+        (settings_get(&in->shared, "nfs.host") != NULL && settings_get(&in->shared, "nfs.path") != NULL)) {
+        return STATUS_OK;
+    }
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_ceph_id, &resumed, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return resumed.id != NULL
+               ? STATUS_OK
+               : error_invalid(err, "config", "An nfs pool needs source=HOST:/PATH, or nfs.host and nfs.path");
+}
+
 int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest *request, Covey__V1__Empty **response,
                 struct error *err, void *ud)
 {
@@ -121,6 +175,9 @@ int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest
             return err->code;
         }
         settings_set(pool_key_member(key) ? &in.local : &in.shared, key, value, arena);
+    }
+    if (str_eq(request->driver, "nfs") && !request->recreate && prepare_nfs(&in, arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
     const char *source = settings_get(&in.local, "source");
     if (source != NULL) {

@@ -5,6 +5,7 @@
 #include "covey/v1/storage.pb-c.h"
 #include "proto/core/url.h"
 #include "server/core/events/events.h"
+#include "server/model/storage/nfs_rules.h"
 #include "remote.h"
 #include "rules.h"
 #include <string.h>
@@ -191,6 +192,9 @@ static int make(struct daemon *daemon, struct join *join, struct join_objects *o
         pool_spec_tell_member(pool, join->id, &join->arena);
         if (join->ceph_is_impaired && pool_driver_remote(pool->driver)) {
             pool_spec_tell(pool, "volatile.ceph.register_later", "true", &join->arena);
+        }
+        if (str_eq(pool->driver, "nfs")) { /* a server that does not answer is a condition, and stops no join */
+            pool_spec_tell(pool, POOL_MOUNT_LATER, "true", &join->arena);
         }
         status = join__call_agent(daemon, join, "CreatePool", &pool->base, &response, err);
         if (status != STATUS_OK) {

@@ -210,6 +210,9 @@ static int check_keys(const struct update *in, uint64_t member, struct error *er
         if (!same && (pool_key_check_request(in->row.type, key, value, err) != STATUS_OK || spelling_check_unit(NULL, key, value, err) != STATUS_OK)) { /* what an earlier version took stays */
             return err->code;
         }
+        if (!same && str_empty(value) && str_eq(key, "nfs.host")) {
+            return error_invalid(err, "config.nfs.host", "An nfs pool needs the key nfs.host");
+        }
         if (local && member == 0) {
             error_invalid(err, "config", "Config key \"%s\" is cluster member specific", key);
             return error_hint(err, "name the member with --target MEMBER");
@@ -230,7 +233,7 @@ static int store_level(struct sql *sql, const struct update *in, uint64_t member
     const struct settings *now = member != 0 ? &in->local : &in->shared;
     int status = STATUS_OK;
     for (size_t i = 0; i < now->count && !in->patch && status == STATUS_OK; i++) {
-        bool given, kept = !is_pending(in, member) && (is_place(now->items[i].key) || str_prefix(now->items[i].key, "volatile."));
+        bool given, kept = !is_pending(in, member) && (is_place(now->items[i].key) || str_eq(now->items[i].key, "nfs.host") || str_prefix(now->items[i].key, "volatile."));
         wanted(in, now->items[i].key, &given);
         status = given || kept ? STATUS_OK : phased_store_key(sql, &pool_kind, in->row.id, (int64_t)member, now->items[i].key, NULL, err);
     }

@@ -1,6 +1,7 @@
 /* See admission.h. */
 #include "admission.h"
 
+#include "nfs.h"
 #include "server/core/base/features.h"
 #include "server/services/snapshots/names.h"
 
@@ -105,7 +106,7 @@ static int check_content_type(const struct check *check, struct error *err)
     if (!next->block) {
         return STATUS_OK;
     }
-    if (pool_driver_concurrent(check->driver)) {
+    if (str_eq(check->driver, "cephfs")) {
         return error_invalid(err, "content_type", "A %s pool has only volumes of content type \"filesystem\"",
                              check->driver);
     }
@@ -120,7 +121,7 @@ static int check_content_type(const struct check *check, struct error *err)
     return STATUS_OK;
 }
 
-static int check_validity(const struct check *check, struct error *err)
+static int check_validity(struct sql *sql, const struct check *check, struct error *err)
 {
     const struct volume_admission *in = check->in;
     const struct volume *next = in->next;
@@ -130,7 +131,7 @@ static int check_validity(const struct check *check, struct error *err)
     }
     if (volume_config_check(&check->changed, err) != STATUS_OK ||
         volume_config_fits(&check->changed, check->stored, check->driver, err) != STATUS_OK ||
-        check_content_type(check, err) != STATUS_OK) {
+        check_content_type(check, err) != STATUS_OK || volume_admit_nfs(sql, in, check->driver, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (volume_flag(&next->config, VOLUME_SHIFTED) && volume_flag(&next->config, VOLUME_UNMAPPED)) {
@@ -356,7 +357,7 @@ static int check_all(struct sql *sql, struct check *check, struct error *err)
     check->driver = arena_strdup(check->arena, driver);
     free(driver);
     find_changed(check);
-    if (check_validity(check, err) != STATUS_OK || check_members_share(sql, check, err) != STATUS_OK ||
+    if (check_validity(sql, check, err) != STATUS_OK || check_members_share(sql, check, err) != STATUS_OK ||
         check_initial(sql, check, err) != STATUS_OK || check_restrictions(sql, check, err) != STATUS_OK ||
         check_protected_keys(check, err) != STATUS_OK) {
         return (int)err->code;

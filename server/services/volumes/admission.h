@@ -18,6 +18,7 @@ struct volume_admission {
     bool targeted;               /* the caller chose the member */
     bool external;               /* the files come from a backup, another server or another project */
     bool source_unmapped;        /* the files come from an unmapped volume of another project */
+    bool is_empty;               /* the request creates the volume without a source */
     bool from_backup;            /* an administrator may import what earlier versions accepted */
 };
 

@@ -4,6 +4,7 @@
 #include "content_change.h"
 #include "devices.h"
 #include "files.h"
+#include "nfs.h"
 #include "remote.h"
 #include "server/core/base/project.h"
 #include "server/services/pools/pools.h"
@@ -108,7 +109,7 @@ static int read_volumes(struct sql *sql, void *ud, struct error *err)
         }
         if (!str_eq(spec->id, disk->volume->volume) ||
             (spec->shifted != 0) != volume_flag(&disk->volume->config, VOLUME_SHIFTED) ||
-            (spec->unmapped != 0) != volume_flag(&disk->volume->config, VOLUME_UNMAPPED)) {
+            (spec->unmapped != 0) != volume_is_unmapped(disk->volume)) {
             return refuse_changed(disk, err);
         }
     }
@@ -134,6 +135,23 @@ static int bring_volumes(const struct attaching *in, struct error *err)
         }
     }
     return STATUS_OK;
+}
+
+/* A volume on NFS has no snapshots of its own. Its member copies it, and can pause only the instances there. */
+static void attract_volumes(struct attaching *in)
+{
+    bool any = false;
+    for (const struct disk *disk = in->disks; disk < in->disks + in->count; disk++) {
+        any = any || str_eq(disk->device->volume->pool->driver, "nfs");
+    }
+    if (!any || daemon_read(the_daemon, DB_LINEARIZABLE, read_volumes, in, NULL, ERROR_IGNORED) != STATUS_OK) {
+        return; /* the claim reports that */
+    }
+    for (const struct disk *disk = in->disks; disk < in->disks + in->count; disk++) {
+        if (str_eq(disk->device->volume->pool->driver, "nfs") && disk->is_sole && disk->volume->member != in->member) {
+            remote_volume_try_bring(disk->id, in->member, in->arena);
+        }
+    }
 }
 
 static int claim_volumes(struct attaching *in, const struct job *within, struct job **job, struct error *err)
@@ -211,8 +229,11 @@ int volumes_attach_begin(const Covey__Internal__V1__InstanceSpec *spec, uint64_t
         return STATUS_OK;
     }
     devices_from_map(&in.devices, spec->devices, spec->n_devices, arena);
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_ids, &in, NULL, err) != STATUS_OK ||
-        claim_volumes(&in, within, &out->volumes, err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_ids, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    attract_volumes(&in);
+    if (claim_volumes(&in, within, &out->volumes, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < in.count; i++) {

@@ -1,12 +1,14 @@
 /* Copies a custom volume or one of its snapshots to any pool, member and project. With `refresh`, an existing volume
  * gets the content. Handlers and runs are on the leader, on worker threads. */
 #include "handlers.h"
+#include "nfs.h"
 #include "server/core/base/features.h"
 #include "serving.h"
 #include "task.h"
 
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
+#include "server/model/storage/nfs_rules.h"
 #include "server/services/pools/pools.h"
 #include "server/services/transfer/copied_sources.h"
 #include "server/services/transfer/migration.h"
@@ -92,6 +94,7 @@ static int admit_copy(struct sql *sql, const struct copying *in, const struct vo
                                          .targeted = in->member != 0 && in->member != source->member};
     admission.external = source->project_id != in->task.project;
     admission.source_unmapped = admission.external && volume_flag(inherited, VOLUME_UNMAPPED);
+    admission.source_unmapped |= volume_has_directory(source) && in->caller->restricted;
     if (in->task.snapshot == 0 && !in->task.volume_only && in->task.refreshed == 0 &&
         volume_snapshots_load(sql, &all, in->arena, &snapshots, &admission.snapshot_count, err) != STATUS_OK) {
         return (int)err->code;
@@ -136,9 +139,13 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     if (source->block && config.count > 0 && (source->iso || settings_get(&config, "size") == NULL)) {
         settings_set(&config, "size", settings_get(was, "size"), in->arena);
     }
+    if (volume_has_directory(source)) { /* the copy has a directory of its own */
+        settings_overlay(&config, config.count > 0 ? &(struct settings){0} : was, in->arena);
+        settings_set(&config, VOLUME_DIRECTORY_KEY, NULL, in->arena);
+    }
     Covey__Internal__V1__VolumeSettings *settings = arena_alloc(in->arena, sizeof *settings);
     covey__internal__v1__volume_settings__init(settings);
-    settings->config = settings_to_map(config.count > 0 ? &config : was,
+    settings->config = settings_to_map(config.count > 0 || volume_has_directory(source) ? &config : was,
                                        &covey__internal__v1__volume_settings__config_entry__descriptor,
                                        &settings->n_config, in->arena);
     settings->description = (char *)(!str_empty(in->request->description) ? in->request->description

@@ -4,6 +4,7 @@
 #include "admission.h"
 #include "backup_rows.h"
 #include "handlers.h"
+#include "nfs.h"
 #include "replica_parts.h"
 
 #include "proto/core/hint.h"
@@ -59,6 +60,9 @@ static bool default_applies(struct sql *sql, const struct volume *volume, const 
     if (settings_get(&volume->config, key) != NULL || str_prefix(key, "user.") || !volume_key_supported(key, driver)) {
         return false;
     }
+    if (volume_has_directory(volume) && str_prefix(key, "snapshots.")) {
+        return false;
+    }
     if (!str_eq(key, VOLUME_SHIFTED) && !str_eq(key, VOLUME_UNMAPPED)) {
         return true;
     }
@@ -82,6 +86,10 @@ int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driv
             settings_set(defaults, key, item->value, arena);
         }
     }
+    /* A library may be far larger than the backup target, and the server may have its own backups. */
+    if (volume_has_directory(volume) && settings_get(&volume->config, "backups.schedule") == NULL) {
+        settings_set(&volume->config, "backups.schedule", "@never", arena);
+    }
     if (volume->block && settings_get(&volume->config, "size") == NULL) {
         settings_set(&volume->config, "size", "10GiB", arena);
     }
@@ -96,6 +104,7 @@ static int admit_creation(struct sql *sql, struct volume_creation *in, const str
                                                .inherited = &defaults,
                                                .project = project_or_default(in->request->project),
                                                .caller = in->requestor,
+                                               .is_empty = true,
                                                .targeted = !str_empty(in->request->target)};
     if (volume_add_defaults(sql, &in->volume, pool->type, in->arena, &defaults, err) != STATUS_OK ||
         volume_name_free(sql, &in->volume, err) != STATUS_OK) {

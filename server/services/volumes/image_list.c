@@ -47,7 +47,7 @@ static int read_places(struct sql *sql, void *ud, struct error *err)
         project_using(sql, in->filter->project, "features.images", &project, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (str_eq(pool.type, "dir")) { /* this driver keeps no unpacked images */
+    if (str_eq(pool.type, "dir") || pool_driver_concurrent(pool.type)) { /* these keep no unpacked images */
         return STATUS_OK;
     }
     struct sql_stmt *s = sql_query(sql,

@@ -7,6 +7,7 @@
 #include "server/core/base/project.h"
 #include "server/model/backups/consistency.h"
 #include "server/model/keys/size_text.h"
+#include "server/model/storage/nfs_rules.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
 
@@ -138,6 +139,12 @@ static int compose_volume(struct sql *sql, const struct volume_import *import, b
     out->driver = pool.type;
     out->volume.pool_id = pool.id;
     out->volume.config = select_keys(&import->config, pool.type, valid_only, arena);
+    for (size_t i = 0; i < import->config.count && str_eq(pool.type, "nfs") && !out->volume.block; i++) {
+        const struct setting *item = &import->config.items[i]; /* a backup's keys cannot be edited */
+        if (nfs_volume_key_problem(item->key, item->value) != NULL) {
+            settings_set(&out->volume.config, item->key, NULL, arena);
+        }
+    }
     return volume_add_defaults(sql, &out->volume, pool.type, arena, &out->defaults, err);
 }
 

@@ -2,6 +2,7 @@
 #include "volumes.h"
 
 #include "content_change.h"
+#include "nfs.h"
 #include "proto/core/url.h"
 #include "server/core/base/features.h"
 #include "server/core/base/project.h"
@@ -265,13 +266,13 @@ int volume_spec(struct sql *sql, const struct volume *volume, struct arena *aren
     (*out)->block = volume->block;
     (*out)->iso = volume->iso;
     (*out)->shifted = volume_flag(&volume->config, VOLUME_SHIFTED);
-    (*out)->unmapped = volume_flag(&volume->config, VOLUME_UNMAPPED);
+    (*out)->unmapped = volume_is_unmapped(volume);
     describe_initial(&volume->config, *out);
     if (pool_spec_of(sql, volume->pool_id, volume->member, &(*out)->pool, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     prefer_own((*out)->pool, &volume->config, arena);
-    return STATUS_OK;
+    return volume_describe_nfs(sql, volume, *out, arena, err);
 }
 
 static char *url_of(const struct volume *volume, const char *type, const char *path, struct arena *arena)
@@ -297,7 +298,8 @@ char *volume_snapshot_url(const struct volume *volume, const char *type, const c
 int volume_replace(struct sql *sql, const struct volume *volume, const char *id, const char *owner, struct error *err)
 {
     const struct copy_owner former = {.uuid = owner, .project = "", .name = "", .pool_id = volume->pool_id};
-    if (sql_exec(sql, err, "UPDATE storage_volumes SET volume = ?2 WHERE id = ?1", "is", volume->id, id) != STATUS_OK ||
+    if (volume_check_replaceable(volume, err) != STATUS_OK ||
+        sql_exec(sql, err, "UPDATE storage_volumes SET volume = ?2 WHERE id = ?1", "is", volume->id, id) != STATUS_OK ||
         content_change_mark_volume(sql, volume->id, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -19,7 +19,7 @@ struct handover {
     struct arena *arena;
     int64_t id;
     uint64_t to;
-    bool is_nested;
+    bool is_nested, is_optional;
     struct volume *volume;
     Covey__Internal__V1__VolumeSpec *spec;
     Covey__Internal__V1__PoolSpec *pool_of_target; /* a pool's specification names the member that opens it */
@@ -75,7 +75,7 @@ static int hand_over(struct handover *in, struct error *err)
 {
     struct job_request request = {.claims = &(struct job_claim){.kind = JOB_VOLUME_HAND_OVER, .id = in->id},
                                   .count = 1,
-                                  .wait = JOB_WAIT_USER,
+                                  .wait = in->is_optional ? JOB_WAIT_NONE : JOB_WAIT_USER,
                                   .is_nested = in->is_nested};
     AUTO(job_end) struct job *job = NULL;
     if (job_begin(&request, &job, err) != STATUS_OK ||
@@ -98,6 +98,12 @@ static int hand_over(struct handover *in, struct error *err)
 int remote_volume_bring(int64_t id, uint64_t member, struct arena *arena, struct error *err)
 {
     return hand_over(&(struct handover){.arena = arena, .id = id, .to = member, .is_nested = true}, err);
+}
+
+void remote_volume_try_bring(int64_t id, uint64_t member, struct arena *arena)
+{
+    struct handover in = {.arena = arena, .id = id, .to = member, .is_nested = true, .is_optional = true};
+    (void)hand_over(&in, ERROR_IGNORED);
 }
 
 static int read_member(struct sql *sql, void *ud, struct error *err)

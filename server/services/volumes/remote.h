@@ -9,6 +9,8 @@
 /* For the job of an instance on `member`: hands the volume over to that member. FAILED_PRECONDITION if an instance on
  * another member is using it. */
 int remote_volume_bring(int64_t id, uint64_t member, struct arena *arena, struct error *err);
+/* The same for a concurrent volume, which stays where it is while it is busy. */
+void remote_volume_try_bring(int64_t id, uint64_t member, struct arena *arena);
 /* Begins a job that keeps the volume on this member, so that a request there cannot take it back from the next one.
  * ABORTED if it has already left. */
 int remote_volume_pin(int64_t id, uint64_t member, struct job **out, struct error *err);

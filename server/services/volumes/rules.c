@@ -4,6 +4,7 @@
 #include "proto/core/hint.h"
 #include "proto/core/size.h"
 #include "server/model/keys/key_hints.h"
+#include "server/model/storage/nfs_rules.h"
 #include "server/model/storage/storage_keys.h"
 #include <string.h>
 
@@ -58,6 +59,9 @@ int volume_changeable(const char *type, struct error *err)
 bool volume_key_supported(const char *key, const char *driver)
 {
     const struct config_key *known = key_find(&volume_keys, driver, key);
+    if (str_eq(key, VOLUME_DIRECTORY_KEY)) { /* a volume that arrives with files has a directory of its own */
+        return false;
+    }
     /* User data with an overlong name is reported by validation instead of being dropped. */
     return str_prefix(key, "user.") || (known != NULL && known->effect != KEY_REFUSED);
 }

@@ -1,4 +1,5 @@
 /* The write that stores a transferred custom volume with its snapshots: as a new volume, or into a refreshed one. */
+#include "nfs.h"
 #include "task.h"
 
 typedef Covey__Internal__V1__VolumeTask Request;
@@ -11,7 +12,8 @@ int volume_task_admit(struct sql *sql, const Request *request, const char *conte
         .pool_id = request->pool, .project_id = request->project, .member = request->member, .name = request->name};
     if (request->refreshed == 0) {
         settings_from_map(&next.config, request->settings->config, request->settings->n_config, arena);
-    } else if (volume_load(sql, request->refreshed, arena, &refreshed, err) == STATUS_OK) {
+    } else if (volume_load(sql, request->refreshed, arena, &refreshed, err) == STATUS_OK &&
+               volume_check_replaceable(refreshed, err) == STATUS_OK) {
         next = *refreshed; /* it keeps its settings */
     } else {
         return (int)err->code;

@@ -49,7 +49,7 @@ def check_lxd_names(configs):
     """LXD's Terraform provider refuses a network or pool whose keys are not listed under these names."""
     for kind in ("bridge", "macvlan", "physical", "ovn"):
         assert configs[f"network-{kind}"] == {"network-conf": configs[f"network_{kind}"]["common"]}, kind
-    for driver in ("dir", "btrfs", "lvm", "zfs", "ceph", "cephfs"):
+    for driver in ("dir", "btrfs", "lvm", "zfs", "ceph", "cephfs", "nfs"):
         assert configs[f"storage-{driver}"] == {"pool-conf": configs[f"storage_{driver}"]["common"],
                                                 "volume-conf": configs[f"storage_volume_{driver}"]["common"]}, driver
 

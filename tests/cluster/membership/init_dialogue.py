@@ -88,9 +88,9 @@ def network_questions(member):
 
 
 def driver_question(member, local=False):
-    """It is asked where the host has more than one storage driver. cephfs cannot hold instances."""
+    """It is asked where the host has more than one storage driver. cephfs and nfs cannot hold instances."""
     drivers = ", ".join(one["Name"] for one in member.rest.get("/1.0")["environment"]["storage_supported_drivers"]
-                        if one["Name"] != "cephfs" and not (local and one["Remote"]))
+                        if one["Name"] not in ("cephfs", "nfs") and not (local and one["Remote"]))
     return ((f"Name of the storage backend to use ({drivers}) [default=dir]: ", ""),) if "," in drivers else ()
 
 

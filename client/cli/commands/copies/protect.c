@@ -102,6 +102,13 @@ static int print_report(struct cli *cli, struct covey_client *client, const char
     }
     print_item(json_is_object(host) ? "If all hosts are lost: " : "If the host is lost: ",
                json_text(json_object_get(report, "total_loss"), "summary"));
+    const json_t *volumes = json_object_get(report, "volumes");
+    for (size_t i = 0; i < json_array_size(volumes); i++) {
+        const json_t *volume = json_array_get(volumes, i);
+        char *label = xasprintf("Volume %s/%s: ", json_text(volume, "pool"), json_text(volume, "name"));
+        print_item(label, json_text(volume, "summary"));
+        free(label);
+    }
     print_items("Warning: ", json_object_get(report, "warnings"));
     json_decref(report);
     return STATUS_OK;

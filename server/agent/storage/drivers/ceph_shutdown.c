@@ -2,9 +2,9 @@
 #include "ceph_shutdown.h"
 
 #include "ceph.h"
-#include "cephfs.h"
 #include "layout.h"
 #include "path_lock.h"
+#include "share.h"
 #include <dirent.h>
 #include <stdlib.h>
 
@@ -50,7 +50,7 @@ void ceph_shutdown_pools(const char *state_dir)
     for (const struct dirent *entry = NULL; pools != NULL && (entry = readdir(pools)) != NULL;) {
         char *directory = xasprintf("%s/%s", parent, entry->d_name);
         if (host__name_ok(entry->d_name)) {
-            (driver__is_concurrent_pool(directory) ? cephfs__shut_down : leave_volumes)(directory);
+            (driver__is_concurrent_pool(directory) ? share__shut_down : leave_volumes)(directory);
         }
         free(directory);
     }

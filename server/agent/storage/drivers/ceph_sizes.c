@@ -2,10 +2,10 @@
 #include "sizes.h"
 
 #include "ceph.h"
-#include "cephfs.h"
 #include "layout.h"
 #include "proto/core/cleanup.h"
 #include "server/agent/system/host_context.h"
+#include "share.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -118,10 +118,10 @@ int ceph__volume_sizes(const struct pool *pool, const struct size_receiver *rece
 
 /* ---- CephFS ---- */
 
-static int report_links(struct cephfs *fs, size_t kind, const struct size_receiver *receiver, struct error *err)
+static int report_links(struct share *fs, size_t kind, const struct size_receiver *receiver, struct error *err)
 {
     const char *folder = volumes__folder(kind);
-    DIR *directory = opendir(cephfs__path(fs, folder, NULL));
+    DIR *directory = opendir(share__path(fs, folder, NULL));
     if (directory == NULL) {
         return errno == ENOENT ? STATUS_OK : error_errno(err, errno, "Failed to list the pool's directory %s", folder);
     }
@@ -129,7 +129,7 @@ static int report_links(struct cephfs *fs, size_t kind, const struct size_receiv
         char text[NUMBER_SIZE] = "";
         int64_t bytes = -1;
         if (entry->d_name[0] != '.' &&
-            getxattr(cephfs__path(fs, folder, entry->d_name), "ceph.dir.rbytes", text, sizeof text - 1) > 0 &&
+            getxattr(share__path(fs, folder, entry->d_name), "ceph.dir.rbytes", text, sizeof text - 1) > 0 &&
             parse_i64(text, 0, INT64_MAX, &bytes) == 0) {
             receiver->take(receiver->ud, kind, entry->d_name, bytes, kind == KIND_SNAPSHOT);
         }
@@ -140,8 +140,8 @@ static int report_links(struct cephfs *fs, size_t kind, const struct size_receiv
 
 int cephfs__volume_sizes(const struct pool *pool, const struct size_receiver *receiver, struct error *err)
 {
-    AUTO(cephfs__close) struct cephfs fs;
-    if (cephfs__from_pool(pool, &fs, err) != STATUS_OK || cephfs__connect(&fs, pool->host, err) != STATUS_OK ||
+    AUTO(share__close) struct share fs;
+    if (share__from_pool(pool, &fs, err) != STATUS_OK || share__connect(&fs, pool->host, err) != STATUS_OK ||
         report_links(&fs, KIND_CUSTOM, receiver, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -1,11 +1,11 @@
 /* The table of storage drivers. `dir` comes after the drivers that recognize their own volumes, because it removes any
- * directory. `cephfs` comes first, because the others look into a volume. Any thread. */
+ * directory. `cephfs` and `nfs` come first, because the others look into a volume. Any thread. */
 #include "available.h"
-#include "cephfs.h"
 #include "disks.h"
 #include "drivers.h"
 #include "server/helpers/common/file_locks.h"
 #include "server/model/storage/storage_keys.h"
+#include "share.h"
 #include <errno.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -15,10 +15,11 @@
 
 enum { PROBE_INTERVAL_MS = 30 * 1000 }; /* tools may be installed while the daemon runs */
 
-extern const struct storage_driver driver_dir, driver_btrfs, driver_lvm, driver_zfs, driver_ceph, driver_cephfs;
+extern const struct storage_driver driver_dir, driver_btrfs, driver_lvm, driver_zfs, driver_ceph, driver_cephfs,
+    driver_nfs;
 
-static const struct storage_driver *const drivers[] = {&driver_cephfs, &driver_btrfs, &driver_lvm,
-                                                       &driver_zfs,    &driver_ceph,  &driver_dir};
+static const struct storage_driver *const drivers[] = {&driver_cephfs, &driver_nfs,  &driver_btrfs, &driver_lvm,
+                                                       &driver_zfs,    &driver_ceph, &driver_dir};
 enum { DRIVERS = sizeof(drivers) / sizeof(drivers[0]) };
 
 const struct storage_driver *driver__find(const char *name, struct error *err)
@@ -105,7 +106,7 @@ static bool has_marker(const char *volume, const char *name)
 
 bool driver__holds_lock(const char *path)
 {
-    return !cephfs__has_volume(path) && has_marker(path, CEPH_MARK) && !driver__is_unlocked(path);
+    return !share__has_volume(path) && has_marker(path, CEPH_MARK) && !driver__is_unlocked(path);
 }
 
 bool driver__is_unlocked(const char *path)
@@ -115,7 +116,7 @@ bool driver__is_unlocked(const char *path)
 
 bool driver__is_concurrent_pool(const char *directory)
 {
-    return has_marker(directory, CEPHFS_SETTINGS);
+    return share__kind_of_pool(directory) != NULL;
 }
 
 void drivers__tick(struct host *host)

@@ -11,7 +11,7 @@ static enum ceph_service needed_by_pool(struct ceph_gate *gate, const char *name
 {
     for (size_t i = 0; i < gate->pools->n_pools; i++) {
         const Covey__V1__StoragePool *pool = gate->pools->pools[i];
-        if (str_eq(pool->name, name) && pool_driver_remote(pool->driver)) {
+        if (str_eq(pool->name, name) && words_contain("ceph cephfs", pool->driver)) {
             return str_eq(pool->driver, "cephfs") ? CEPH_SERVES_CEPHFS : CEPH_SERVES_RBD;
         }
     }
