@@ -15,11 +15,15 @@ export const CONTENT_TYPES: [string, string][] = [
 
 /** Whether all members use the same storage. */
 export function isSharedDriver(driver = ""): boolean {
-  return driver.startsWith("ceph");
+  return driver.startsWith("ceph") || driver === "nfs";
 }
 
-/** Whether the pool can have root disks, block volumes and ISO images. */
+/** Whether the pool can have root disks and block volumes. */
 export function takesDisks(pool?: StoragePool): boolean {
+  return takesIsos(pool) && pool?.driver !== "nfs";
+}
+
+export function takesIsos(pool?: StoragePool): boolean {
   return pool?.driver !== "cephfs";
 }
 

@@ -64,7 +64,7 @@ function Cost({ title, cost, tones }: { title: string; cost: LossCost; tones: ty
 function Costs({ from }: { from: Resource<Report> }): JSX.Element {
   return (
     <Loaded from={from}>
-      {({ host_loss, total_loss, warnings }) => (
+      {({ host_loss, total_loss, volumes, warnings }) => (
         <div class="stack">
           {host_loss && <Cost title="If its host is lost:" cost={host_loss} tones={TONES} />}
           {total_loss && (
@@ -74,6 +74,14 @@ function Costs({ from }: { from: Resource<Report> }): JSX.Element {
               tones={{ manual: "good" }}
             />
           )}
+          {volumes?.map(({ pool, name, summary }) => (
+            <span key={`${pool}/${name}`}>
+              <strong>
+                Volume {pool}/{name}:
+              </strong>{" "}
+              {summary}
+            </span>
+          ))}
           <Warnings texts={warnings} />
         </div>
       )}

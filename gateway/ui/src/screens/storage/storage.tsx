@@ -36,6 +36,10 @@ const DRIVER_KEYS: Record<string, Variant["keys"]> = {
     "cephfs.cluster_name": { label: "Ceph cluster", placeholder: "ceph" },
     "cephfs.user.name": { label: "Ceph user", placeholder: "admin" },
   },
+  nfs: {
+    "nfs.host": { label: "Server", hint: "Its name or IP address. It must offer NFS 4.1 or later." },
+    "nfs.path": { label: "Path", hint: "That of the export, such as /volume1/covey." },
+  },
 };
 const DISK_KEYS: Variant["keys"] = {
   source: { label: "Disk", hint: "A block device, whose data is lost. Without one, the pool is a loop file." },
@@ -50,6 +54,7 @@ function variantsOf(drivers: string[]): Variant[] {
       label: driver,
       entity: `storage_${driver}`,
       body: { driver },
+      ...(driver === "nfs" && { direct: {} }),
       keys: DRIVER_KEYS[driver] ?? (isSharedDriver(driver) ? {} : DISK_KEYS),
     }));
 }

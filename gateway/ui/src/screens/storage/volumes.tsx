@@ -16,7 +16,7 @@ import { formatSize } from "../../data/format";
 import { useResource } from "../../data/resource";
 import { operates } from "../../data/roles";
 import { link, navigate } from "../../data/route";
-import { isClustered, members, useProject } from "../../data/session";
+import { isAdministrator, isClustered, members, useProject } from "../../data/session";
 import { useStore } from "../../data/store";
 import type {
   CreateStorageVolumeRequest,
@@ -32,6 +32,7 @@ import {
   isSharedDriver,
   memberOf,
   takesDisks,
+  takesIsos,
   usePools,
   volumeUrl,
   volumesUrl,
@@ -44,6 +45,12 @@ const UPLOADS: [string, string][] = [
   ["disk", "A raw, qcow2, VMDK, VHDX or VDI disk"],
   ["backup", "The backup of a volume"],
 ];
+
+const DIRECTORY_FIELD: FieldSpec = {
+  label: "Existing directory",
+  hint: "Relative to the pool's path. covey never deletes it. Without one, the volume is new and empty.",
+  names: ["nfs.directory", "directory"],
+};
 
 function memberField(automatic: string): FieldSpec {
   const names = members.value.map((member) => member.server_name);
@@ -68,7 +75,7 @@ function upload(to: VolumeName, file: Blob, type: string): Promise<unknown> {
 }
 
 function UploadDialog({ pool, project }: { pool: StoragePool; project: string }): JSX.Element {
-  const types = UPLOADS.filter(([type]) => type === "backup" || takesDisks(pool));
+  const types = UPLOADS.filter(([type]) => type === "backup" || (type === "iso" ? takesIsos : takesDisks)(pool));
   const [file, setFile] = useState<File>();
   const [form, setForm] = useState({ name: "", type: types[0]?.[0] ?? "", location: "" });
   const bind = (field: keyof typeof form) => ({
@@ -77,8 +84,8 @@ function UploadDialog({ pool, project }: { pool: StoragePool; project: string })
   });
   const choose = (chosen?: File): void => {
     const [, stem = "", extension = ""] = /^(.*?)(\.tar(?:\.\w+)?|\.\w+)?$/s.exec(chosen?.name ?? "") ?? [];
-    const type =
-      /^\.(tar|tgz)/i.test(extension) || !takesDisks(pool) ? "backup" : /^\.iso$/i.test(extension) ? "iso" : "disk";
+    const guess = /^\.(tar|tgz)/i.test(extension) ? "backup" : /^\.iso$/i.test(extension) ? "iso" : "disk";
+    const type = types.some(([one]) => one === guess) ? guess : "backup";
     setFile(chosen);
     setForm({ ...form, type, name: form.name || stem.replace(/[^\w.-]+/g, "-") });
   };
@@ -139,15 +146,18 @@ export function Volumes({ pool }: { pool: string }): JSX.Element {
         primary
         fields={{
           name: NAME_FIELD,
-          size: { label: "Size", control: DiskSize, placeholder: "The pool's default" },
+          ...(own.driver !== "nfs" && {
+            size: { label: "Size", control: DiskSize, placeholder: "The pool's default" },
+          }),
+          ...(own.driver === "nfs" && isAdministrator() && { directory: DIRECTORY_FIELD }),
           ...(takesDisks(own) && { content_type: { label: "Type", choices: CONTENT_TYPES } }),
           ...(isPerMember(own) && { target: memberField("Automatic") }),
         }}
-        submit={({ name, size, content_type, target }) =>
+        submit={({ name, size, directory, content_type, target }) =>
           change<CreateStorageVolumeRequest>("POST", volumesUrl(pool, { project, target }), {
             name,
             content_type,
-            config: size ? { size } : {},
+            config: { ...(size && { size }), ...(directory && { "nfs.directory": directory }) },
           })
         }
       />
