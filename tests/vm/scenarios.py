@@ -142,6 +142,30 @@ def lvm_cluster_moves():
     in_machine(USER_MODE, script("cluster_moves.py"), "lvm")
 
 
+def on_nfs(server, members, *steps):
+    in_machine(USER_MODE, script("nfs.py"), server, str(members), *steps)
+
+
+@scenario(1200, cost="slow")
+def ci_nfs_on_a_single_server():
+    on_nfs("kernel", 1, "manual", "refusals", "library")
+
+
+@scenario(HOUR, needs="kernel-storage")
+def nfs_of_the_kernel():
+    on_nfs("kernel", 2, "volumes", "restart_under_load", "hang", "new_address")
+
+
+@scenario(HOUR, needs="kernel-storage")
+def nfs_of_ganesha():
+    on_nfs("ganesha", 2, "refusals", "volumes", "library", "restart_under_load", "hang", "new_address")
+
+
+@scenario(HOUR, needs="kernel-storage")
+def nfs_failover():
+    on_nfs("kernel", 3, "failover")
+
+
 @scenario(2 * HOUR, needs="kernel-storage")
 def zfs_suite():
     run(script("add-zfs"))
