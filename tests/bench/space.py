@@ -94,18 +94,19 @@ def start_database(member: harness.Member, files: int) -> pathlib.Path:
     member.covey("config", "device", "add", "db", "usr", "disk", "source=/usr", "path=/usr", "readonly=true")
     member.covey("exec", "db", "--", "/bin/sh", "-ec", f"""PATH=/bin
         ln -s usr/lib usr/lib64 /; echo postgres:x:{DATABASE_UID}:{DATABASE_UID}::/db:/bin/sh >>/etc/passwd
-        mkdir -p /db /dev/shm; chmod 1777 /dev/shm; chown {DATABASE_UID} /db
+        mkdir -p /db /dev/shm; mount -t tmpfs none /dev/shm; chown {DATABASE_UID} /db
         for directory in $(busybox seq {-(-files // FILES_PER_DIRECTORY)}); do
             mkdir /root/$directory; cd /root/$directory; busybox seq {FILES_PER_DIRECTORY} | busybox xargs touch
         done""", seconds=10 * SECONDS)
     member.covey("exec", "db", "--user", DATABASE_UID, "--cwd", "/db", "--", "/bin/sh", "-ec", f"""
         PATH={postgres_directory()}/bin:/bin; initdb --auth trust --locale C data
-        busybox setsid pg_ctl -D data -l log -o '-k /db -c listen_addresses=' start </dev/null >/dev/null 2>&1""")
+        pg_ctl -D data -l log -o '-k /db -c listen_addresses=' start </dev/null || {{ cat log; exit 1; }}""")
     return pathlib.Path(f"/proc/{member.rest.get('/1.0/instances/db/state')['pid']}/root/db")
 
 
 def pgbench(socket: pathlib.Path, *options: str) -> subprocess.Popen:
-    return subprocess.Popen([f"{postgres_directory()}/bin/pgbench", "-h", socket, "-U", "postgres", *options],
+    return subprocess.Popen([f"{postgres_directory()}/bin/pgbench", "-h", socket, "-U", "postgres", *options,
+                             "postgres"],
                             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
