@@ -126,9 +126,10 @@ def wait_for_operations(walk):
 
 
 def problems(walk):
-    """A machine is often copied before its agent has started, and a restore can empty a volume."""
+    """A machine is often copied before its agent has started, a restore can empty a volume, and small pools grow."""
+    expected = ("crash-consistent", "replica-emptied", "pool-filling")
     return [one for one in walk.rest.get("/1.0/cluster/problems")
-            if not is_about_the_test_host(one) and one["check"] not in ("crash-consistent", "replica-emptied")]
+            if not is_about_the_test_host(one) and one["check"] not in expected]
 
 
 def check_doctor_names(walk, word, *kinds):
