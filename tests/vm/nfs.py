@@ -22,6 +22,7 @@ import background  # noqa: E402
 import harness  # noqa: E402
 import leftovers  # noqa: E402
 import nfs_servers  # noqa: E402
+import pool_usage  # noqa: E402
 from guide_blocks import blocks  # noqa: E402
 from harness import refused, wait_until  # noqa: E402
 from nfs_servers import ADDRESS, ADDRESS6, NAME, OTHER_ADDRESS, OWNER  # noqa: E402
@@ -411,7 +412,34 @@ def failover(cluster, nas):
     covey(first, "cluster remove node3 --force --yes")
 
 
-STEPS = (manual, refusals, volumes, library, restart_under_load, hang, new_address, failover)
+def sizes(cluster, nas):
+    """The server hangs in the middle of a measurement."""
+    first = cluster[1]
+    create_pool(first, "nfs.mount_options=actimeo=0")
+    covey(first, "storage volume create nas data")
+    files = data_directories(nas)[0] / "rootfs"
+    (files / "large").write_bytes(os.urandom(5 << 20))
+    covey(first, "storage volume snapshot nas data s0")
+    (nas.root / "open/films").mkdir()
+    covey(first, "storage volume create nas films nfs.directory=films")
+    users = pool_usage.await_sizes(first, "nas", "", {"volume data": (5, 6), "snapshot data/s0": (5, 6)})
+    assert users["volume films"]["bytes"] == -1, users
+    nfs_servers.shell(f"cd {files}; seq 5000 | xargs touch")
+
+    def measurements():
+        return subprocess.run(["pgrep", "-x", "du"], capture_output=True, check=False).stdout
+    wait_until(lambda: pool_usage.usage_on(first, "nas", "") and measurements(), SECONDS, "a measurement")
+    nas.hang()
+    wait_until(lambda: pool_usage.usage_on(first, "nas", "")["error"], PROMPT_SECONDS, "an answer without the space")
+    assert measurements()
+    cluster.leader().restart()
+    wait_until(lambda: not measurements(), PROMPT_SECONDS, "the end of the measurement")
+    nas.resume()
+    nfs_servers.shell(f"cd {files}; seq 5000 | xargs rm; rmdir {nas.root}/open/films")
+    pool_usage.await_sizes(first, "nas", "", {"volume data": (5, 6)})
+
+
+STEPS = (manual, refusals, volumes, library, sizes, restart_under_load, hang, new_address, failover)
 
 
 def check(server, members, *steps):

@@ -148,7 +148,7 @@ def on_nfs(server, members, *steps):
 
 @scenario(1200, cost="slow")
 def ci_nfs_on_a_single_server():
-    on_nfs("kernel", 1, "manual", "refusals", "library")
+    on_nfs("kernel", 1, "manual", "refusals", "library", "sizes")
 
 
 @scenario(HOUR, needs="kernel-storage")

@@ -5,6 +5,7 @@
 #include "path_lock.h"
 #include "server/agent/system/host_context.h"
 #include "server/model/storage/nfs_rules.h"
+#include "sizes.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -255,6 +256,7 @@ const struct storage_driver driver_nfs = {
     .volume_make = share__create_volume,
     .volume_remove = share__remove_volume,
     .volume_used = unknown_usage,
+    .volume_sizes = nfs__volume_sizes,
     .volume_limit = no_limit,
     .volume_open_disk = disk_file__open,
     .volume_share = share__publish_volume,

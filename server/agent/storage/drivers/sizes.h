@@ -16,4 +16,7 @@ int zfs__volume_sizes(const struct pool *pool, const struct size_receiver *recei
 int ceph__volume_sizes(const struct pool *pool, const struct size_receiver *receiver, struct error *err);
 int cephfs__volume_sizes(const struct pool *pool, const struct size_receiver *receiver, struct error *err);
 
+/* ---- nfs_sizes.c ---- */
+int nfs__volume_sizes(const struct pool *pool, const struct size_receiver *receiver, struct error *err);
+
 #endif
