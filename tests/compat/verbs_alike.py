@@ -356,6 +356,9 @@ def result_of(run, line, name, names):
     text = re.sub(r'([A-Z][a-zACL ]+) "[^"]*" not found', r"\1 not found", text)  # covey says which one
     text = re.sub(r"(Error: [^;\n]*); .*", r"\1", text)  # and the next step
     text = re.sub(r"\n\nProtection:(\n  .*)+", "", text)  # only covey's `info` has this section
+    text = re.sub(r"\n\nResources:\n  Disk usage:(\n    .*)+$", "", text)  # and this one, for a stopped instance
+    if words.startswith("storage info"):
+        text = re.sub(r"\n(health|usage):(\n  .*)+", "", text)
     if words.startswith("network acl show"):
         text = text.removesuffix("\nproject: default")  # lxc 5.0.2 does not know this field
     if words.startswith("file push") or (words.startswith("file ") and said.returncode):

@@ -25,8 +25,10 @@ def run(member, name, command, code=0):
     return out.decode()
 
 
-def pool_size(member, name, target=""):
-    return member.rest.get(f"/1.0/storage-pools/{name}/resources{target}")["space"]["total"]
+def check_pool_size(member, name, mib, target=""):
+    """The total leaves out the space for metadata."""
+    total = member.rest.get(f"/1.0/storage-pools/{name}/resources{target}")["space"]["total"]
+    assert (mib - 100) * MIB < total <= mib * MIB, total
 
 
 def suspended_quotas(member):
@@ -185,7 +187,7 @@ def btrfs_pools():
     first.preseed({"config": {"core.https_address": first.core_address, "core.trust_password": PASSWORD},
                    "storage_pools": [{"name": "fast", "driver": "btrfs", "config": {"size": "300MiB"}}],
                    "profiles": [{"name": "default", "devices": {"root": ROOT}}]})
-    assert pool_size(first, "fast") == 300 * MIB
+    check_pool_size(first, "fast", 300)
     assert first.rest.get("/1.0")["environment"]["storage"] == "btrfs", first.rest.get("/1.0")["environment"]
     fingerprint = cluster.import_image()
     first.lxc("launch", "busybox", "c1")
@@ -217,7 +219,7 @@ def btrfs_pools():
 
     # A pool can grow but not shrink.
     first.lxc("storage", "set", "fast", "size", "400MiB")
-    assert pool_size(first, "fast") == 400 * MIB
+    check_pool_size(first, "fast", 400)
     refused((400, 500), "can only grow", first.rest.patch, "/1.0/storage-pools/fast", {"config": {"size": "200MiB"}})
     assert first.rest.get("/1.0/storage-pools/fast")["config"]["size"] == "400MiB"
 
@@ -242,7 +244,7 @@ def btrfs_pools():
     first.preseed({"cluster": {"server_name": "node1", "enabled": True}})
     second.join(first, member_config=[{"entity": "storage-pool", "name": "fast", "key": "size", "value": "200MiB"}])
     cluster.wait_online()
-    assert pool_size(first, "fast", "?target=node2") == 200 * MIB
+    check_pool_size(first, "fast", 200, "?target=node2")
     first.lxc("launch", "busybox", "c3", "--target", "node2")
     first.lxc("stop", "-f", "c1")
     first.lxc("move", "c1", "--target", "node2")

@@ -774,9 +774,9 @@ static void test_mounts(void **state)
     after = before;
     /* ZFS uses the new space a moment later, and its total varies by some kilobytes until then. */
     WAIT_FOR((space(pool, &after), after > before + (50 << 20)));
-    if (is_btrfs) {
-        assert_int_equal(before, 300 << 20);
-        assert_int_equal(after, 400 << 20);
+    if (is_btrfs) { /* minus the space for metadata */
+        assert_in_range(before, (200 << 20) + 1, 300 << 20);
+        assert_in_range(after, (300 << 20) + 1, 400 << 20);
     } else /* minus the driver's overhead */
         assert_in_range(after - before, 200 << 20, 400 << 20);
     FAILS(STATUS_INVALID_ARGUMENT, "can only grow", world_call("UpdatePool", &pool->base, NULL));
