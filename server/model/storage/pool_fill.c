@@ -47,7 +47,7 @@ static double steady_growth(const struct pool_sample *samples, size_t count, int
 /* The span that gives the earliest time counts. */
 int64_t pool_fill_forecast_s(const struct pool_sample *samples, size_t count, double total_bytes)
 {
-    static const int64_t spans_s[] = {POOL_GROWTH_S_MIN, HOUR_S, 6 * HOUR_S, DAY_S, 4 * DAY_S, 8 * DAY_S};
+    static const int64_t spans_s[] = {POOL_GROWTH_S_MIN, HOUR_S, 6LL * HOUR_S, DAY_S, 4LL * DAY_S, 8LL * DAY_S};
     if (count == 0 || samples[count - 1].used_bytes >= total_bytes) {
         return 0;
     }

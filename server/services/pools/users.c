@@ -104,19 +104,25 @@ int pool_users_load(struct sql *sql, int64_t pool, const struct caller *caller, 
     return STATUS_OK;
 }
 
+static int compare_id(const struct pool_user *user, const char *id, bool is_image)
+{
+    return is_image ? strncmp(user->id, id, strspn(id, "0123456789abcdef")) : strcmp(user->id, id);
+}
+
 const struct pool_user *pool_users_find(const struct pool_users *users, const char *id, bool is_image)
 {
-    const size_t length = is_image ? strspn(id, "0123456789abcdef") : strlen(id) + 1;
     size_t low = 0, high = users->count;
     while (low < high) {
         const size_t middle = low + (high - low) / 2;
-        if (strncmp(users->items[middle].id, id, length) < 0) {
+        if (compare_id(&users->items[middle], id, is_image) < 0) {
             low = middle + 1;
         } else {
             high = middle;
         }
     }
-    const struct pool_user *user = low < users->count && length > 0 ? &users->items[low] : NULL;
-    return user != NULL && strncmp(user->id, id, length) == 0 && str_eq(user->shown.type, "image") == is_image ? user
-                                                                                                               : NULL;
+    if (low == users->count || users->items[low].id[0] != id[0]) {
+        return NULL;
+    }
+    const struct pool_user *user = &users->items[low];
+    return compare_id(user, id, is_image) == 0 && str_eq(user->shown.type, "image") == is_image ? user : NULL;
 }
