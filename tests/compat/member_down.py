@@ -141,7 +141,7 @@ NEED_THE_HOST = """GetInstanceMetadata GetInstanceState GetMemberHistory GetMemb
 VARYING = """GetClusterStatus GetIncidentReport GetInstance GetInstanceHistory GetInstanceProtection
     GetMaintenanceStatus GetMember GetNetworkLoadBalancerState GetReadiness GetRebalancePlan ListAuditRecords
     ListExposures ListInstances ListJobs ListMembers ListNetworkAllocations ListNetworkLeases ListNetworks
-    GetStatusLink GetStoragePoolUsage ListOperations ListProblems ListWarnings""".split()
+    GetStatusLink GetStoragePoolHealth GetStoragePoolUsage ListOperations ListProblems ListWarnings""".split()
 
 SETUP = """
     network create br0 --target node1
