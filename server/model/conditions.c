@@ -48,7 +48,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .name = "Storage pool unavailable",
          .fix = "Attach and mount the source that \"covey storage show {name} --target "
                 "{member}\" names. " CONDITION_LAST_RESORT
-                "If the disk of a dir or btrfs pool is lost for good, run \"covey storage create {name} DRIVER "
+                "If the disk of a local pool is lost for good, run \"covey storage create {name} DRIVER "
                 "source=NEW-DISK{target} --recreate\". The instances and volumes that were on it must then be restored "
                 "from their copies.",
          .severity = WARNING_HIGH,

@@ -9,6 +9,11 @@
 #include "server/model/storage/storage_keys.h"
 #include "server/services/pools/pools.h"
 
+#define RECONNECT_ADVICE                                                                                               \
+    "The disk has no mirror. Connect it again if you can, and restart the host. If a pool then stays unavailable, "    \
+    "the "                                                                                                             \
+    "doctor says how to create it again."
+
 enum { CALL_MS = 6000 };
 
 static int read_pools(struct sql *sql, const struct disk_survey *survey, struct member_disks *member, struct error *err)
@@ -110,7 +115,8 @@ static void add_missing_advice(const struct member_disks *member, size_t index, 
         Covey__V1__StorageDevice *device = health->devices[i];
         if (device_state_of_name(device->state) >= DEVICE_REBUILDING && str_empty(device->fix)) {
             const char *other = find_advice(health, device);
-            device->fix = (char *)(other != NULL ? other : fix);
+            const char *own = device_state_of_name(device->state) == DEVICE_MISSING ? RECONNECT_ADVICE : fix;
+            device->fix = (char *)(other != NULL ? other : own);
         }
     }
 }

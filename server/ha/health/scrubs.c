@@ -2,6 +2,7 @@
 #include "scrubs.h"
 
 #include "covey/internal/v1/disks.call.h"
+#include "proto/core/speedup.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/local_time.h"
@@ -17,6 +18,7 @@ enum {
     STUCK_S = 7 * DAY_S,       /* a scrub that has run for longer keeps no other waiting */
     LOOK_BACK_S = 366 * DAY_S, /* each minute costs a check of the schedule */
     START_MS = 45 * 1000,
+    GAP_MS = 150 * 1000, /* between two starts; a late report of a busy host lacks its new scrub */
     NS_PER_S = 1000000000,
 };
 
@@ -31,6 +33,7 @@ struct search {
 };
 
 static struct search *searches;
+static int64_t next_start_ms; /* by time_mono_ms() */
 
 static void free_searches(struct search *list)
 {
@@ -113,8 +116,12 @@ static bool keeps_others_waiting(const struct member_disks *member, int64_t now_
     }
     for (size_t i = 0; i < member->request.n_pools; i++) {
         const Covey__V1__StorageScrub *scrub = member->reports[i]->health->scrub;
-        if (scrub != NULL && str_eq(scrub->state, "running") &&
-            (scrub->date == NULL || is_within(scrub, STUCK_S, now_s))) {
+        const Covey__Internal__V1__ScrubFacts *facts = member->reports[i]->scrubbing;
+        if (scrub == NULL || !str_eq(scrub->state, "running")) {
+            continue;
+        }
+        const bool is_own = scrub->by_covey && facts != NULL;
+        if (is_own ? now_s - facts->since_unix_s < STUCK_S : scrub->date == NULL || is_within(scrub, STUCK_S, now_s)) {
             return true;
         }
     }
@@ -152,7 +159,7 @@ int scrubs_start_due(const struct disk_survey *survey, struct error *err)
     struct search *former = searches;
     struct candidate *due = NULL;
     size_t count = 0;
-    bool waits = false;
+    bool waits = time_mono_ms() < next_start_ms;
     searches = NULL;
     for (const struct member_disks *member = survey->members; member < survey->members + survey->count; member++) {
         waits = waits || keeps_others_waiting(member, now_s);
@@ -169,6 +176,7 @@ int scrubs_start_due(const struct disk_survey *survey, struct error *err)
     }
     /* The one that has waited longest comes first. One that its host refuses does not keep the next from starting. */
     qsort(due, count, sizeof *due, compare_candidates);
+    next_start_ms = time_mono_ms() + speedup_shorten(GAP_MS);
     int status = STATUS_OK;
     for (size_t i = 0; i < count; i++) {
         struct error why = ERROR_INIT;
