@@ -41,7 +41,8 @@ struct file_system {
     json_t *blocks;                        /* the names of its block devices */
     const struct profile *data, *metadata; /* the best of each in use */
     bool is_partly_mirrored, is_replacing, is_scrubbing;
-    int absent; /* devices that are missing or have missed writes */
+    uint64_t *absent_ids; /* of the devices that are missing or have missed writes */
+    int absent;
     int missing;
     uint64_t read_faults; /* of the others */
 };
@@ -150,8 +151,14 @@ static void read_counters(const struct file_system *fs, uint64_t id, StorageDevi
         stats.values[BTRFS_DEV_STAT_CORRUPTION_ERRS] + stats.values[BTRFS_DEV_STAT_GENERATION_ERRS];
 }
 
-/* A scrub cannot repair the files without checksums on a disk that has missed writes, so that disk needs a full copy. */
-static void judge_errors(const struct inspection *in, struct file_system *fs, const char *replacement,
+static void add_absent(struct file_system *fs, uint64_t id, struct arena *arena)
+{
+    fs->absent_ids = arena_grow(arena, fs->absent_ids, (size_t)fs->absent, sizeof id);
+    fs->absent_ids[fs->absent++] = id;
+}
+
+/* A scrub cannot repair the files without checksums on a disk that has missed writes, so it needs a full copy. */
+static void judge_errors(const struct inspection *in, struct file_system *fs, uint64_t id, const char *replacement,
                          StorageDevice *device)
 {
     const char *errors = device_describe_errors(device, in->arena);
@@ -159,8 +166,11 @@ static void judge_errors(const struct inspection *in, struct file_system *fs, co
     if (errors == NULL) {
         return;
     }
-    fs->absent += is_stale;
-    fs->read_faults += is_stale ? 0 : device->read_errors + device->checksum_errors;
+    if (is_stale) {
+        add_absent(fs, id, in->arena);
+    } else {
+        fs->read_faults += device->read_errors + device->checksum_errors;
+    }
     const char *fix = replacement;
     if (str_empty(replacement)) {
         fix = arena_printf(in->arena, "Check the disk, its free space and the host's memory. Then run %s.",
@@ -188,8 +198,8 @@ static void inspect_device(struct inspection *in, struct file_system *fs, const 
         device_set_state(device, DEVICE_MISSING,
                          arena_printf(in->arena, "is missing as device %" PRIu64 " of the btrfs file system %s",
                                       (uint64_t)info->devid, fs->mount_point),
-                         replacement);
-        fs->absent++;
+                         fs->data->tolerance > 0 ? replacement : "");
+        add_absent(fs, info->devid, in->arena);
         fs->missing++;
         return;
     }
@@ -201,7 +211,7 @@ static void inspect_device(struct inspection *in, struct file_system *fs, const 
         block_identify(in, name, device);
         block_remember(place, device);
     }
-    judge_errors(in, fs, replacement, device);
+    judge_errors(in, fs, info->devid, replacement, device);
     inspect_block(in, name, replacement);
 }
 
@@ -210,12 +220,14 @@ static void judge_data(struct inspection *in, const struct file_system *fs)
     char *operation = sysfs_text(in->root, "/sys/fs/btrfs/%s/exclusive_operation", fs->uuid);
     const bool is_busy = fs->is_replacing || !(str_empty(operation) || str_eq(operation, "none"));
     free(operation);
-    const struct scrub_findings findings = scrub_inspect(
-        in, &(struct scrub_subject){.uuid = fs->uuid,
-                                    .is_running = fs->is_scrubbing,
-                                    .is_ready = fs->missing == 0 && !is_busy,
-                                    .has_spare_copy = fs->absent<fs->data->tolerance, .lacks_device = fs->absent> 0,
-                                    .read_faults = fs->read_faults});
+    const struct scrub_findings findings =
+        scrub_inspect(in, &(struct scrub_subject){.uuid = fs->uuid,
+                                                  .is_running = fs->is_scrubbing,
+                                                  .is_ready = fs->missing == 0 && !is_busy,
+                                                  .tolerance = fs->is_partly_mirrored ? 0 : fs->data->tolerance,
+                                                  .absent = fs->absent_ids,
+                                                  .absent_count = fs->absent,
+                                                  .read_faults = fs->read_faults});
     const char *evidence = NULL;
     if (fs->missing > fs->data->tolerance) {
         inspection_add_damage(

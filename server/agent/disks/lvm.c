@@ -75,12 +75,18 @@ static bool is_redundant(const struct row *volume)
     return str_eq(type, "mirror") || (str_prefix(type, "raid") && !str_prefix(type, "raid0"));
 }
 
+/* LVM keeps this empty volume for the repair of a thin pool's metadata. */
+static bool is_metadata_spare(const struct row *volume)
+{
+    return strstr(volume->columns[LV_NAME], "_pmspare") != NULL;
+}
+
 /* Whether the volume lacks extents that no other image has. Thin pools and caches are judged by their parts. */
 static bool has_lost_data(const struct table *volumes, const struct row *volume)
 {
     const char *type = volume->columns[LV_TYPE];
     size_t images = 0, partial = 0;
-    if (!has_attribute(volume, ATTRIBUTE_HEALTH, 'p')) {
+    if (!has_attribute(volume, ATTRIBUTE_HEALTH, 'p') || is_metadata_spare(volume)) {
         return false;
     }
     if (!is_redundant(volume)) {
@@ -101,17 +107,53 @@ static bool has_lost_data(const struct table *volumes, const struct row *volume)
     return partial > (str_prefix(type, "raid6") ? 2 : str_eq(type, "raid10") ? images / 2 : 1);
 }
 
-/* The commands that give the RAID volumes a new image for each one that has failed or is missing. Unless they name the
- * new disk, LVM takes free space on the failed one. */
+static bool is_damaged(const struct table *volumes)
+{
+    for (size_t i = 0; i < volumes->count; i++) {
+        if (has_lost_data(volumes, &volumes->rows[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The commands that give the RAID volumes a new image for each missing one. */
 static const char *advise_repair(const struct inspection *in, const char *group, const struct table *volumes)
 {
     const char *text = arena_printf(in->arena, "Connect a new disk, and run \"vgextend %s NEW-DISK\"", group);
     for (size_t i = 0; i < volumes->count; i++) {
         const struct row *volume = &volumes->rows[i];
-        if (is_redundant(volume) &&
-            (has_attribute(volume, ATTRIBUTE_HEALTH, 'p') || has_attribute(volume, ATTRIBUTE_HEALTH, 'r'))) {
+        if (is_redundant(volume) && has_attribute(volume, ATTRIBUTE_HEALTH, 'p')) {
             text = arena_printf(in->arena, "%s, \"lvconvert --repair --yes %s/%s NEW-DISK\"", text, group,
                                 volume->columns[LV_NAME]);
+        } else if (is_metadata_spare(volume) && has_attribute(volume, ATTRIBUTE_HEALTH, 'p')) {
+            text = arena_printf(in->arena, "%s, \"lvremove --yes %s/%s\"", text, group, volume->columns[LV_NAME]);
+        }
+    }
+    return text;
+}
+
+/* Returns the RAID volume of which this is an image on the device, or NULL. */
+static const struct row *find_raid_on(const struct table *volumes, const struct row *image, const char *path,
+                                      struct arena *arena)
+{
+    const struct row *raid = find_volume(volumes, image->columns[LV_PARENT]);
+    return is_image(image) && is_redundant(raid) && is_on(image, path, arena) ? raid : NULL;
+}
+
+/* The same for a disk that has failed but is present. There, `lvconvert --repair` can replace the sound disk. */
+static const char *advise_exchange(const struct inspection *in, const StorageDevice *device,
+                                   const struct table *volumes)
+{
+    const char *text = arena_printf(in->arena, "Connect a new disk, and run \"vgextend %s NEW-DISK\"", device->group);
+    for (size_t i = 0; i < volumes->count; i++) {
+        const struct row *raid = find_raid_on(volumes, &volumes->rows[i], device->path, in->arena);
+        const char *command = raid == NULL
+                                  ? ""
+                                  : arena_printf(in->arena, ", \"lvconvert --yes --replace %s %s/%s NEW-DISK\"",
+                                                 device->path, device->group, raid->columns[LV_NAME]);
+        if (strstr(text, command) == NULL) { /* each segment has a row */
+            text = arena_printf(in->arena, "%s%s", text, command);
         }
     }
     return text;
@@ -121,8 +163,8 @@ static void judge_images(const struct inspection *in, const struct table *volume
 {
     const char *group = device->group;
     for (size_t i = 0; i < volumes->count; i++) {
-        const struct row *image = &volumes->rows[i], *raid = find_volume(volumes, image->columns[LV_PARENT]);
-        if (!is_image(image) || !is_redundant(raid) || !is_on(image, device->path, in->arena)) {
+        const struct row *image = &volumes->rows[i], *raid = find_raid_on(volumes, image, device->path, in->arena);
+        if (raid == NULL) {
             continue;
         }
         const char *name = raid->columns[LV_NAME];
@@ -132,7 +174,7 @@ static void judge_images(const struct inspection *in, const struct table *volume
                              arena_printf(in->arena,
                                           "%s and \"vgreduce %s %s\". If the disk was only disconnected, run "
                                           "\"lvchange --refresh %s/%s\" instead.",
-                                          advise_repair(in, group, volumes), group, device->path, group, name));
+                                          advise_exchange(in, device, volumes), group, device->path, group, name));
             return;
         }
         if (has_attribute(image, ATTRIBUTE_TYPE, 'I') && str_eq(raid->columns[LV_SYNC_ACTION], "recover")) {
@@ -144,12 +186,26 @@ static void judge_images(const struct inspection *in, const struct table *volume
     }
 }
 
+static const char *advise_on_missing(const struct inspection *in, const StorageDevice *device, bool has_returned,
+                                     const struct table *volumes)
+{
+    const char *group = device->group;
+    const char *restore =
+        arena_printf(in->arena, "If the disk is sound, run \"vgextend --restoremissing %s %s\"", group, device->path);
+    if (is_damaged(volumes)) {
+        return has_returned ? arena_printf(in->arena, "%s.", restore) : "";
+    }
+    const char *repair =
+        arena_printf(in->arena, "%s and \"vgreduce --removemissing %s\".", advise_repair(in, group, volumes), group);
+    return has_returned ? arena_printf(in->arena, "%s %s instead.", repair, restore) : repair;
+}
+
 static const StorageDevice *inspect_physical_volume(struct inspection *in, const char *group, const struct row *row,
                                                     const struct table *volumes)
 {
     const char *place = arena_printf(in->arena, "lvm %s", row->columns[PV_UUID]);
     const char *path = row->columns[PV_NAME], *name = block_of_path(in, path);
-    StorageDevice *device = inspection_add(in, "lvm", group, name != NULL ? path : "");
+    StorageDevice *device = inspection_add(in, "lvm", group, path[0] == '/' ? path : "");
     if (name != NULL) {
         block_identify(in, name, device);
         block_remember(place, device);
@@ -158,13 +214,7 @@ static const StorageDevice *inspect_physical_volume(struct inspection *in, const
     }
     if (!str_empty(row->columns[PV_MISSING])) {
         device_set_state(device, DEVICE_MISSING, arena_printf(in->arena, "is missing from the volume group %s", group),
-                         arena_printf(in->arena, "%s and \"vgreduce --removemissing %s\".",
-                                      advise_repair(in, group, volumes), group));
-        if (name != NULL) {
-            device->fix =
-                arena_printf(in->arena, "%s If the disk is sound, run \"vgextend --restoremissing %s %s\" instead.",
-                             device->fix, group, path);
-        }
+                         advise_on_missing(in, device, name != NULL, volumes));
         return device;
     }
     judge_images(in, volumes, device);
@@ -184,15 +234,10 @@ bool lvm_read_reports(struct inspection *in, const char *group, const char *phys
         const StorageDevice *device = inspect_physical_volume(in, group, &disks.rows[i], &volumes);
         is_sound = is_sound && device_state_of_name(device->state) == DEVICE_OK;
     }
-    for (size_t i = 0; i < volumes.count; i++) {
-        if (has_lost_data(&volumes, &volumes.rows[i])) {
-            inspection_add_damage(
-                in, arena_printf(in->arena, "Logical volumes in the group %s have data on a missing disk.", group),
-                arena_printf(in->arena,
-                             "If the disk was only disconnected, connect it and restart the host. \"lvs -a -S "
-                             "lv_health_status=partial %s\" lists the volumes.",
-                             group));
-        }
+    if (is_damaged(&volumes)) {
+        inspection_add_damage(
+            in, arena_printf(in->arena, "Logical volumes in the group %s have data on a missing disk.", group),
+            arena_printf(in->arena, "\"lvs -a -S lv_health_status=partial %s\" lists the damaged volumes.", group));
     }
     return is_sound;
 }

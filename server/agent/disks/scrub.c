@@ -16,13 +16,32 @@
 #define IO_CLASS_IDLE "3"
 
 enum {
-    START_S = 30,   /* a scrub that begins this soon after covey's request is covey's */
-    STARTING_S = 5, /* and counts as running for this long, unless it has a result */
+    START_S = 120,  /* a scrub that begins this soon after covey's request is covey's */
+    STARTING_S = 5, /* one that has begun counts as running for this long, unless it has a result */
     KEY_BYTES = 64,
     NS_PER_S = 1000000000,
 };
 
 /* ---- the status file of btrfs-progs ---- */
+
+/* The last scrub of all devices. */
+struct scrub_status {
+    bool exists, is_complete;
+    int64_t started_s; /* 0 during its first seconds */
+    int64_t active_s;  /* when it was started or last resumed */
+    uint64_t repaired, unrepaired;
+    int unrepaired_devices; /* without the absent ones */
+};
+
+static bool is_absent(const struct scrub_subject *subject, uint64_t id)
+{
+    for (int i = 0; i < subject->absent_count; i++) {
+        if (subject->absent[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
 
 static int64_t read_field(const char *line, const char *field)
 {
@@ -31,7 +50,7 @@ static int64_t read_field(const char *line, const char *field)
 }
 
 /* After a heading, each device has a line like "UUID:1|data_extents_scrubbed:5|...|finished:1". */
-struct scrub_status scrub_parse_status(const char *text)
+static struct scrub_status parse_status(const char *text, const struct scrub_subject *subject)
 {
     struct scrub_status status = {.is_complete = true};
     char *copy = xstrdup(text), *rest = copy;
@@ -46,7 +65,9 @@ struct scrub_status scrub_parse_status(const char *text)
         status.started_s = started_s > status.started_s ? started_s : status.started_s;
         status.active_s = resumed_s > status.active_s ? resumed_s : status.active_s;
         status.repaired += (uint64_t)read_field(line, "|corrected_errors:");
-        status.unrepaired += (uint64_t)read_field(line, "|uncorrectable_errors:");
+        const uint64_t unrepaired = (uint64_t)read_field(line, "|uncorrectable_errors:");
+        status.unrepaired += unrepaired;
+        status.unrepaired_devices += unrepaired > 0 && !is_absent(subject, (uint64_t)read_field(line, ":"));
     }
     free(copy);
     status.is_complete = status.is_complete && status.exists;
@@ -90,14 +111,17 @@ static struct scrub_findings update_findings(const struct inspection *in, const 
     int is_lost = 0;
     (void)json_unpack(stored, "{s:b, s:I, s:I}", "lost", &is_lost, "clean", &clean_s, "explained", &explained);
     if (status->unrepaired > 0) {
-        is_lost = 1;
+        /* A dead disk cannot be repaired either, although its mirror has all data. */
+        is_lost |=
+            status->unrepaired_devices > 0 && status->unrepaired_devices + subject->absent_count > subject->tolerance;
     } else if (status->is_complete && !subject->is_running && (status->started_s != clean_s || is_lost != 0)) {
         is_lost = 0;
         clean_s = status->started_s;
         explained = (json_int_t)subject->read_faults;
     }
     const bool has_fallen = (json_int_t)subject->read_faults < explained;
-    if (subject->has_spare_copy || (has_fallen && subject->lacks_device)) {
+    if (subject->absent_count < subject->tolerance || (has_fallen && subject->absent_count > 0)) {
+        /* btrfs has repaired them from another device, or a device with faults has left the sum. */
         explained = (json_int_t)subject->read_faults;
     } else if (has_fallen) { /* the counters were reset */
         explained = 0;
@@ -123,7 +147,8 @@ static Covey__V1__StorageScrub *describe(const struct scrub_status *status, cons
                                          bool is_running, struct arena *arena)
 {
     const int64_t asked_ago_s = time(NULL) - (request->resumed_s != 0 ? request->resumed_s : request->asked_s);
-    const bool is_starting = asked_ago_s >= 0 && asked_ago_s < STARTING_S && !status->is_complete;
+    const int64_t starting_s = status->started_s == 0 ? START_S : STARTING_S;
+    const bool is_starting = asked_ago_s >= 0 && asked_ago_s < starting_s && !status->is_complete;
     const int64_t started_s = status->started_s != 0 ? status->started_s : request->asked_s;
     Covey__V1__StorageScrub *scrub = arena_alloc(arena, sizeof *scrub);
     covey__v1__storage_scrub__init(scrub);
@@ -169,7 +194,7 @@ static void report_scrub(struct inspection *in, const struct scrub_subject *subj
 struct scrub_findings scrub_inspect(struct inspection *in, const struct scrub_subject *subject)
 {
     char *text = sysfs_text(in->root, "/var/lib/btrfs/scrub.status.%s", subject->uuid);
-    const struct scrub_status status = scrub_parse_status(text);
+    const struct scrub_status status = parse_status(text, subject);
     free(text);
     if (in->depth == 0) {
         report_scrub(in, subject, &status);

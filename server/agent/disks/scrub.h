@@ -7,21 +7,13 @@
 
 enum { FILE_SYSTEM_ID_SIZE = 37 };
 
-/* The last scrub of all devices, as btrfs-progs has recorded it. */
-struct scrub_status {
-    bool exists, is_complete;
-    int64_t started_s; /* 0 during its first seconds */
-    int64_t active_s;  /* when it was started or last resumed */
-    uint64_t repaired, unrepaired;
-};
-struct scrub_status scrub_parse_status(const char *text);
-
 struct scrub_subject {
     const char *uuid;
     bool is_running;
-    bool is_ready;        /* no device is missing, and no replacement or balance is running */
-    bool has_spare_copy;  /* btrfs repairs a failed read from another device */
-    bool lacks_device;    /* one is missing or has missed writes */
+    bool is_ready;          /* no device is missing, and no replacement or balance is running */
+    int tolerance;          /* the number of devices that all data can lose */
+    const uint64_t *absent; /* the IDs of the devices that are missing or have missed writes */
+    int absent_count;
     uint64_t read_faults; /* the sum of the other devices' read and checksum errors */
 };
 struct scrub_findings {

@@ -124,13 +124,17 @@ static Covey__V1__StorageScrub *parse_scrub(const char *line, struct arena *aren
     return scrub;
 }
 
-void zfs_read_status(struct inspection *in, const char *pool, char *paths, char *guids)
+static void read_damage(struct inspection *in, const char *pool, const char *status)
 {
-    const char *errors = find_line(paths, "\nerrors: ", in->arena), *section = NULL;
-    if (in->depth == 0) {
-        in->report->health->scrub = parse_scrub(find_line(paths, " scan: ", in->arena), in->arena);
-    }
-    if (strtoull(errors, NULL, 10) > 0 || str_prefix(errors, "Permanent errors")) {
+    const char *errors = find_line(status, "\nerrors: ", in->arena), *state = find_line(status, " state: ", in->arena);
+    if (str_eq(state, "SUSPENDED") || str_eq(state, "UNAVAIL") || str_eq(state, "FAULTED")) {
+        inspection_add_damage(
+            in, arena_printf(in->arena, "The ZFS pool %s has lost too many disks.", pool),
+            arena_printf(
+                in->arena,
+                "If they were only disconnected, connect them and run \"zpool clear %s\". Otherwise restart the host.",
+                pool));
+    } else if (strtoull(errors, NULL, 10) > 0 || str_prefix(errors, "Permanent errors")) {
         inspection_add_damage(in, arena_printf(in->arena, "The ZFS pool %s has data that it cannot repair.", pool),
                               arena_printf(in->arena,
                                            "\"zpool status -v %s\" lists the damaged files. When they are deleted or "
@@ -138,6 +142,15 @@ void zfs_read_status(struct inspection *in, const char *pool, char *paths, char 
                                            "\"zpool clear %s\".",
                                            pool, pool, pool));
     }
+}
+
+void zfs_read_status(struct inspection *in, const char *pool, char *paths, char *guids)
+{
+    const char *section = NULL;
+    if (in->depth == 0) {
+        in->report->health->scrub = parse_scrub(find_line(paths, " scan: ", in->arena), in->arena);
+    }
+    read_damage(in, pool, paths);
     paths = find_table(paths);
     guids = find_table(guids);
     if (paths == NULL || guids == NULL) {
