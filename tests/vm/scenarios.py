@@ -166,6 +166,36 @@ def nfs_failover():
     on_nfs("kernel", 3, "failover")
 
 
+@scenario(HOUR, needs="kernel-storage")
+def disk_health_md():
+    in_machine(USER_MODE, script("disk-health"), "md")
+
+
+@scenario(HOUR, needs="kernel-storage")
+def disk_health_lvm():
+    in_machine(USER_MODE, script("disk-health"), "lvm")
+
+
+@scenario(2 * HOUR, needs="kernel-storage")
+def disk_health_zfs():
+    run(script("add-zfs"))
+    in_machine(QEMU, script("disk-health"), "zfs")
+
+
+@scenario(HOUR, needs="kernel-storage")
+def disk_health_smart():
+    """The critical warning 4 says that an NVMe disk is no longer reliable."""
+    devices = {"GOOD": "nvme", "WORN": "nvme,smart_critical_warning=4", "SPARE": "nvme", "SPINDLE": "ide-hd,bus=sata.0"}
+    hardware = "-device ahci,id=sata"
+    for serial, device in devices.items():
+        image = os.path.join(harness.CURRENT.dir, serial)
+        with open(image, "wb") as file:
+            file.truncate(1 << 30)
+        hardware += f" -drive file={image},format=raw,if=none,id={serial}"
+        hardware += f" -device {device},drive={serial},serial={serial}"
+    run("env", f"COVEY_VM_HARDWARE={hardware}", script("run"), script("disk-health"), "smart")
+
+
 @scenario(2 * HOUR, needs="kernel-storage")
 def zfs_suite():
     run(script("add-zfs"))

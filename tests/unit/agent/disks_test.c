@@ -1,0 +1,323 @@
+/* The health of disks, from output that the real programs have written (disk_reports). tests/vm/disk-health creates
+ * the same faults. */
+#include "proto/rpc/registry.h"
+#include "server/agent/disks/inspection.h"
+#include "server/agent/disks/readings.h"
+#include "server/agent/disks/records.h"
+#include "server/agent/disks/scrub.h"
+#include "server/agent/disks/smart.h"
+
+#include <semaphore.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+enum { REPORT_BYTES_MAX = 1 << 20, NOW_S = 1800000000, DAY_S = 24 * 3600, WAIT_MS = 60 * 1000 };
+
+static struct arena arena;
+static char *root; /* of the state directory and of the host */
+
+static int set_up(void **state)
+{
+    arena_init(&arena);
+    root = mkdtemp(arena_strdup(&arena, "/tmp/covey-disks-XXXXXX"));
+    assert_non_null(root);
+    records_open(root);
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    const int status = dir_remove_all(root, ERROR_IGNORED);
+    arena_clear(&arena);
+    return status;
+}
+
+static char *recorded(const char *name)
+{
+    struct buf text = {0};
+    const char *path = arena_printf(&arena, COVEY_SOURCE "/tests/unit/agent/disk_reports/%s", name);
+    assert_int_equal(file_read(path, REPORT_BYTES_MAX, &text, ERROR_IGNORED), STATUS_OK);
+    char *copy = arena_strdup(&arena, text.data);
+    buf_free(&text);
+    return copy;
+}
+
+static char *replaced(const char *text, const char *old, const char *new)
+{
+    const char *at = strstr(text, old);
+    assert_non_null(at);
+    return arena_printf(&arena, "%.*s%s%s", (int)(at - text), text, new, at + strlen(old));
+}
+
+static void put_file(const char *directory, const char *name, const char *text)
+{
+    const char *parent = arena_printf(&arena, "%s%s", root, directory);
+    assert_int_equal(dir_make(parent, 0700, ERROR_IGNORED), STATUS_OK);
+    assert_int_equal(
+        file_write_atomic(arena_printf(&arena, "%s/%s", parent, name), text, strlen(text), 0600, ERROR_IGNORED),
+        STATUS_OK);
+}
+
+static void expect_in(const char *text, const char *words)
+{
+    if (text == NULL || strstr(text, words) == NULL) {
+        fail_msg("\"%s\" is not in \"%s\"", words, text != NULL ? text : "NULL");
+    }
+}
+
+/* The states of all devices, separated by spaces. */
+static const char *states_of(const Covey__V1__StorageHealth *health)
+{
+    const char *text = "";
+    for (size_t i = 0; i < health->n_devices; i++) {
+        text = arena_printf(&arena, "%s%s%s", text, i > 0 ? " " : "", health->devices[i]->state);
+    }
+    return text;
+}
+
+/* ---- smartctl ---- */
+
+static const char *smart_fault(const char *output, int64_t now_s)
+{
+    assert_null(smart_record_output("disk", output, now_s, &arena));
+    return smart_recorded_fault("disk", now_s, &arena);
+}
+
+/* QEMU's disks never fail, so these are its output with another attribute in the place of Reallocated_Sector_Ct. */
+static const char *with_ata_attribute(int id, int64_t raw)
+{
+    json_t *output = json_loads(recorded("smartctl-ata.json"), 0, NULL);
+    json_t *table = json_object_get(json_object_get(output, "ata_smart_attributes"), "table");
+    for (size_t i = 0; i < json_array_size(table); i++) {
+        json_t *row = json_array_get(table, i);
+        if (json_integer_value(json_object_get(row, "id")) == 5) {
+            json_object_set_new(row, "id", json_integer(id));
+            json_object_set_new(json_object_get(row, "raw"), "value", json_integer(raw));
+        }
+    }
+    char *text = json_dumps(output, 0);
+    const char *copy = arena_strdup(&arena, text);
+    free(text);
+    json_decref(output);
+    return copy;
+}
+
+static void smart_verdicts(void **state)
+{
+    assert_null(smart_fault(recorded("smartctl-nvme.json"), NOW_S));
+    expect_in(smart_fault(recorded("smartctl-nvme-worn.json"), NOW_S), "no longer reliable");
+    assert_null(smart_fault(recorded("smartctl-ata.json"), NOW_S));
+    expect_in(smart_fault(replaced(recorded("smartctl-ata.json"), "\"passed\": true", "\"passed\": false"), NOW_S),
+              "predicts its own failure");
+    expect_in(smart_fault(with_ata_attribute(197, 8), NOW_S), "cannot read");
+    assert_null(smart_fault(with_ata_attribute(197, 0), NOW_S));
+}
+
+static void smart_silence_keeps_the_verdict(void **state)
+{
+    assert_non_null(smart_fault(recorded("smartctl-nvme-worn.json"), NOW_S));
+    expect_in(smart_record_output("disk", recorded("smartctl-absent.json"), NOW_S, &arena), "No such device");
+    expect_in(smart_record_output("disk", "{\"smart_status\": {\"pass", NOW_S, &arena), "no JSON");
+    expect_in(smart_record_output("disk", NULL, NOW_S, &arena), "no JSON");
+    records_open(root);
+    expect_in(smart_recorded_fault("disk", NOW_S, &arena), "no longer reliable");
+}
+
+static void smart_counters_count_when_they_rise(void **state)
+{
+    assert_null(smart_fault(with_ata_attribute(5, 12), NOW_S));
+    assert_null(smart_fault(with_ata_attribute(5, 12 + (INT64_C(7) << 32)), NOW_S)); /* a vendor's own data */
+    expect_in(smart_fault(with_ata_attribute(5, 13), NOW_S), "more reallocated sectors");
+    assert_non_null(smart_fault(with_ata_attribute(5, 13), NOW_S + 29 * DAY_S));
+    assert_null(smart_fault(with_ata_attribute(5, 13), NOW_S + 31 * DAY_S));
+
+    const char *nvme = recorded("smartctl-nvme.json");
+    assert_null(smart_fault(nvme, NOW_S + 31 * DAY_S));
+    expect_in(smart_fault(replaced(nvme, "\"media_errors\": 0", "\"media_errors\": 2"), NOW_S + 31 * DAY_S),
+              "more media errors");
+}
+
+static void unchanged_records_are_not_written(void **state)
+{
+    struct stat file;
+    const char *path = arena_printf(&arena, "%s/disk-health.json", root);
+    assert_null(smart_fault(recorded("smartctl-ata.json"), NOW_S));
+    assert_int_equal(unlink(path), 0);
+    assert_null(smart_fault(recorded("smartctl-ata.json"), NOW_S + DAY_S));
+    assert_int_equal(stat(path, &file), -1);
+}
+
+/* ---- scrubs of btrfs ---- */
+
+static const DiskReport *last_report;
+
+static struct scrub_findings after_scrub(const char *file, struct scrub_subject subject)
+{
+    struct inspection in;
+    inspection_begin(&in, root, &arena);
+    subject.uuid = "u";
+    subject.is_ready = true;
+    if (file != NULL) {
+        put_file("/var/lib/btrfs", "scrub.status.u", recorded(file));
+    }
+    last_report = in.report;
+    return scrub_inspect(&in, &subject);
+}
+
+static void scrub_results(void **state)
+{
+    const struct scrub_subject mirror = {.tolerance = 1};
+    assert_false(after_scrub(NULL, mirror).has_lost_data);
+    assert_string_equal(last_report->health->scrub->state, "none");
+    assert_false(after_scrub("scrub-repaired.txt", mirror).has_lost_data);
+    assert_string_equal(last_report->health->scrub->state, "finished");
+    assert_int_equal(last_report->health->scrub->repaired_errors, 1);
+    assert_int_equal(last_report->health->scrub->date->seconds, 1799042684);
+    assert_false(last_report->health->scrub->by_covey);
+
+    assert_true(after_scrub("scrub-lost.txt", mirror).has_lost_data);
+    assert_int_equal(last_report->health->scrub->unrepaired_errors, 2);
+    assert_true(after_scrub("scrub-running.txt", (struct scrub_subject){.is_running = true}).has_lost_data);
+    assert_string_equal(last_report->health->scrub->state, "running");
+    records_open(root);
+    assert_true(after_scrub(NULL, mirror).has_lost_data);
+    assert_string_equal(last_report->health->scrub->state, "interrupted");
+    assert_false(last_report->scrubbing->resumable);
+    assert_false(after_scrub("scrub-clean.txt", mirror).has_lost_data);
+}
+
+static void dead_mirror_disk_loses_no_data(void **state)
+{
+    static const uint64_t first = 1, second = 2;
+    put_file("/var/lib/btrfs", "scrub.status.u",
+             replaced(recorded("scrub-lost.txt"), "uncorrectable_errors:1", "uncorrectable_errors:0"));
+    struct scrub_subject mirror = {.tolerance = 1, .absent = &second, .absent_count = 1};
+    assert_false(after_scrub(NULL, mirror).has_lost_data);
+    assert_false(after_scrub(NULL, (struct scrub_subject){.tolerance = 1}).has_lost_data); /* it was replaced */
+    mirror.absent = &first;
+    assert_true(after_scrub(NULL, mirror).has_lost_data);
+}
+
+static void read_faults_need_a_spare_copy(void **state)
+{
+    static const uint64_t second = 2;
+    struct scrub_subject degraded = {.tolerance = 1, .absent = &second, .absent_count = 1, .read_faults = 3};
+    assert_false(after_scrub(NULL, (struct scrub_subject){.tolerance = 1, .read_faults = 8}).has_read_faults);
+    assert_false(after_scrub(NULL, degraded).has_read_faults);
+    degraded.read_faults++;
+    assert_true(after_scrub(NULL, degraded).has_read_faults);
+    assert_false(after_scrub("scrub-clean.txt", degraded).has_read_faults);
+
+    assert_false(after_scrub(NULL, (struct scrub_subject){0}).has_read_faults); /* the counters were reset */
+    assert_true(after_scrub(NULL, (struct scrub_subject){.read_faults = 1}).has_read_faults);
+}
+
+static void only_a_reboot_makes_a_scrub_resumable(void **state)
+{
+    const char *running = recorded("scrub-running.txt");
+    for (int i = 0; i < 2; i++) {
+        running = replaced(running, "t_start:1799042669", "t_start:1001");
+    }
+    put_file("/var/lib/btrfs", "scrub.status.u", running);
+    record_put("scrub u", json_pack("{s:i, s:i, s:i}", "since", 1000, "asked", 1000, "resumed", 0), ERROR_IGNORED);
+    after_scrub(NULL, (struct scrub_subject){0});
+    assert_true(last_report->health->scrub->by_covey && last_report->scrubbing->resumable);
+    record_put("scrub u", json_pack("{s:i, s:i, s:I}", "since", 1000, "asked", 1000, "resumed", (json_int_t)time(NULL)),
+               ERROR_IGNORED);
+    after_scrub(NULL, (struct scrub_subject){0});
+    assert_false(last_report->scrubbing->resumable);
+}
+
+/* ---- LVM ---- */
+
+static const Covey__V1__StorageHealth *read_lvm(const char *fault, const char *group, bool is_sound)
+{
+    struct inspection in;
+    inspection_begin(&in, root, &arena);
+    assert_int_equal(lvm_read_reports(&in, group, recorded(arena_printf(&arena, "lvm-%s-vgs.txt", fault)),
+                                      recorded(arena_printf(&arena, "lvm-%s-lvs.txt", fault))),
+                     is_sound);
+    inspection_end(&in);
+    return in.report->health;
+}
+
+static void lvm_reports(void **state)
+{
+    assert_string_equal(read_lvm("sound", "my-vg", true)->state, "healthy");
+
+    const Covey__V1__StorageHealth *health = read_lvm("missing", "my-vg", false);
+    assert_string_equal(health->state, "degraded");
+    assert_string_equal(states_of(health), "ok missing");
+    expect_in(health->devices[1]->fix, "\"lvconvert --repair --yes my-vg/files NEW-DISK\"");
+    expect_in(health->devices[1]->fix, "\"lvremove --yes my-vg/lvol0_pmspare\"");
+
+    health = read_lvm("failed", "my-vg", false);
+    assert_string_equal(states_of(health), "failed ok");
+    expect_in(health->devices[0]->fix, "\"lvconvert --yes --replace /dev/sda my-vg/files NEW-DISK\"");
+
+    health = read_lvm("lost", "wide", false);
+    assert_string_equal(health->state, "damaged");
+    assert_string_equal(health->devices[0]->fix, "");
+}
+
+/* ---- a disk that hangs ---- */
+
+static sem_t disk_answers;
+static _Atomic int read_count;
+
+static const ProtobufCMessage *read_slowly(const void *argument, struct arena *own)
+{
+    StorageDevice *device = arena_alloc(own, sizeof *device);
+    covey__v1__storage_device__init(device);
+    device->read_errors = (uint64_t)++read_count;
+    sem_wait(&disk_answers);
+    return &device->base;
+}
+
+static void hung_reading_blocks_nobody(void **state)
+{
+    bool is_late = false;
+    sem_init(&disk_answers, 0, 0);
+    for (int i = 0; i < 3; i++) {
+        reading_start("hung", read_slowly, "", 1, 0);
+        assert_null(reading_await("hung", time_mono_ms(), &is_late, &arena));
+        assert_true(is_late);
+    }
+    sem_post(&disk_answers);
+    const StorageDevice *device = (StorageDevice *)reading_await("hung", time_mono_ms() + WAIT_MS, &is_late, &arena);
+    assert_true(!is_late && device->read_errors == 1);
+
+    reading_start("hung", read_slowly, "", 1, 0);
+    device = (StorageDevice *)reading_await("hung", time_mono_ms(), &is_late, &arena);
+    assert_true(is_late && device->read_errors == 1);
+    sem_post(&disk_answers);
+    device = (StorageDevice *)reading_await("hung", time_mono_ms() + WAIT_MS, &is_late, &arena);
+    assert_true(!is_late && device->read_errors == 2);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(smart_verdicts),
+        TEST(smart_silence_keeps_the_verdict),
+        TEST(smart_counters_count_when_they_rise),
+        TEST(unchanged_records_are_not_written),
+        TEST(scrub_results),
+        TEST(dead_mirror_disk_loses_no_data),
+        TEST(read_faults_need_a_spare_copy),
+        TEST(only_a_reboot_makes_a_scrub_resumable),
+        TEST(lvm_reports),
+        TEST(hung_reading_blocks_nobody),
+    };
+    registry_init();
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
