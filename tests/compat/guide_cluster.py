@@ -64,6 +64,7 @@ def guide_storage():
     reader = Reader()
     assert "hello\n" in reader.follow("storage.md")
     reader.covey("storage", "volume", "file", "pull", "fast", "data/here", "-")
+    assert "state: healthy" in reader.follow("disk-health.md")
 
 
 @test(300, cost="long")

@@ -59,7 +59,7 @@ SCENARIOS = {
     "compat/guide_recovery": ["recovery.md"],
     "compat/guide_shop": ["service.md#Place an order"],
     "compat/guide_snapshots": ["snapshots.md"],
-    "compat/guide_storage": ["storage.md"],
+    "compat/guide_storage": ["storage.md", "disk-health.md"],
     "compat/migrate_from_lxd": ["migrating.md"],
     "compat/oidc_guide": ["oidc.md"],
 }
