@@ -54,6 +54,12 @@ static void judge_device(const struct inspection *in, const struct vdev *vdev, c
                          arena_printf(in->arena, "%s in the ZFS pool %s",
                                       str_eq(state, "OFFLINE") ? "is offline" : "has failed", pool),
                          replacement);
+    } else if (errors != NULL && device->path[0] == '/' && !str_prefix(device->path, "/dev/")) { /* a loop file */
+        device_set_state(device, DEVICE_FAULTY, arena_printf(in->arena, "%s in the ZFS pool %s", errors, pool),
+                         arena_printf(in->arena,
+                                      "Check the disk that holds the file, its free space and the host's memory. Then "
+                                      "run \"zpool scrub -w %s\" and \"zpool clear %s\".",
+                                      pool, pool));
     } else if (errors != NULL || str_eq(state, "DEGRADED")) {
         device_set_state(
             device, DEVICE_FAULTY,

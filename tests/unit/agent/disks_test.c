@@ -267,6 +267,39 @@ static void lvm_reports(void **state)
     assert_string_equal(health->devices[0]->fix, "");
 }
 
+/* ---- ZFS ---- */
+
+static const Covey__V1__StorageHealth *read_zfs(const char *paths_of, const char *guids_of)
+{
+    struct inspection in;
+    inspection_begin(&in, root, &arena);
+    zfs_read_status(&in, "tank", recorded(arena_printf(&arena, "zfs-%s-paths.txt", paths_of)),
+                    recorded(arena_printf(&arena, "zfs-%s-guids.txt", guids_of)));
+    inspection_end(&in);
+    return in.report->health;
+}
+
+static void zfs_reports(void **state)
+{
+    const Covey__V1__StorageHealth *health = read_zfs("sound", "sound");
+    assert_string_equal(health->state, "healthy");
+    assert_string_equal(states_of(health), "ok ok");
+    assert_string_equal(health->scrub->state, "finished");
+    assert_non_null(health->scrub->date);
+
+    health = read_zfs("missing", "missing");
+    assert_string_equal(health->state, "degraded");
+    expect_in(health->devices[1]->fix, "\"zpool replace -w tank 9651444697985849580 NEW-DISK\"");
+
+    health = read_zfs("lost", "lost");
+    assert_string_equal(health->state, "damaged");
+    assert_true(health->devices[0]->checksum_errors > 0 && health->scrub->unrepaired_errors > 0);
+    assert_null(strstr(health->devices[0]->fix, "NEW-DISK")); /* it is a file */
+
+    health = read_zfs("sound", "missing"); /* a disk has failed between the two commands */
+    assert_string_equal(health->state, "unknown");
+}
+
 /* ---- a disk that hangs ---- */
 
 static sem_t disk_answers;
@@ -316,6 +349,7 @@ int main(void)
         TEST(read_faults_need_a_spare_copy),
         TEST(only_a_reboot_makes_a_scrub_resumable),
         TEST(lvm_reports),
+        TEST(zfs_reports),
         TEST(hung_reading_blocks_nobody),
     };
     registry_init();
