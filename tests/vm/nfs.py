@@ -388,6 +388,7 @@ def new_address(cluster, nas):
 def failover(cluster, nas):
     """node2 cannot mount the export, so everything must go to node1."""
     first, second, third = cluster
+    covey(first, "config set cluster.healing_threshold=40")  # now, so that node3 never has an unlimited lease
     create_pool(first)
     covey(first, "storage volume create nas data")
     launch(third, "user1", "data", **{"replica.members": "2"})
@@ -403,7 +404,6 @@ def failover(cluster, nas):
     covey(first, "cluster restore node3 --force")
     covey(first, "cluster wait --timeout 120")
     run(first, "user1", "echo three >>/data/file; sync /data/file")
-    covey(first, "config set cluster.healing_threshold=20")
     power_off(third, "user1")
     wait_until(lambda: [instance(first, "user1")[key] for key in ("location", "status")] == ["node1", "Running"],
                SECONDS, "the failover", every=2)
