@@ -42,6 +42,7 @@ foreach(program ${helper_programs})
   install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/covey)
 endforeach()
 
+covey_unit_test(helpers/extent_diff covey_helper)
 covey_unit_test(helpers/open_within covey_helper)
 covey_unit_test(helpers/syscall_input covey_helper)
 target_link_options(test_helpers_syscall_input PRIVATE "LINKER:--wrap=file_read")
