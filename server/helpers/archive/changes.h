@@ -91,6 +91,8 @@ struct file_metadata {
  * failure. */
 bool metadata__read(struct file_reference file, const struct stat *st, bool with_hidden, struct arena *arena,
                     struct file_metadata *out);
+/* Ignores the time of the last access. */
+bool metadata__equal(const struct file_metadata *a, const struct file_metadata *b);
 struct metadata_target {
     struct file_reference file; /* which must not be locked (FILE_FLAGS_LOCKS) */
     const char *path;           /* for errors */
@@ -101,6 +103,32 @@ int metadata__apply(struct metadata_target target, const struct file_metadata *w
                     struct error *err);
 void metadata__put(FILE *out, const struct file_metadata *metadata);
 bool metadata__get(FILE *in, struct arena *arena, struct file_metadata *out);
+
+/* ---- changes_source.c ---- */
+
+int changes__read_failed(const char *path, int why, struct error *err);
+int changes__extend_path(char path[HELPER_PATH_BYTES_MAX], const char *name, struct error *err);
+/* Opens the regular file or directory that *st describes, and describes it again, because the name may belong to
+ * another one by now. Returns -1 and sets errno after a failure: to ESTALE if that has another type, or if it has a
+ * lease. With `is_last`, no later pass would read the file, so this waits for the end of a lease. */
+int changes__open_listed(int parent, const char *name, int flags, bool is_last, struct stat *st);
+struct directory_names {
+    char **names; /* sorted */
+    size_t count;
+};
+/* `path` is that of the directory within its volume. Returns false and sets errno after a failure. */
+bool changes__list(int directory, const char *path, enum copy_scope scope, struct arena *arena,
+                   struct directory_names *out);
+
+/* ---- changes_target.c: the copy is the root directory; a failure gives false or -1, and errno ---- */
+
+/* Both remove FILE_FLAGS_LOCKS. The metadata that follows a change locks the file again. */
+bool changes__unlock(int fd);
+int changes__open_unlocked(int parent, const char *name, int flags);
+/* `parent` is the working directory afterwards. */
+bool changes__create_special(int parent, const char *name, mode_t mode, dev_t device, const char *target);
+bool changes__link(const char *first_path, int parent, const char *name);
+bool changes__remove(int parent, const char *name, const char *path); /* with everything below it */
 
 /* ---- changes_receive.c ---- */
 

@@ -12,11 +12,8 @@
 #include "tree_update.h"
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <string.h>
 #include <unistd.h>
-
-enum { REMOVE_FDS_MAX = 16 };
 
 struct receiver {
     struct confined to;
@@ -66,54 +63,6 @@ static int finish_file(struct receiver *receiver, int fd, bool with_hidden, stru
     const struct metadata_target target = {
         {fd, NULL}, receiver->path, receiver->btrfs, with_hidden && !metadata.keeps_hidden};
     return metadata__apply(target, &metadata, &receiver->scratch, err);
-}
-
-/* ---- locked files (FILE_FLAGS_LOCKS); the metadata that follows a change locks them again ---- */
-
-static bool unlock_open(int fd)
-{
-    const unsigned flags = file_flags_get(fd);
-    return (flags & FILE_FLAGS_LOCKS) == 0 || broker__set_flags(fd, flags & ~(unsigned)FILE_FLAGS_LOCKS);
-}
-
-struct unlocked_file {
-    int fd;
-    unsigned flags; /* that it had */
-};
-
-/* Call this after a failure. Returns false, and keeps errno, unless a lock may have been its cause and is gone now. */
-static bool unlock_refusing(int parent, const char *name, struct unlocked_file *out)
-{
-    struct stat st;
-    if (errno != EPERM) {
-        return false;
-    }
-    const bool has_flags =
-        fstatat(parent, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && (S_ISREG(st.st_mode) || S_ISDIR(st.st_mode));
-    out->fd = has_flags ? openat(parent, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC) : -1;
-    out->flags = out->fd >= 0 ? file_flags_get(out->fd) : 0;
-    if ((out->flags & FILE_FLAGS_LOCKS) != 0 && unlock_open(out->fd)) {
-        return true;
-    }
-    if (out->fd >= 0) {
-        close(out->fd);
-    }
-    errno = EPERM;
-    return false;
-}
-
-/* For the file's other names, whose metadata may have been set already. Passes on the `result` of a system call. */
-static int lock_again(const struct unlocked_file *file, int result)
-{
-    struct stat st;
-    int why = errno;
-    if (fstat(file->fd, &st) < 0 || (st.st_nlink > 0 && !broker__set_flags(file->fd, file->flags))) {
-        result = -1;
-        why = errno;
-    }
-    close(file->fd);
-    errno = why;
-    return result;
 }
 
 /* ---- regular files ---- */
@@ -174,13 +123,7 @@ static int apply_regular(struct receiver *receiver, int parent, const char *name
 {
     const int creates = changes__get_number(receiver->in) != 0 ? O_CREAT | O_EXCL : 0;
     const bool compares = creates == 0 && !receiver->recorded && str_eq(receiver->path, "/rootfs/" MACHINE_DISK_NAME);
-    const int flags = (compares ? O_RDWR : O_WRONLY) | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC | creates;
-    struct unlocked_file unlocked;
-    int fd = openat(parent, name, flags, 0600);
-    if (fd < 0 && unlock_refusing(parent, name, &unlocked)) {
-        close(unlocked.fd);
-        fd = openat(parent, name, flags, 0600);
-    }
+    const int fd = changes__open_unlocked(parent, name, (compares ? O_RDWR : O_WRONLY) | creates);
     if (fd < 0) {
         return write_failed(receiver, err);
     }
@@ -204,9 +147,7 @@ static int apply_special(struct receiver *receiver, int parent, const char *name
     if (receiver->to.uid >= 0 && helper__is_device_node(metadata.mode, device)) {
         return STATUS_OK;
     }
-    const int created = S_ISLNK(metadata.mode) ? symlinkat(receiver->data, parent, name)
-                                               : mknodat(parent, name, metadata.mode & S_IFMT, device);
-    if (created < 0 || fchdir(parent) < 0) {
+    if (!changes__create_special(parent, name, metadata.mode, device, receiver->data)) {
         return write_failed(receiver, err);
     }
     return metadata__apply((struct metadata_target){{-1, name}, receiver->path, receiver->btrfs, false}, &metadata,
@@ -222,49 +163,7 @@ static int apply_link(struct receiver *receiver, int parent, const char *name, s
     if (device && receiver->to.uid >= 0) {
         return STATUS_OK;
     }
-    struct unlocked_file first;
-    int result = linkat(AT_FDCWD, receiver->data, parent, name, 0);
-    if (result < 0 && unlock_refusing(AT_FDCWD, receiver->data, &first)) {
-        result = lock_again(&first, linkat(AT_FDCWD, receiver->data, parent, name, 0));
-    }
-    return result == 0 ? STATUS_OK : write_failed(receiver, err);
-}
-
-static int unlock_directory(const char *path, const struct stat *st, int type, struct FTW *position)
-{
-    const int fd = type == FTW_D ? open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1;
-    if (fd >= 0) {
-        (void)unlock_open(fd); /* the removal reports what stays locked */
-        close(fd);
-    }
-    return 0;
-}
-
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *position)
-{
-    struct unlocked_file file;
-    const int result = remove(path);
-    if (result == 0 || type == FTW_DP || !unlock_refusing(AT_FDCWD, path, &file)) {
-        return result;
-    }
-    return lock_again(&file, remove(path));
-}
-
-static bool remove_tree(const char *path)
-{
-    return nftw(path, remove_one, REMOVE_FDS_MAX, FTW_DEPTH | FTW_PHYS) == 0;
-}
-
-/* ENOENT: a device node that was left out. */
-static int apply_removal(const struct receiver *receiver, int parent, const char *name, struct error *err)
-{
-    const char *path = receiver->path;
-    if (unlinkat(parent, name, 0) == 0 || errno == ENOENT ||
-        ((errno == EISDIR || errno == EPERM) && remove_tree(path)) ||
-        (errno == EPERM && nftw(path, unlock_directory, REMOVE_FDS_MAX, FTW_PHYS) == 0 && remove_tree(path))) {
-        return STATUS_OK;
-    }
-    return write_failed(receiver, err);
+    return changes__link(receiver->data, parent, name) ? STATUS_OK : write_failed(receiver, err);
 }
 
 /* ---- directories ---- */
@@ -303,7 +202,7 @@ static int apply_directory(struct receiver *receiver, int parent, const char *na
         return write_failed(receiver, err);
     }
     const int status =
-        !existed || unlock_open(fd) ? fill_directory(receiver, fd, existed, err) : write_failed(receiver, err);
+        !existed || changes__unlock(fd) ? fill_directory(receiver, fd, existed, err) : write_failed(receiver, err);
     close(fd);
     return status;
 }
@@ -314,7 +213,7 @@ static int apply_named(struct receiver *receiver, int parent, uint64_t change, c
     case CHANGE_ENTER:
         return apply_directory(receiver, parent, name, err);
     case CHANGE_REMOVE:
-        return apply_removal(receiver, parent, name, err);
+        return changes__remove(parent, name, receiver->path) ? STATUS_OK : write_failed(receiver, err);
     case CHANGE_OPEN:
         return apply_regular(receiver, parent, name, err);
     case CHANGE_SPECIAL:

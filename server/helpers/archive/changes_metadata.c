@@ -78,6 +78,23 @@ static const struct file_attribute *find_attribute(const struct file_metadata *i
     return NULL;
 }
 
+static bool has_attribute(const struct file_metadata *in, const struct file_attribute *one)
+{
+    const struct file_attribute *present = find_attribute(in, one->name);
+    return present != NULL && present->size == one->size && memcmp(present->value, one->value, one->size) == 0;
+}
+
+bool metadata__equal(const struct file_metadata *a, const struct file_metadata *b)
+{
+    bool equal = a->mode == b->mode && a->uid == b->uid && a->gid == b->gid && a->flags == b->flags &&
+                 a->times[1].tv_sec == b->times[1].tv_sec && a->times[1].tv_nsec == b->times[1].tv_nsec &&
+                 a->attribute_count == b->attribute_count;
+    for (size_t i = 0; i < a->attribute_count && equal; i++) {
+        equal = has_attribute(b, &a->attributes[i]);
+    }
+    return equal;
+}
+
 /* Also removes what a new file has inherited from its directory. */
 static int apply_attributes(const struct metadata_target *target, const struct file_metadata *now,
                             const struct file_metadata *wanted, struct error *err)
@@ -89,9 +106,9 @@ static int apply_attributes(const struct metadata_target *target, const struct f
         }
     }
     for (size_t i = 0; i < wanted->attribute_count; i++) {
-        const struct file_attribute *one = &wanted->attributes[i], *present = find_attribute(now, one->name);
+        const struct file_attribute *one = &wanted->attributes[i];
         if (!helper__is_portable_attribute(one->name, true, target->btrfs) || attribute_is_acl_alias(one->name) ||
-            (present != NULL && present->size == one->size && memcmp(present->value, one->value, one->size) == 0)) {
+            has_attribute(now, one)) {
             continue;
         }
         if (broker__set(target->file, one->name, one->value, one->size) < 0) {

@@ -11,7 +11,6 @@
 #include "server/helpers/common/writeback.h"
 #include "server/model/machines/machine_files.h"
 #include "server/model/unchanged.h"
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <openssl/evp.h>
@@ -21,10 +20,7 @@
 #include <unistd.h>
 #include <uthash.h>
 
-enum {
-    HASH_KEY_BYTES = 16,
-    LEASE_WAIT_S = 60, /* the kernel breaks a lease after 45 seconds by default */
-};
+enum { HASH_KEY_BYTES = 16 };
 
 /* The start of a manifest. Only a manifest that a pass has written has more than the key, and only the member that ran
  * that pass reads it. */
@@ -74,11 +70,7 @@ struct visit {
 
 static int read_failed(const struct sender *sender, int why, struct error *err)
 {
-    error_errno(err, why, "Failed to read \"%.200s\"", sender->path);
-    if (why == EIO) { /* the receiver need not try another kind of transfer */
-        err->code = STATUS_DATA_LOSS;
-    }
-    return (int)err->code;
+    return changes__read_failed(sender->path, why, err);
 }
 
 static int vanish_or_fail(const struct sender *sender, struct visit *visit, int why, struct error *err)
@@ -298,24 +290,10 @@ static void keep_file(const struct sender *sender, const struct manifest_entry *
     }
 }
 
-/* Describes the file again, because the name may belong to another one by now. */
 static int open_file(const struct sender *sender, struct visit *visit, struct error *err)
 {
-    const mode_t type = visit->st.st_mode & S_IFMT;
-    const int flags = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC | (type == S_IFDIR ? O_DIRECTORY : 0);
-    for (int waited_s = 0;
-         (visit->fd = openat(visit->parent, visit->name, flags)) < 0 && errno == EWOULDBLOCK && sender->last;
-         waited_s++) {
-        if (waited_s == LEASE_WAIT_S) { /* no later pass would send the file */
-            return read_failed(sender, errno, err);
-        }
-        sleep(1);
-    }
-    if (visit->fd < 0 || fstat(visit->fd, &visit->st) < 0) {
-        /* ENXIO: a socket has the name now. EWOULDBLOCK: a program has a lease on the file. */
-        return vanish_or_fail(sender, visit, errno == ENXIO || errno == EWOULDBLOCK ? ESTALE : errno, err);
-    }
-    return (visit->st.st_mode & S_IFMT) == type ? STATUS_OK : vanish_or_fail(sender, visit, ESTALE, err);
+    visit->fd = changes__open_listed(visit->parent, visit->name, 0, sender->last, &visit->st);
+    return visit->fd >= 0 ? STATUS_OK : vanish_or_fail(sender, visit, errno, err);
 }
 
 static struct first_name *find_first_name(const struct sender *sender, const struct manifest_entry *entry)
@@ -370,52 +348,7 @@ static int visit_file(struct sender *sender, struct visit *visit, struct error *
 
 /* ---- directories ---- */
 
-struct listing {
-    struct arena arena;
-    char **names;
-    size_t count;
-};
-
-static int compare_names(const void *a, const void *b)
-{
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
-/* A name can appear twice if it was deleted and created again meanwhile. */
-static int list_directory(const struct sender *sender, int fd, struct listing *out, struct error *err)
-{
-    const int copy = fcntl(fd, F_DUPFD_CLOEXEC, 0);
-    DIR *directory = copy >= 0 ? fdopendir(copy) : NULL;
-    if (directory == NULL) {
-        return read_failed(sender, errno, err);
-    }
-    errno = 0;
-    for (const struct dirent *child = readdir(directory); child != NULL; child = readdir(directory)) {
-        const char *name = child->d_name;
-        if (!str_eq(name, ".") && !str_eq(name, "..") &&
-            (sender->path[0] != '\0' || changes__covers(sender->scope, name))) {
-            out->names = arena_grow(&out->arena, out->names, out->count, sizeof *out->names);
-            out->names[out->count++] = arena_strdup(&out->arena, name);
-        }
-        errno = 0;
-    }
-    const int why = errno;
-    closedir(directory);
-    if (out->count > 0) {
-        qsort(out->names, out->count, sizeof *out->names, compare_names);
-    }
-    return why == 0 ? STATUS_OK : read_failed(sender, why, err);
-}
-
-static int send_directory(struct sender *sender, int fd, FILE *old, bool empty, struct error *err);
-
-/* What the host has mounted in a volume is not part of it, except a file system that is its `rootfs`. */
-static bool is_foreign_mount(const struct sender *sender, int directory)
-{
-    struct statx info;
-    return !str_eq(sender->path, "/rootfs") && statx(directory, "", AT_EMPTY_PATH, STATX_TYPE, &info) == 0 &&
-           (info.stx_attributes & STATX_ATTR_MOUNT_ROOT);
-}
+static int send_directory(struct sender *sender, int fd, FILE *old, struct error *err);
 
 /* The metadata of directories is sent in every pass, because changes below them alter their times in the copy. */
 static int visit_directory(struct sender *sender, struct visit *visit, struct error *err)
@@ -443,8 +376,7 @@ static int visit_directory(struct sender *sender, struct visit *visit, struct er
     const bool was_below_change = sender->is_below_change;
     sender->is_below_change = was_below_change || !unchanged_is_settled(sender->copied, visit->st.st_ctim);
     const bool with_hidden = !sender->last || !exists || sender->is_below_change;
-    if (send_directory(sender, visit->fd, exists ? sender->old : NULL, is_foreign_mount(sender, visit->fd), err) !=
-        STATUS_OK) {
+    if (send_directory(sender, visit->fd, exists ? sender->old : NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     sender->is_below_change = was_below_change;
@@ -462,10 +394,9 @@ static int visit_directory(struct sender *sender, struct visit *visit, struct er
 
 static int visit_name(struct sender *sender, struct visit *visit, struct error *err)
 {
-    const size_t length = strlen(sender->path), room = sizeof sender->path - length;
-    if ((size_t)snprintf(sender->path + length, room, "/%s", visit->name) >= room) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The volume has a path longer than %d bytes: \"%.200s\"",
-                         HELPER_PATH_BYTES_MAX, sender->path);
+    const size_t length = strlen(sender->path);
+    if (changes__extend_path(sender->path, visit->name, err) != STATUS_OK) {
+        return (int)err->code;
     }
     int status = STATUS_OK;
     if (fstatat(visit->parent, visit->name, &visit->st, AT_SYMLINK_NOFOLLOW) < 0) {
@@ -488,12 +419,14 @@ static int visit_name(struct sender *sender, struct visit *visit, struct error *
 }
 
 /* Merges the directory's names with the entries that `old` has next. NULL means that the copy's directory is empty. */
-static int send_directory(struct sender *sender, int fd, FILE *old, bool empty, struct error *err)
+static int send_directory(struct sender *sender, int fd, FILE *old, struct error *err)
 {
-    struct listing listing = {0};
+    struct directory_names listing;
+    struct arena arena;
     struct manifest_entry entry;
-    arena_init(&listing.arena);
-    int status = empty ? STATUS_OK : list_directory(sender, fd, &listing, err);
+    arena_init(&arena);
+    int status =
+        changes__list(fd, sender->path, sender->scope, &arena, &listing) ? STATUS_OK : read_failed(sender, errno, err);
     manifest__get_entry(old, &entry);
     for (size_t i = 0; status == STATUS_OK && (i < listing.count || entry.kind != ENTRY_NONE);) {
         const int order = i == listing.count ? -1 : entry.kind == ENTRY_NONE ? 1 : strcmp(entry.name, listing.names[i]);
@@ -502,16 +435,14 @@ static int send_directory(struct sender *sender, int fd, FILE *old, bool empty, 
         } else {
             struct visit visit = {.parent = fd, .name = listing.names[i], .fd = -1, .old = order == 0 ? &entry : NULL};
             status = visit_name(sender, &visit, err);
-            while (i < listing.count && str_eq(listing.names[i], visit.name)) {
-                i++;
-            }
+            i++;
         }
         if (order <= 0) {
             manifest__get_entry(old, &entry);
         }
     }
     manifest__put_entry(sender->next, &(const struct manifest_entry){.kind = ENTRY_NONE});
-    arena_clear(&listing.arena);
+    arena_clear(&arena);
     return status;
 }
 
@@ -534,7 +465,7 @@ static int send_confined(void *ud, struct confined_result *result, struct error 
         changes__put_bytes(sender->next, &sender->header,
                            sender->header.baseline.epoch != 0 ? sizeof sender->header : HASH_KEY_BYTES);
     }
-    const int status = send_directory(sender, top, sender->old, false, err);
+    const int status = send_directory(sender, top, sender->old, err);
     close(top);
     if (status != STATUS_OK) {
         return status;

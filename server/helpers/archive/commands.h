@@ -9,6 +9,8 @@ int helper__metadata(const json_t *in, json_t *out, struct error *err);
 int helper__pack(const json_t *in, json_t *out, struct error *err);
 int helper__restore(const json_t *in, json_t *out, struct error *err);
 int helper__send_changes(const json_t *in, json_t *out, struct error *err);
+int helper__send_difference(const json_t *in, json_t *out, struct error *err);
+int helper__clone_tree(const json_t *in, json_t *out, struct error *err);
 int helper__apply_changes(const json_t *in, json_t *out, struct error *err);
 int helper__record_changes(const json_t *in, json_t *out, struct error *err);
 int helper__digest(const json_t *in, json_t *out, struct error *err);

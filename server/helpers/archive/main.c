@@ -8,6 +8,8 @@ static const struct helper_entry commands[] = {
     {"pack", helper__pack, true},
     {"restore", helper__restore, true},
     {"send-changes", helper__send_changes, true},
+    {"send-difference", helper__send_difference, true},
+    {"clone-tree", helper__clone_tree, true},
     {"apply-changes", helper__apply_changes, true},
     {"record-changes", helper__record_changes, true},
     {"digest", helper__digest, true},
