@@ -18,6 +18,7 @@
 #include "server/agent/storage/pools.h"
 #include "server/agent/storage/quiesce.h"
 #include "server/agent/storage/removal.h"
+#include "server/agent/storage/spares.h"
 #include "server/agent/storage/storage.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/step.h"
@@ -35,6 +36,7 @@ static void tick(struct host *host)
 {
     transfers__tick(host);
     drivers__tick(host);
+    spares__tick(host);
     removal__tick(host);
     health__tick(host);
 }

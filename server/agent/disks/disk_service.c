@@ -73,7 +73,7 @@ static const char *start_inspection(struct host *host, const PoolSpec *spec, boo
             error_set(err, STATUS_INVALID_ARGUMENT, "Invalid storage pool name");
             return NULL;
         }
-        const struct storage_driver *driver = driver__find(spec->driver, err);
+        const struct storage_driver *driver = driver__of_pool(spec, err);
         if (driver == NULL) {
             return NULL;
         }

@@ -183,7 +183,7 @@ static int probe_pool(struct rpc_call *call, const PoolSpec *request, Covey__Int
     if (!host__name_ok(request->name)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid storage pool name");
     }
-    const struct storage_driver *driver = driver__find(request->driver, err);
+    const struct storage_driver *driver = driver__of_pool(request, err);
     if (driver == NULL) {
         return (int)err->code;
     }

@@ -61,7 +61,7 @@ static int locate_pool(struct host *host, const PoolSpec *spec, struct pool *out
         error_set(err, STATUS_INVALID_ARGUMENT, "Invalid storage pool name");
         return STATUS_INVALID_ARGUMENT;
     }
-    out->driver = driver__find(spec->driver, err);
+    out->driver = driver__of_pool(spec, err);
     if (!out->driver)
         return err->code ? (int)err->code : STATUS_INTERNAL;
     out->folder = out->driver->folder(host, spec);
@@ -136,6 +136,11 @@ int pool__there(const struct pool *pool, struct error *err)
 bool pool__clones(const struct pool *pool)
 {
     return pool->driver->volume_clone && (!pool->driver->clones || pool->driver->clones(pool));
+}
+
+bool pool__clones_files(const struct pool *pool)
+{
+    return pool->driver->volume_clone_pass != NULL;
 }
 
 /* ---- creating and removing ---- */

@@ -13,6 +13,8 @@ void pool__close(struct pool *pool);
 int pool__there(const struct pool *pool, struct error *err);
 /* Whether copies within the pool are clones. */
 bool pool__clones(const struct pool *pool);
+/* Whether it clones file by file. The writers of the volume must then be paused, and the clone has other inodes. */
+bool pool__clones_files(const struct pool *pool);
 
 int pools__create(struct host *host, const PoolSpec *spec, struct arena *arena, Covey__Internal__V1__PoolResponse **out,
                   struct error *err);

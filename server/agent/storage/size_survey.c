@@ -353,7 +353,7 @@ static const struct storage_driver *scan(struct host *host, struct sized_pool *t
     const bool wants_report = survey.wishes.all && time_mono_ms() >= table->next_report_ms;
     arena_init(&survey.arena);
     const PoolSpec *spec = (const PoolSpec *)codec_copy(&table->spec->base, &survey.arena);
-    const struct storage_driver *driver = driver__find(spec->driver, ERROR_IGNORED);
+    const struct storage_driver *driver = driver__of_pool(spec, ERROR_IGNORED);
     table->wishes = (struct size_wishes){0};
     pthread_mutex_unlock(&survey.sizes->lock.mutex);
 

@@ -4,6 +4,7 @@
 #include "link_index.h"
 #include "pools.h"
 #include "shared_uses.h"
+#include "spares.h"
 #include "storage_state.h"
 #include "volume_sizes.h"
 #include <stdlib.h>
@@ -18,6 +19,7 @@ void storage__init(struct host *host)
     storage->links = link_index_create();
     storage->shared_uses = shared_uses__create();
     storage->sizes = volume_sizes__create();
+    storage->spares = spares__create();
     host->storage = storage;
 }
 
@@ -44,6 +46,7 @@ void storage__free(struct host *host)
     link_index_destroy(storage->links);
     shared_uses__destroy(storage->shared_uses);
     volume_sizes__destroy(storage->sizes);
+    spares__destroy(storage->spares);
     pthread_mutex_destroy(&storage->removal_lock);
     pthread_mutex_destroy(&storage->idmap_lock);
     pthread_rwlock_destroy(&storage->own_folders);

@@ -15,6 +15,7 @@ struct storage_state {
     struct link_index *links;        /* has its own lock */
     struct shared_uses *shared_uses; /* has its own lock */
     struct volume_sizes *sizes;      /* has its own lock */
+    struct spares *spares;           /* has its own lock */
     atomic_bool pools_down;
 };
 

@@ -2,6 +2,8 @@
 #include "volume_scan.h"
 
 #include "proto/core/cleanup.h"
+#include "server/helpers/common/portable_files.h"
+#include "server/model/instances/id_ranges.h"
 #include "server/model/storage/pool_fill.h"
 #include "tree_size.h"
 
@@ -15,6 +17,7 @@ enum {
     RESERVE_BYTES = POOL_SPARE_BYTES,
     OVERHEAD_DIVISOR = 10, /* a file system is smaller than its device */
     STEP_MS = 1000,
+    NS_PER_S = 1000000000,
 };
 
 static bool is_later(struct timespec a, struct timespec b)
@@ -22,21 +25,28 @@ static bool is_later(struct timespec a, struct timespec b)
     return a.tv_sec != b.tv_sec ? a.tv_sec > b.tv_sec : a.tv_nsec > b.tv_nsec;
 }
 
-/* Whether no file was changed after `time`, and all could be examined. */
-static bool all_files_predate(const char *path, struct timespec time)
+/* The daemon replaces these files at any time. Those about the owners of files belong to the content. */
+static bool is_marker(const FTSENT *entry)
 {
-    char *root = xasprintf("%s/rootfs", path);
-    FTS *walk = fts_open((char *const[]){root, NULL}, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
+    const char *name = entry->fts_name;
+    return entry->fts_level == 1 && (str_prefix(name, VOLUME_MARKS) || str_prefix(name, BACKUP_CONFIG)) &&
+           !str_eq(name, VOLUME_IDS) && !str_eq(name, VOLUME_SHIFT);
+}
+
+/* Whether no file was changed after `time`, and all could be examined. `top` is a `rootfs`, or else a volume. */
+static bool all_files_predate(const char *top, bool is_volume, struct timespec time)
+{
+    FTS *walk = fts_open((char *const[]){(char *)top, NULL}, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
     bool predate = walk != NULL;
     for (const FTSENT *entry; predate && (entry = fts_read(walk)) != NULL;) {
+        const bool counts = entry->fts_info != FTS_DP && !(is_volume && (entry->fts_level == 0 || is_marker(entry)));
         predate = entry->fts_info != FTS_NS && entry->fts_info != FTS_DNR && entry->fts_info != FTS_ERR &&
-                  (entry->fts_info == FTS_DP || !is_later(entry->fts_statp->st_ctim, time));
+                  (!counts || !is_later(entry->fts_statp->st_ctim, time));
     }
     predate = predate && errno == 0; /* fts_read() clears it at the end */
     if (walk != NULL) {
         fts_close(walk);
     }
-    free(root);
     return predate;
 }
 
@@ -82,5 +92,12 @@ bool volume_scan__is_unchanged(const char *path)
     if (stat(path, &volume) != 0) {
         return false;
     }
-    return all_files_predate(path, volume.st_mtim);
+    AUTO(free_memory) char *root = xasprintf("%s/rootfs", path);
+    return all_files_predate(root, false, volume.st_mtim);
+}
+
+bool volume_scan__predates(const char *path, struct unchanged_baseline baseline)
+{
+    const int64_t last_ns = baseline.taken_ns - 1;
+    return last_ns > 0 && all_files_predate(path, true, (struct timespec){last_ns / NS_PER_S, last_ns % NS_PER_S});
 }

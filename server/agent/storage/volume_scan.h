@@ -12,5 +12,7 @@ int64_t volume_scan__copy_bytes(const struct pool *pool, const char *path);
 bool volume_scan__fits(const struct pool *pool, int64_t bytes, int growth_percent);
 /* Whether every file was last changed before volumes__make() finished the volume. False if that is unknown. */
 bool volume_scan__is_unchanged(const char *path);
+/* The same for a baseline, and also for the files beside `rootfs` that a mirror has. */
+bool volume_scan__predates(const char *path, struct unchanged_baseline baseline);
 
 #endif

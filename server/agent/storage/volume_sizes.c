@@ -273,7 +273,7 @@ void volume_sizes__bind(struct host *host)
 void volume_sizes__refresh(struct host *host, const PoolSpec *spec)
 {
     struct volume_sizes *sizes = host->storage->sizes;
-    const struct storage_driver *driver = driver__find(spec->driver, ERROR_IGNORED);
+    const struct storage_driver *driver = driver__of_pool(spec, ERROR_IGNORED);
     if (driver == NULL || !size_survey__has_jobs(driver)) {
         return; /* all its sizes are read on request */
     }

@@ -14,6 +14,7 @@
 #include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/system/files.h"
 #include "server/model/instances/instance_type.h"
+#include "spares.h"
 #include "volume_sizes.h"
 #include <dirent.h>
 #include <errno.h>
@@ -152,7 +153,11 @@ static int fill_clone(const struct volume_plan *plan, const char *original, cons
 
 static int create_as_clone(const struct volume_plan *plan, const char *original, const char *folder, struct error *err)
 {
-    if (plan->pool->driver->volume_clone(plan->pool, original, folder, err) != STATUS_OK) {
+    const struct pool *pool = plan->pool;
+    const struct unchanged_baseline *since = plan->content->first_pass;
+    spares__take(pool->host, original, folder);
+    if ((since != NULL ? pool->driver->volume_clone_pass(pool, original, folder, TREE_FIRST_PASS, *since, err)
+                       : pool->driver->volume_clone(pool, original, folder, err)) != STATUS_OK) {
         return (int)err->code;
     }
     if (plan->content->fills_clone && fill_clone(plan, original, folder, err) != STATUS_OK) {
@@ -412,12 +417,14 @@ static void forget_removed(uint64_t number)
     pthread_mutex_unlock(&removed.lock);
 }
 
+static int drop_volume(struct host *host, const char *path, bool as_spare, struct error *err);
+
 int volumes__remove(struct host *host, const char *path, struct error *err)
 {
     const uint64_t number = hash_path(path);
     if (note_removed(number, err))
         return err->code;
-    const int status = volumes__drop(host, path, err);
+    const int status = drop_volume(host, path, spares__is_expected(host, path), err);
     if (status != STATUS_OK) { /* the volume stays, and a snapshot of it may be restored later */
         forget_removed(number);
         return status;
@@ -580,9 +587,9 @@ int volumes__make(const struct volume_plan *plan, struct error *err)
     return volumes__make_end(plan, folder, status, err);
 }
 
-int volumes__drop(struct host *host, const char *path, struct error *err)
+static int drop_volume(struct host *host, const char *path, bool as_spare, struct error *err)
 {
-    char *gone = temporary_path(path, VOLUME_GONE);
+    char *gone = temporary_path(path, as_spare ? VOLUME_UNFINISHED "spare-" : VOLUME_GONE);
     struct path_lock lock; /* a request that found the volume forgotten would discard its marker */
     path_lock__take(&lock, path);
     int status = driver__forget_volume(path, err);
@@ -593,7 +600,10 @@ int volumes__drop(struct host *host, const char *path, struct error *err)
         return status;
     }
     if (why == 0) {
-        removal__wake(host);
+        if (as_spare)
+            spares__add(host, path, gone);
+        else
+            removal__wake(host);
         if (!str_prefix(strrchr(path, '/') + 1, VOLUME_UNFINISHED)) {
             links__tidy(host, path);
             host__sync_removal(path);
@@ -602,6 +612,11 @@ int volumes__drop(struct host *host, const char *path, struct error *err)
         status = error_errno(err, why, "Failed to remove the volume");
     free(gone);
     return status;
+}
+
+int volumes__drop(struct host *host, const char *path, struct error *err)
+{
+    return drop_volume(host, path, false, err);
 }
 
 /* ---- directories of a pool ---- */

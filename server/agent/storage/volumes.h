@@ -26,6 +26,8 @@ struct volume_content {
     /* Returns the size of a machine's disk in the source, or 0 if it is unknown. Called only if the pool needs it
      * before `fill`. May be NULL. */
     int (*measure)(void *ud, int64_t *disk_bytes, struct error *err);
+    /* Optional, if the pool clones files: the clone is only the first pass, with this baseline. */
+    const struct unchanged_baseline *first_pass;
     const char *snapshot_of; /* optional: the new volume is the driver's read-only snapshot of this one */
     const char *delta_of; /* optional: the new volume is a delta of this one (deltas.h), and `fill` records changes */
     enum copy_scope delta_scope;

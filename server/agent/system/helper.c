@@ -83,10 +83,11 @@ static int parse_response(const char *name, const char *const argv[], const stru
 static bool is_archive_command(const char *command)
 {
     static const char *const names[] = {
-        "unpack",        "pack",          "restore",        "receive",         "publish",       "backup",
-        "backup-index",  "backup-stream", "metadata",       "describe",        "describe-anew", "templates",
-        "template-list", "template-read", "template-write", "template-remove", "send-changes",  "apply-changes",
-        "flatten",       "volume-data",   "write-iso",      "digest",          "record-changes"};
+        "unpack",          "pack",         "restore",        "receive",       "publish",
+        "backup",          "backup-index", "backup-stream",  "metadata",      "describe",
+        "describe-anew",   "templates",    "template-list",  "template-read", "template-write",
+        "template-remove", "send-changes", "apply-changes",  "flatten",       "volume-data",
+        "write-iso",       "digest",       "record-changes", "clone-tree",    "send-difference"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (str_eq(command, names[i]))
             return true;
@@ -123,8 +124,8 @@ int helpers_check_call(struct error *err)
 
 static bool handles_whole_volume(const char *command)
 {
-    static const char *const names[] = {"pack",           "restore", "send-changes", "apply-changes",
-                                        "record-changes", "digest",  "unpack",       "disk-convert"};
+    static const char *const names[] = {"pack",   "restore", "send-changes", "apply-changes", "record-changes",
+                                        "digest", "unpack",  "disk-convert", "clone-tree",    "send-difference"};
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         if (str_eq(command, names[i])) {
             return true;

@@ -7,6 +7,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/idmaps.h"
+#include "server/agent/storage/spares.h"
 #include "server/agent/storage/volume_scan.h"
 #include "server/agent/system/helper_cancel.h"
 #include "server/model/backups/consistency.h"
@@ -205,12 +206,56 @@ static int complete_passes(const struct capture_part *part, struct error *err)
                : error_errno(err, errno, "Failed to write the copy of a volume to disk");
 }
 
+/* ---- clones of files ---- */
+
+static int clone_last_changes(const struct capture_part *part, struct error *err)
+{
+    const struct pool *pool = part->plan.pool;
+    return pool->driver->volume_clone_pass(pool, part->source->path,
+                                           part->create != NULL ? part->folder : part->unfinished, TREE_LAST_PASS,
+                                           part->baseline, err);
+}
+
+/* Another function creates the volume, so everything else happens while that one is being filled. A new instance
+ * cannot be listed as inconsistent. */
+static int finish_first_clone(void *ud, const char *folder, struct error *err)
+{
+    struct capture_part *part = ud;
+    part->folder = folder;
+    if (copy_all(part->capture, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return str_eq(part->capture->consistency, CONSISTENCY_NONE) ? writers__refuse(err) : STATUS_OK;
+}
+
+/* Nothing changes a snapshot. */
+static void choose_clone(const struct capture *capture, struct capture_part *part)
+{
+    const struct opened_volume *source = part->source;
+    part->method = CAPTURE_CLONE;
+    if (!pool__clones_files(&source->pool) || source->spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT) {
+        return;
+    }
+    part->baseline = unchanged_baseline_of_volume(source->path);
+    part->content.first_pass = &part->baseline;
+    if (part->create != NULL) {
+        part->content.fills_clone = true;
+        part->content.fill = finish_first_clone;
+    } else {
+        spares__note_snapshot(capture->host, part->plan.path, source->path);
+    }
+    part->method = CAPTURE_CLONE_PASSES;
+}
+
 /* ---- the instant ---- */
 
 static int copy_part_at_instant(struct capture_part *part, struct error *err)
 {
     if (part->method == CAPTURE_MIRROR) {
         return copy_beside_mirror(part, err);
+    }
+    if (part->method == CAPTURE_CLONE_PASSES) {
+        return clone_last_changes(part, err);
     }
     return part->method == CAPTURE_PASSES ? update_copy(part, true, err) : create_volume(part, err);
 }
@@ -252,7 +297,7 @@ static bool needs_pause(const struct capture *capture)
 static void flush_clones(struct capture *capture)
 {
     for (size_t i = 0; i < capture->count; i++) {
-        if (capture->parts[i].method == CAPTURE_CLONE) {
+        if (capture->parts[i].method == CAPTURE_CLONE || capture->parts[i].method == CAPTURE_CLONE_PASSES) {
             flush_file_system(arena_printf(&capture->arena, "%s/rootfs", capture->parts[i].source->path));
         }
     }
@@ -265,7 +310,9 @@ static int pass_instant(struct capture *capture, struct error *err)
         writers__hold(&capture->writers, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (capture->count > 1 || quiesce->capture != NULL) { /* this keeps the freeze short */
+    crash_point("snapshot:before-pause");
+    /* This keeps the freeze short. */
+    if (capture->count > 1 || quiesce->capture != NULL || capture->parts[0].method == CAPTURE_CLONE_PASSES) {
         flush_clones(capture);
     }
     if (capture->saves != NULL) {
@@ -285,7 +332,9 @@ static int begin_volumes(struct capture *capture, struct error *err)
     for (int passes = 0; passes <= 1; passes++) {
         for (size_t i = passes ? 0 : 1; i < capture->count; i++) {
             struct capture_part *part = &capture->parts[i];
-            if (part->method == (passes ? CAPTURE_PASSES : CAPTURE_MIRROR) &&
+            const bool has_passes =
+                part->method == CAPTURE_PASSES || (part->method == CAPTURE_CLONE_PASSES && part->create == NULL);
+            if ((passes ? has_passes : part->method == CAPTURE_MIRROR) &&
                 volumes__make_begin(&part->plan, &part->unfinished, err) != STATUS_OK) {
                 return (int)err->code;
             }
@@ -299,13 +348,13 @@ static int end_volume(struct capture_part *part, int status, struct error *err)
 {
     char *unfinished = part->unfinished;
     part->unfinished = NULL;
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && part->method != CAPTURE_CLONE_PASSES) {
         status = part->method == CAPTURE_MIRROR ? complete_mirror(part, err) : complete_passes(part, err);
     }
     return volumes__make_end(&part->plan, unfinished, status, err);
 }
 
-/* Creates all volumes, except the first if that is a mirror. */
+/* Creates all volumes, except the first if that one is being filled. */
 static int copy_all(struct capture *capture, struct error *err)
 {
     int status = begin_volumes(capture, err) == STATUS_OK ? pass_instant(capture, err) : (int)err->code;
@@ -349,16 +398,21 @@ static bool becomes_snapshot(const struct capture_part *part)
     return becomes;
 }
 
-static bool is_atomic(const struct capture_part *part)
+static bool is_clone(const struct capture_part *part)
 {
     const struct pool *pool = &part->source->pool;
     return becomes_snapshot(part) || (pool__clones(pool) && str_eq(pool->folder, part->plan.pool->folder));
 }
 
+static bool is_atomic(const struct capture_part *part)
+{
+    return is_clone(part) && !pool__clones_files(&part->source->pool);
+}
+
 bool capture__copies_data(const struct capture *capture)
 {
     for (size_t i = 0; i < capture->count; i++) {
-        if (!is_atomic(&capture->parts[i])) {
+        if (!is_clone(&capture->parts[i])) {
             return true;
         }
     }
@@ -371,7 +425,7 @@ bool capture__fits(const struct capture *capture)
     bool fits = true;
     for (size_t i = 0; i < capture->count && fits; i++) {
         const struct capture_part *part = &capture->parts[i];
-        if (is_atomic(part)) {
+        if (is_clone(part)) {
             continue;
         }
         int64_t total = 0;
@@ -393,8 +447,8 @@ static void choose_method(struct capture *capture, struct capture_part *part)
         (struct volume_content){offer_clone, fill_with_files, part, .is_volume = true, .measure = measure_disk};
     part->plan.content = &part->content;
     part->content.snapshot_of = becomes_snapshot(part) ? source->path : NULL;
-    if (is_atomic(part)) {
-        part->method = CAPTURE_CLONE;
+    if (is_clone(part)) {
+        choose_clone(capture, part);
     } else if (writers__exist(capture->host, source) ||
                (capture->quiesce.capture != NULL && part != capture->parts && !source->spec->block)) {
         part->method = CAPTURE_PASSES;
@@ -439,7 +493,10 @@ static int attempt(struct capture *capture, struct error *err)
             return (int)err->code;
         }
     }
-    return capture->parts[0].method == CAPTURE_MIRROR ? create_volume(&capture->parts[0], err) : copy_all(capture, err);
+    struct capture_part *first = &capture->parts[0];
+    const bool fills_first =
+        first->method == CAPTURE_MIRROR || (first->method == CAPTURE_CLONE_PASSES && first->create != NULL);
+    return fills_first ? create_volume(first, err) : copy_all(capture, err);
 }
 
 int capture__run(struct capture *capture, struct error *err)

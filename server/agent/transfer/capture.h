@@ -1,7 +1,8 @@
 /* Creates volumes on this member as copies of others, all at one instant. Every snapshot, backup, copy and replica
  * update of a volume that may be in use gets its data here. Any thread; blocks.
  *
- * A pool that can clone does so at that instant. Otherwise a running machine's disks are mirrored beforehand, and file
+ * A pool that can clone does so at that instant. If it clones file by file, it begins beforehand, and the writers are
+ * paused for the files that have changed since. Otherwise a running machine's disks are mirrored beforehand, and file
  * system volumes that are in use are copied in passes, so that the pause of their writers covers only the last changes.
  * A container's root is copied while it is paused, and before the other writers are. */
 #ifndef COVEY_SERVER_AGENT_TRANSFER_CAPTURE_H
@@ -24,12 +25,20 @@ struct capture_part {
 
     /* Private. */
     struct capture *capture;
-    enum { CAPTURE_CLONE, CAPTURE_FILES, CAPTURE_MIRROR, CAPTURE_PASSES, CAPTURE_UNUSED_DISK } method;
+    enum {
+        CAPTURE_CLONE,
+        CAPTURE_CLONE_PASSES,
+        CAPTURE_FILES,
+        CAPTURE_MIRROR,
+        CAPTURE_PASSES,
+        CAPTURE_UNUSED_DISK
+    } method;
     struct volume_content content;
     struct volume_reading reading;
-    const char *folder; /* the volume that is being filled */
-    char *unfinished;   /* from volumes__make_begin() */
-    struct stat disk;   /* the mirrored one, at the instant */
+    const char *folder;                 /* the volume that is being filled */
+    char *unfinished;                   /* from volumes__make_begin() */
+    struct unchanged_baseline baseline; /* from before the first pass of a clone */
+    struct stat disk;                   /* the mirrored one, at the instant */
 };
 
 /* The caller sets the first block of fields, and those of the parts. */

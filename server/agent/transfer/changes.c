@@ -91,8 +91,9 @@ static json_t *apply_arguments(const struct change_target *target)
     char *segments = deltas__is_delta(target->folder) ? deltas__segment_directory(target->folder) : NULL;
     json_t *arguments =
         json_pack("{s:s, s:i, s:o, s:b, s:s*, s:b}", "target", segments != NULL ? segments : target->folder, "scope",
-                  (int)target->scope, "ids", id_ranges_json(&target->ids), "empty", (int)(target->manifest < 0),
-                  "manifest", target->next, "unflushed", (int)target->unflushed);
+                  (int)target->scope, "ids", id_ranges_json(&target->ids), "empty",
+                  (int)(target->manifest < 0 && target->scope == COPY_MAPPED), "manifest", target->next, "unflushed",
+                  (int)target->unflushed);
     free(segments);
     return arguments;
 }
@@ -215,7 +216,11 @@ int changes__send(void *ud, const char *path, struct error *err)
     if (source->call != NULL && rpc_metadata(source->call, HIDDEN_ATTRIBUTES_KEY) == NULL) {
         json_object_set_new(arguments, "without_hidden", json_true());
     }
-    if (worker__start(&sender, source->host, "send-changes", arguments, true, err) != STATUS_OK) {
+    if (source->earlier != NULL) {
+        json_object_set_new(arguments, "earlier", json_string(source->earlier));
+    }
+    if (worker__start(&sender, source->host, source->earlier != NULL ? "send-difference" : "send-changes", arguments,
+                      true, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = source->local != NULL ? apply_from_pipe(source->local, sender.ours, err)

@@ -19,7 +19,7 @@ struct change_target {
     const char *folder; /* a delta (deltas.h) records the changes */
     enum copy_scope scope;
     struct id_ranges ids;   /* for COPY_MAPPED; borrowed */
-    int manifest;           /* of the folder; -1 if that is empty */
+    int manifest;           /* of the folder; -1 if that is empty, or if the source knows its content */
     const char *next;       /* the file for the next manifest; NULL if no pass follows */
     bool unflushed;         /* the caller writes the folder to disk */
     int64_t entries, bytes; /* the result: how much was written */
@@ -30,8 +30,9 @@ struct change_source {
     enum copy_scope scope;
     bool last, in_use, flush, without_disk; /* see helper__send_changes() */
     int manifest;                           /* -1 if the copy is empty */
-    struct rpc_call *call;                  /* receives the changes, */
-    struct change_target *local;            /* unless the target is on this member */
+    const char *earlier;         /* instead of a manifest: the path of a snapshot that the copy is a mirror of */
+    struct rpc_call *call;       /* receives the changes, */
+    struct change_target *local; /* unless the target is on this member */
 };
 
 /* ---- on the source ---- */

@@ -178,10 +178,13 @@ static int read_opened(struct stable_read *read, struct error *err)
     if (read->backup != NULL) {
         read->backup->in_use = stable_read__is_in_use(volume);
         read->backup->in_place = volume->spec->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT;
-        read->backup->shares_inodes = pool__clones(&volume->pool) || volume->pool.driver->volume_snapshot != NULL;
+        read->backup->shares_inodes = (pool__clones(&volume->pool) && !pool__clones_files(&volume->pool)) ||
+                                      volume->pool.driver->volume_snapshot != NULL;
         read->backup->baseline = unchanged_baseline_of_volume(volume->path);
     }
-    if (capture__has_snapshots(volume) || read->wants_copy(volume)) {
+    const bool must_not_pause = read->backup != NULL && read->backup->without_freeze &&
+                                pool__clones_files(&volume->pool) && writers__apply_to(volume->spec);
+    if (capture__has_snapshots(volume) || (read->wants_copy(volume) && !must_not_pause)) {
         return read_temporary_copy(read, err);
     }
     if (writers__apply_to(volume->spec)) {

@@ -3,9 +3,13 @@
 #include "sync.h"
 
 #include "changes.h"
+#include "proto/core/cleanup.h"
 #include "rsync.h"
 #include "server/agent/storage/deltas.h"
+#include "server/agent/storage/mirror_marks.h"
+#include "server/agent/storage/spares.h"
 #include "server/agent/storage/volume_access.h"
+#include "server/agent/storage/volume_scan.h"
 #include "server/agent/system/host_context.h"
 #include "streams.h"
 #include "volume_copies.h"
@@ -16,6 +20,7 @@
 
 typedef Covey__Internal__V1__VolumeFrame Frame;
 
+#define SINCE_PREFIX "since " /* before the ID of a snapshot, in a request and in the answer that accepts it */
 #define DISK_REQUEST_0_2 "{\"changes\":true}"
 
 static const Frame no_frame = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
@@ -146,6 +151,40 @@ static int serve_changes(struct host *host, const VolumeSpec *volume, enum copy_
     return status;
 }
 
+static int send_difference(void *ud, const char *path, struct error *err)
+{
+    struct change_source *source = ud;
+    spares__expect(source->host, source->earlier, path);
+    return changes__send(source, path, err);
+}
+
+/* The target has a mirror of an earlier snapshot. If that is gone or may have changed, all contents are compared. */
+static int serve_since(struct host *host, const VolumeSpec *volume, const char *request, struct sync_talk *talk,
+                       struct error *err)
+{
+    AUTO(free_memory) char *about = xstrdup(request);
+    VolumeSpec spec = *volume;
+    spec.id = about + strlen(SINCE_PREFIX);
+    struct opened_volume earlier = {0};
+    struct volume_reading reading = {0};
+    const bool is_known = volume->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT &&
+                          volume__open_existing(host, &spec, VOLUME_FILES, &earlier, ERROR_IGNORED) == STATUS_OK &&
+                          pool__clones_files(&earlier.pool) &&
+                          volumes__read_begin(earlier.path, &reading, ERROR_IGNORED) == STATUS_OK &&
+                          volume_scan__is_unchanged(earlier.path);
+    Frame answer = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
+    answer.about = about;
+    struct change_source source = {.host = host, .manifest = -1, .earlier = earlier.path, .call = talk->call};
+    int status =
+        is_known ? rpc_send(talk->call, &answer.base, err) : serve_changes(host, volume, COPY_MIRROR, talk, err);
+    if (is_known && status == STATUS_OK) {
+        status = volumes__read(host, volume, send_difference, &source, err);
+    }
+    volumes__read_end(&reading);
+    volume__close(&earlier);
+    return status;
+}
+
 int sync__serve(struct host *host, struct rpc_call *call, struct error *err)
 {
     struct sync_talk talk = {.call = call, .serves = true};
@@ -162,6 +201,8 @@ int sync__serve(struct host *host, struct rpc_call *call, struct error *err)
         json_t *about = json_loads(frame->about, 0, NULL); /* without it, use rsync */
         if (str_eq(frame->about, SYNC_MIRROR_REQUEST)) {
             status = serve_changes(host, volume, COPY_MIRROR, &talk, err);
+        } else if (str_prefix(frame->about, SINCE_PREFIX)) {
+            status = serve_since(host, volume, frame->about, &talk, err);
         } else if (str_eq(frame->about, DISK_REQUEST_0_2)) {
             status = serve_changes(host, volume, COPY_MAPPED, &talk, err);
             if (status == STATUS_OK) {
@@ -182,18 +223,30 @@ int sync__serve(struct host *host, struct rpc_call *call, struct error *err)
 
 /* ---- the target ---- */
 
+char *sync__ask(const char *former, bool trusts_former)
+{
+    AUTO(free_memory) char *snapshot = trusts_former ? mirror_marks__read(former) : NULL;
+    return snapshot != NULL ? xasprintf(SINCE_PREFIX "%s", snapshot) : xstrdup(SYNC_MIRROR_REQUEST);
+}
+
 int sync__receive(struct host *host, struct rpc_call *stream, const char *folder, const char *former, bool is_clone,
                   struct error *err)
 {
     struct sync_talk talk = {.call = stream};
-    const Frame *accepted = NULL;
+    const Frame *accepted = &no_frame;
     arena_init(&talk.arena);
     const int status = sync__read_frame(&talk, &accepted, err);
+    const bool is_difference = status == STATUS_OK && str_prefix(accepted->about, SINCE_PREFIX);
     arena_clear(&talk.arena);
     const bool is_delta = deltas__is_delta(folder);
-    if (status != STATUS_OK ||
-        (!is_clone && !is_delta && volumes__copy_files(host, former, folder, NULL, true, err) != STATUS_OK)) {
+    if (status != STATUS_OK || (former != NULL && !is_clone && !is_delta &&
+                                volumes__copy_files(host, former, folder, NULL, true, err) != STATUS_OK)) {
         return (int)err->code;
+    }
+    if (is_difference) {
+        struct change_target target = {.host = host, .folder = folder, .scope = COPY_MIRROR, .manifest = -1};
+        log_info("transfer.difference", "base=%s", strrchr(former != NULL ? former : folder, '/') + 1);
+        return changes__fetch(&target, stream, err);
     }
     return changes__mirror(host, folder, is_delta ? former : folder, COPY_MIRROR, stream, err);
 }

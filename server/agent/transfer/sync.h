@@ -21,7 +21,11 @@ int sync__end(struct sync_talk *talk, int status, struct error *err);
 int sync__serve(struct host *host, struct rpc_call *call, struct error *err);
 /* The `about` of a first frame that requests the files that differ. Version 0.2 answers with UNIMPLEMENTED. */
 #define SYNC_MIRROR_REQUEST "{\"mirror\":true}"
-/* On the target, after that frame. `folder` is a clone or a delta of the similar volume `former`, or is empty. */
+/* Returns that `about` for an update of the volume at `former`. If that is trusted and is still a snapshot's mirror
+ * (mirror_marks.h), it requests the difference to the snapshot instead. The caller frees the result. */
+char *sync__ask(const char *former, bool trusts_former);
+/* On the target, after that frame. `folder` is a clone or a delta of the similar volume `former`, or is empty. `former`
+ * may then be NULL. */
 int sync__receive(struct host *host, struct rpc_call *stream, const char *folder, const char *former, bool is_clone,
                   struct error *err);
 /* Whether a whole copy may succeed after an update from a similar volume has failed with `err`. If so, clears it. */

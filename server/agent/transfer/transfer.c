@@ -21,6 +21,9 @@
 #include "server/agent/system/worker.h"
 #include "server/model/instances/instance_type.h"
 #include "server/model/storage/volume_disks.h"
+#include "server/agent/storage/mirror_marks.h"
+#include "server/agent/storage/spares.h"
+#include "server/model/storage/xfs_pools.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <malloc.h>
@@ -339,10 +342,20 @@ static int clone_like(void *ud, const struct pool *pool, char **path, struct err
     return STATUS_OK;
 }
 
+/* Whether this is a replica on XFS, whose source keeps the snapshot for the next update. */
+static bool follows_snapshots(const struct pull *in)
+{
+    return in->streamed.keep_base && pool_is_xfs(in->spec ? in->spec->pool : in->volume->pool) &&
+           in->source->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT;
+}
+
 static int fill_like(void *ud, const char *folder, struct error *err)
 {
     struct pull *in = ud;
-    return sync__receive(in->host, in->stream, folder, in->like, in->cloned, err);
+    const int status = sync__receive(in->host, in->stream, folder, in->like, in->cloned, err);
+    if (status == STATUS_OK && follows_snapshots(in))
+        mirror_marks__write(folder, in->source->id);
+    return status;
 }
 
 static int make_like(struct pull *in, struct error *err)
@@ -355,6 +368,8 @@ static int make_like(struct pull *in, struct error *err)
     if (status != STATUS_OK || !in->streamed.keep_base) /* an interrupted request may have left a delta */
         return status;
     char *path = xasprintf("%.*s/%s", (int)(strrchr(in->like, '/') - in->like), in->like, in->spec ? in->spec->volume : in->volume->id);
+    if (follows_snapshots(in))
+        spares__expect(in->host, in->like, path);
     const int completed = deltas__complete(path, err);
     if (completed != STATUS_OK) /* a whole copy would take it for its result */
         volumes__drop(in->host, path, ERROR_IGNORED);
@@ -460,13 +475,34 @@ static int pull_like(void *ud, const char *path, struct error *err)
         return STATUS_OK;
     Covey__Internal__V1__VolumeFrame first = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
     first.volume = (Covey__Internal__V1__VolumeSpec *)(uintptr_t)pulling->source;
-    first.about = SYNC_MIRROR_REQUEST;
+    first.about = sync__ask(path, follows_snapshots(pulling->in) && !pulling->in->streamed.compare);
     struct pull in = *pulling->in;
     in.like = path;
     in.make = make_like;
     const int rc = pull_from(&in, pulling->address, "SyncVolume", &first.base, pulling->call, err);
+    free(first.about);
     pulling->in->is_unreadable = in.is_unreadable;
     return rc;
+}
+
+static int make_mirror(struct pull *in, struct error *err)
+{
+    const struct volume_content content = {NULL, fill_like, in, .is_volume = true};
+    return in->spec ? instances__make(in->host, in->spec, &content, err) : volumes__receive(in->host, in->volume, &content, err);
+}
+
+/* An archive would give a first replica other owners than its source has, so its first update would read everything. */
+static int pull_whole(struct pull *in, struct rpc_call *call, struct error *err)
+{
+    if (pull_stream(in, in->address, in->source, false, call))
+        return STATUS_OK;
+    if (!follows_snapshots(in))
+        return pull_from(in, in->address, "FetchVolume", &in->source->base, call, err);
+    Covey__Internal__V1__VolumeFrame first = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
+    first.volume = (Covey__Internal__V1__VolumeSpec *)(uintptr_t)in->source;
+    first.about = SYNC_MIRROR_REQUEST;
+    in->make = make_mirror;
+    return pull_from(in, in->address, "SyncVolume", &first.base, call, err);
 }
 
 static int pull_update(struct pull *in, struct rpc_call *call, struct error *err)
@@ -577,7 +613,7 @@ static int pull_instance(struct host *host, const Covey__Internal__V1__PullInsta
     if (request->volume && request->like)
         return pull_update(&in, call, err);
     if (request->volume)
-        return pull_stream(&in, request->address, request->volume, false, call) ? STATUS_OK : pull_from(&in, request->address, "FetchVolume", &request->volume->base, call, err);
+        return pull_whole(&in, call, err);
     const Covey__Internal__V1__VolumeSpec root = root_of(request->source);
     in.source = &root;
     if (!str_empty(root.id) && pull_stream(&in, request->address, &root, true, call)) {
@@ -604,7 +640,7 @@ static int pull_volume(struct host *host, const Covey__Internal__V1__PullVolumeR
     in.source = request->source;
     if (request->like)
         return pull_update(&in, call, err);
-    return pull_stream(&in, request->address, request->source, false, call) ? STATUS_OK : pull_from(&in, request->address, "FetchVolume", &request->source->base, call, err);
+    return pull_whole(&in, call, err);
 }
 
 /* ---- after a break ---- */

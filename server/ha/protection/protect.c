@@ -10,6 +10,7 @@
 #include "server/ha/replicas/send_volumes.h"
 #include "server/model/keys/alert_rules.h"
 #include "server/model/keys/spelling.h"
+#include "server/model/storage/xfs_pools.h"
 #include "server/services/backups/retention.h"
 #include "server/services/backups/set.h"
 #include "server/services/instances/policy/protection_record.h"
@@ -51,12 +52,13 @@ static const char *with_volumes(const struct volume *volumes, size_t count, stru
 /* What all pools of an instance and of some of its volumes can do. */
 struct pool_abilities {
     bool snapshots, differences;
+    bool pauses; /* one of them takes snapshots only in a pause of the instance */
 };
 
 static int read_abilities(struct sql *sql, const struct instance *instance, const struct volume *volumes, size_t count,
                           struct arena *arena, struct pool_abilities *out, struct error *err)
 {
-    *out = (struct pool_abilities){true, true};
+    *out = (struct pool_abilities){true, true, false};
     for (size_t i = 0; i <= count; i++) {
         const int64_t pool = i < count ? volumes[i].pool_id : instance->pool_id;
         Covey__Internal__V1__PoolSpec *spec = NULL;
@@ -65,8 +67,9 @@ static int read_abilities(struct sql *sql, const struct instance *instance, cons
             backup_pool_has_snapshots(sql, pool, instance->member, arena, &snapshots, err) != STATUS_OK) {
             return (int)err->code;
         }
-        out->snapshots = out->snapshots && snapshots;
-        out->differences = out->differences && replica_keeps_base(spec->driver);
+        out->snapshots = out->snapshots && (snapshots || pool_is_xfs(spec));
+        out->pauses = out->pauses || pool_is_xfs(spec);
+        out->differences = out->differences && replica_keeps_base(spec);
     }
     return STATUS_OK;
 }
@@ -139,7 +142,9 @@ static int describe_failover(struct sql *sql, struct protection_plan *plan, stru
              next->possible_replicas == 1 ? " keeps" : "s keep",
              with_volumes(followers->volumes, followers->count, arena),
              protection__schedule_text(next->replica_schedule, arena),
-             pools.snapshots ? "" : " Each update freezes it while its files are copied.");
+             !pools.snapshots ? " Each update freezes it while its files are copied."
+             : pools.pauses   ? " Each update pauses it for a moment."
+                              : "");
     return STATUS_OK;
 }
 

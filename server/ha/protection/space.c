@@ -3,9 +3,13 @@
 #include "space.h"
 
 #include "server/ha/replicas/followers.h"
+#include "server/ha/replicas/replicas.h"
 #include "server/ha/replicas/targets.h"
 #include "server/model/storage/pool_fill.h"
+#include "server/services/backups/set.h"
+#include "server/services/pools/pools.h"
 #include "server/services/pools/usage.h"
+#include "wear.h"
 
 #include <string.h>
 
@@ -14,6 +18,8 @@ struct newcomers {
     size_t count;
     const char *root_pool;
     struct followers followers;
+    size_t replica_count;
+    enum update_cost *costs; /* of the pools of the followers, and then of the root's */
 };
 
 struct known_pool {
@@ -26,11 +32,14 @@ struct estimate {
     struct newcomers *steps;
     struct known_pool *pools;
     size_t pool_count;
+    const char *schedule; /* of the last step; most steps have the same one */
+    int64_t updates_per_day;
 };
 
 /* What a replica takes from one pool. */
 struct replica_need {
     const char *pool;
+    enum update_cost cost;
     int64_t bytes;
     bool is_unknown, has_shared_snapshots;
 };
@@ -43,6 +52,23 @@ static int read_name(struct sql *sql, const char *query, int64_t id, struct aren
     return sql_done(row, err);
 }
 
+static int read_costs(struct sql *sql, const struct instance *instance, struct newcomers *step, struct arena *arena,
+                      struct error *err)
+{
+    step->costs = arena_alloc(arena, (step->followers.count + 1) * sizeof *step->costs);
+    for (size_t i = 0; i <= step->followers.count; i++) {
+        const int64_t pool = i < step->followers.count ? step->followers.volumes[i].pool_id : instance->pool_id;
+        Covey__Internal__V1__PoolSpec *spec = NULL;
+        bool has_snapshots = false;
+        if (pool_spec_of(sql, pool, instance->member, &spec, arena, err) != STATUS_OK ||
+            backup_pool_has_snapshots(sql, pool, instance->member, arena, &has_snapshots, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        step->costs[i] = protection__update_cost(spec, has_snapshots);
+    }
+    return STATUS_OK;
+}
+
 static int read_step(struct sql *sql, const struct protection_plan *plan, const struct instance *instance,
                      struct newcomers *out, struct error *err)
 {
@@ -51,10 +77,12 @@ static int read_step(struct sql *sql, const struct protection_plan *plan, const 
     *out = (struct newcomers){0};
     if (replica_targets_choose(sql, instance, &plan->online, arena, &targets, err) != STATUS_OK ||
         followers_load(sql, instance, arena, &out->followers, err) != STATUS_OK ||
+        read_costs(sql, instance, out, arena, err) != STATUS_OK ||
         read_name(sql, "SELECT name FROM storage_pools WHERE id = ?1", instance->pool_id, arena, &out->root_pool,
                   err) != STATUS_OK) {
         return (int)err->code;
     }
+    out->replica_count = targets.suitable_count;
     for (size_t i = 0; i < targets.suitable_count; i++) {
         int64_t held = 0;
         if (sql_get_int(sql, &held, err,
@@ -130,6 +158,7 @@ static size_t list_needs(struct estimate *in, const struct instance *instance, c
     struct replica_need *needs = arena_alloc(in->plan->arena, (step->followers.count + 1) * sizeof *needs);
     size_t count = 1;
     needs[0].pool = step->root_pool;
+    needs[0].cost = step->costs[step->followers.count];
     add_need(&needs[0], usage_on(in, step->root_pool, instance->member_name), instance->project, instance->name, false);
     for (size_t i = 0; i < step->followers.count; i++) {
         const struct volume *volume = &step->followers.volumes[i];
@@ -139,6 +168,7 @@ static size_t list_needs(struct estimate *in, const struct instance *instance, c
         }
         count += at == count;
         needs[at].pool = volume->pool;
+        needs[at].cost = step->costs[i];
         add_need(&needs[at], usage_on(in, volume->pool, instance->member_name), volume->project, volume->name, true);
     }
     *out = needs;
@@ -203,6 +233,23 @@ static void describe_step(struct estimate *in, const struct protection_step *ste
     }
 }
 
+static void describe_wear(struct estimate *in, const struct protection_step *step, const struct newcomers *replicas)
+{
+    const char *schedule =
+        key_value(&instance_keys, REPLICA_SCHEDULE, settings_get(&step->next.expanded.config, REPLICA_SCHEDULE));
+    if (!str_eq(schedule, in->schedule)) {
+        in->schedule = schedule;
+        in->updates_per_day = protection__updates_per_day(schedule);
+    }
+    struct replica_need *needs = NULL;
+    const size_t count = list_needs(in, &step->next, replicas, &needs);
+    for (const struct replica_need *need = needs; need < needs + count; need++) {
+        const struct replica_wear wear = {need->pool, need->cost, need->is_unknown ? 0 : need->bytes,
+                                          replicas->replica_count + 1, in->updates_per_day};
+        protection__describe_wear(step->shown, wear, in->plan->arena);
+    }
+}
+
 int protection__describe_space(struct protection_plan *plan, struct error *err)
 {
     struct estimate in = {.plan = plan, .steps = arena_alloc(plan->arena, (plan->step_count + 1) * sizeof *in.steps)};
@@ -212,6 +259,9 @@ int protection__describe_space(struct protection_plan *plan, struct error *err)
     for (size_t i = 0; i < plan->step_count; i++) {
         if (in.steps[i].count > 0) {
             describe_step(&in, &plan->steps[i], &in.steps[i]);
+        }
+        if (in.steps[i].replica_count > 0) {
+            describe_wear(&in, &plan->steps[i], &in.steps[i]);
         }
     }
     return STATUS_OK;

@@ -2,12 +2,14 @@
 #include "change_volumes.h"
 
 #include "give_up.h"
+#include "proto/core/cleanup.h"
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/quota.h"
 #include "server/model/devices/volume_source.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/volume_kinds.h"
+#include "server/services/pools/pools.h"
 #include "server/services/snapshots/references.h"
 #include "server/services/volumes/admission.h"
 #include <stdlib.h>
@@ -16,15 +18,16 @@
 int change_release_base(struct sql *sql, const struct instance *instance, uint64_t member, int64_t pool,
                         const char *volume, struct error *err)
 {
-    char *driver = NULL;
-    int status = sql_get_text(sql, &driver, err, "SELECT driver FROM storage_pools WHERE id = ?1", "i", pool);
-    if (status == STATUS_OK && replica_keeps_base(driver)) {
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    Covey__Internal__V1__PoolSpec *spec = NULL;
+    int status = pool_spec_of(sql, pool, member, &spec, &arena, err);
+    if (status == STATUS_OK && replica_keeps_base(spec)) {
         const struct copy_owner owner = {.uuid = instance_uuid(instance), .project = "", .name = "", .pool_id = pool};
         char *base = xasprintf(VOLUME_BASE_PREFIX "%s", volume);
         status = copy_add(sql, owner, VOLUME_SNAPSHOT, member, base, "", err);
         free(base);
     }
-    free(driver);
     return status;
 }
 

@@ -23,7 +23,7 @@ int replica_digest(struct op *op, uint64_t member, const VolumeSpec *volume, con
 int replica_digest_find(struct sql *sql, const struct replica *replica, const VolumeSpec *volume, int64_t of,
                         const char **digest, struct arena *arena, struct error *err)
 {
-    const bool may_be_earlier = !str_empty(replica->fingerprint) && !replica_keeps_base(volume->pool->driver);
+    const bool may_be_earlier = !str_empty(replica->fingerprint) && !replica_keeps_base(volume->pool);
     struct sql_stmt *row = sql_query(sql,
                                      "SELECT digest FROM instances_replicas_digests WHERE instance_id = ?1"
                                      " AND storage_volume_id = ?2 AND (taken_date = ?3 OR (?4 AND taken_date < ?3))"
@@ -67,7 +67,7 @@ static void record_digest(uint64_t member, const VolumeSpec *source, struct reco
 {
     struct error err = ERROR_INIT;
     bool known = false;
-    if (replica_keeps_base(source->pool->driver)) {
+    if (replica_keeps_base(source->pool)) {
         return;
     }
     if (daemon_read(the_daemon, DB_LOCAL, read_known, &known, NULL, &err) == STATUS_OK && known &&

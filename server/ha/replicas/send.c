@@ -1,6 +1,6 @@
 /* Creates replicas. The instance's member takes hidden snapshots of the root and of the volumes that follow
  * (send_volumes.h). Each member that is to have a replica fetches them as differences to its former replica, together
- * with the snapshots that it lacks. One write per member replaces the former replica. On btrfs and ZFS the hidden
+ * with the snapshots that it lacks. One write per member replaces the former replica. On btrfs, ZFS and XFS the hidden
  * snapshots stay as long as a replica was made from them, because the next update is the difference to them.
  * An update that has nothing to send only advances the dates (idle.h). A repeated run discards what the earlier one
  * has fetched. Thread: an operation's. */
@@ -308,7 +308,7 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     transfer->like = to->former != NULL ? replica_volume(transfer, to->former->volume) : NULL;
     transfer->compare = to->repairs =
         to->exact && (!trusted || replica_predates_evidence(to->former) || in->request->read_all);
-    transfer->keep_base = replica_keeps_base(spec->pool->driver) ? in->has_parts : to->exact;
+    transfer->keep_base = replica_keeps_base(spec->pool) ? in->has_parts : to->exact;
     for (size_t i = 0; i < in->snapshot_count; i++) {
         if (replica_on(in, to->there.member, in->snapshots[i].id) == NULL) {
             transfer_add_snapshot(transfer, root_transfer_snapshot(&in->snapshots[i], in->spec, arena));
@@ -359,7 +359,7 @@ static int keep_sources(struct sql *sql, const struct arriving *to, struct error
                                       .pool_id = in->instance->pool_id,
                                       .volume = in->source,
                                       .taken_ns = in->date.taken_ns};
-    if (to->transfer.keep_base && replica_keeps_base(in->spec->pool->driver) &&
+    if (to->transfer.keep_base && replica_keeps_base(in->spec->pool) &&
         (copy_claim(sql, in->source, op_uuid(in->op), err) != STATUS_OK ||
          replica_part_add(sql, &root, err) != STATUS_OK)) {
         return (int)err->code;

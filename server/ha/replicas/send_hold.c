@@ -15,7 +15,7 @@ static const SnapshotRequest *part_at(const SnapshotRequest *request, size_t ind
 static bool may_copy(const SnapshotRequest *request)
 {
     for (size_t i = 0; i <= request->n_others; i++) {
-        if (!replica_keeps_base(part_at(request, i)->volume->pool->driver)) {
+        if (!replica_keeps_base(part_at(request, i)->volume->pool)) {
             return true;
         }
     }

@@ -3,15 +3,16 @@
 
 #include "send_repair.h"
 #include "server/core/base/features.h"
+#include "server/model/storage/xfs_pools.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/replica_exact.h"
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
 
-bool replica_keeps_base(const char *driver)
+bool replica_keeps_base(const Covey__Internal__V1__PoolSpec *pool)
 {
-    return str_eq(driver, "btrfs") || str_eq(driver, "zfs");
+    return str_eq(pool->driver, "btrfs") || str_eq(pool->driver, "zfs") || pool_is_xfs(pool);
 }
 
 /* New snapshots are younger than a former replica, and ZFS sends differences only forwards in time. */
@@ -195,7 +196,7 @@ int sent_volumes_keep_sources(struct sql *sql, const struct sent_volumes *volume
                                           .pool_id = one->volume->pool_id,
                                           .volume = one->source->id,
                                           .taken_ns = taken_ns};
-        if (replica_keeps_base(one->live->pool->driver) &&
+        if (replica_keeps_base(one->live->pool) &&
             (copy_claim(sql, part.volume, op_uuid(volumes->op), err) != STATUS_OK ||
              replica_part_add(sql, &part, err) != STATUS_OK)) {
             return (int)err->code;
@@ -232,7 +233,7 @@ static int begin_volume(struct sql *sql, const struct sent_volumes *volumes, str
         STATUS_OK) { /* version 0.2 cannot read a delta */
         return (int)err->code;
     }
-    transfer->keep_base = transfer->keep_base || replica_keeps_base(target->pool->driver);
+    transfer->keep_base = transfer->keep_base || replica_keeps_base(target->pool);
     for (size_t i = 0; i < one->snapshot_count; i++) {
         const struct volume_snapshot *snapshot = &one->snapshots[i];
         if (replica_parts_find(&volumes->parts, member, one->volume->id, snapshot->id) == NULL) {

@@ -46,8 +46,8 @@ int sent_volumes_begin(struct sql *sql, struct sent_volumes *volumes, uint64_t m
 int sent_volumes_fetch(struct sent_volumes *volumes, bool repairs, struct error *err);
 int sent_volumes_arrived(struct sql *sql, const struct sent_volumes *volumes, int64_t taken_ns, struct error *err);
 
-/* Whether updates in a pool of this driver are differences to a base. Elsewhere a kept snapshot wastes space. */
-bool replica_keeps_base(const char *driver);
+/* Whether updates in this pool are differences to a base. Elsewhere a kept snapshot wastes space. */
+bool replica_keeps_base(const Covey__Internal__V1__PoolSpec *pool);
 /* Inside a transaction: describes the copy `id` of a root or custom volume, as `member` knows it. */
 int replica_copy_spec(struct sql *sql, const Covey__Internal__V1__VolumeSpec *live, int64_t pool, uint64_t member,
                       const char *id, struct arena *arena, Covey__Internal__V1__VolumeSpec **out, struct error *err);

@@ -115,6 +115,7 @@ static const struct value_type name_pattern = {VALUE_STRING, .check = snapshot_p
 static const struct value_type schedule = {VALUE_STRING, "\"@startup\" is only for instances", is_not_at_start,
                                            schedule_check};
 static const struct value_type file_system = {VALUE_STRING, "not ext4, xfs or btrfs", .choices = "ext4 xfs btrfs"};
+static const struct value_type own_file_system = {VALUE_STRING, "not xfs", .choices = "xfs"};
 static const struct value_type lvm_name = {VALUE_STRING, "not a valid LVM name", lvm_name_valid};
 static const struct value_type dataset_name = {VALUE_STRING, "not a valid ZFS pool or dataset name", dataset_valid};
 static const struct value_type clone_mode = {VALUE_STRING, "not a boolean, nor \"rebase\"", clones_valid};
@@ -141,8 +142,9 @@ static const struct config_key pool_rows[] = {
      .local = true, .fixed = true},
     {"volatile.initial_source", &any_string, NULL, KEY_AT_CREATION, "The value that `source` had at creation.",
      .local = true, .fixed = true},
-    {"size", &byte_size, NULL, KEY_LIVE, "Size of the loop file that is created without a `source`.",
-     .only = "btrfs lvm zfs", .local = true},
+    {"size", &byte_size, NULL, KEY_LIVE,
+     "Size of the loop file that is created without a `source`. A `dir` pool has one only with `dir.filesystem`.",
+     .only = "btrfs dir lvm zfs", .local = true},
     {"rsync.bwlimit", &byte_size, NULL, KEY_IGNORED, "Accepted but ignored.", .only = "dir btrfs lvm zfs cephfs"},
     {"rsync.compression", &boolean, NULL, KEY_IGNORED, "Accepted but ignored.", .only = "dir btrfs lvm zfs cephfs"},
     {"volume.size", &byte_size, NULL, KEY_AT_CREATION,
@@ -160,6 +162,10 @@ static const struct config_key pool_rows[] = {
      "Default `snapshots.schedule` of new custom volumes."},
     {"volume.security.shifted", &boolean, NULL, KEY_AT_CREATION, "Default `security.shifted` of new custom volumes."},
     {"volume.security.unmapped", &boolean, NULL, KEY_AT_CREATION, "Default `security.unmapped` of new custom volumes."},
+    {"dir.filesystem", &own_file_system, NULL, KEY_AT_CREATION,
+     "With `xfs`, covey creates an XFS for the pool, in a loop file or on the block device that `source` names. It "
+     "suits databases, and has size limits, snapshots that share data, and incremental replicas.",
+     .only = "dir", .fixed = true},
     {"btrfs.mount_options", &any_string, "user_subvol_rm_allowed", KEY_LIVE, "Mount options of the pool.",
      .only = "btrfs"},
     {"btrfs.scrub.schedule", &schedule, "@monthly", KEY_LIVE,

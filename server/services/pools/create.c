@@ -10,6 +10,7 @@
 #include "server/core/base/features.h"
 #include "server/model/keys/spelling.h"
 #include "server/model/storage/nfs_rules.h"
+#include "server/model/storage/xfs_pools.h"
 #include <string.h>
 
 static ProtobufCMessage *build_spec(const struct phased_row *row, const struct settings *config, struct arena *arena)
@@ -154,6 +155,19 @@ static int prepare_nfs(struct phased_request *in, struct arena *arena, struct er
                : error_invalid(err, "config", "An nfs pool needs source=HOST:/PATH, or nfs.host and nfs.path");
 }
 
+/* The members' sizes are stored before the request that names the file system. */
+static int check_sizes(struct sql *sql, int64_t pool, struct arena *arena, struct error *err)
+{
+    int64_t refused = 0;
+    if (sql_get_int(sql, &refused, err,
+                    "SELECT coalesce(max(key = 'size') > max(key = ?2), 0) FROM storage_pools_config"
+                    " WHERE storage_pool_id = ?1 AND value <> ''",
+                    "is", pool, POOL_FILE_SYSTEM) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return refused == 0 ? STATUS_OK : error_invalid(err, "config.size", POOL_SIZE_NEEDS_XFS);
+}
+
 int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest *request, Covey__V1__Empty **response,
                 struct error *err, void *ud)
 {
@@ -178,6 +192,10 @@ int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest
     }
     if (str_eq(request->driver, "nfs") && !request->recreate && prepare_nfs(&in, arena, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (str_eq(request->driver, "dir")) {
+        in.defined = check_sizes;
+        in.needs_no_first_phase = !str_empty(settings_get(&in.shared, POOL_FILE_SYSTEM));
     }
     const char *source = settings_get(&in.local, "source");
     if (source != NULL) {

@@ -17,6 +17,7 @@
 #include "server/core/base/list_window.h"
 #include "join.h"
 #include "server/model/keys/spelling.h"
+#include "server/model/storage/xfs_pools.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -212,6 +213,12 @@ static int check_keys(const struct update *in, uint64_t member, struct error *er
         }
         if (!same && str_empty(value) && str_eq(key, "nfs.host")) {
             return error_invalid(err, "config.nfs.host", "An nfs pool needs the key nfs.host");
+        }
+        if (!same && !str_empty(value) && str_eq(key, "size") && str_eq(in->row.type, "dir") && in->row.state != PHASED_PENDING && settings_get(&in->shared, POOL_FILE_SYSTEM) == NULL) {
+            return error_invalid(err, "config.size", POOL_SIZE_NEEDS_XFS);
+        }
+        if (!same && str_eq(key, POOL_FILE_SYSTEM)) {
+            return error_invalid(err, "config." POOL_FILE_SYSTEM, POOL_FILE_SYSTEM " can only be set when the pool is created");
         }
         if (local && member == 0) {
             error_invalid(err, "config", "Config key \"%s\" is cluster member specific", key);

@@ -4,6 +4,7 @@
 
 #include "server/cluster/members.h"
 #include "server/model/storage/volume_disks.h"
+#include "server/model/storage/xfs_pools.h"
 
 int transfer__check_source_online(const struct transfer *transfer, struct error *err)
 {
@@ -95,9 +96,14 @@ static int fetch_snapshots(struct transfer *transfer, struct error *err)
     if (like == transfer->volume.target && volume_has_disk(like)) {
         return fetch_snapshots_backwards(transfer, err);
     }
+    /* XFS has no streams, so only a snapshot that begins as a clone of the one before it shares its data. */
+    const bool chains = like == NULL && pool_is_xfs(transfer->volume.target->pool);
     for (size_t i = 0; i < transfer->snapshot_count; i++) {
         if (fetch_part(transfer, &transfer->snapshots[i], like, err) != STATUS_OK) {
             return (int)err->code;
+        }
+        if (chains) {
+            like = transfer->snapshots[i].target;
         }
     }
     return STATUS_OK;

@@ -5,6 +5,7 @@
 #include "server/core/base/features.h"
 #include "server/core/base/view.h"
 #include "server/model/storage/volume_disks.h"
+#include "server/model/storage/xfs_pools.h"
 #include "source.h"
 #include <inttypes.h>
 
@@ -154,7 +155,7 @@ static bool keeps_sharing(const struct transfer *transfer)
             : str_eq(from->driver, to->driver) && (str_eq(to->driver, "btrfs") || str_eq(to->driver, "zfs"))) {
         return true;
     }
-    return str_eq(to->driver, "dir");
+    return str_eq(to->driver, "dir") && !pool_is_xfs(to);
 }
 
 bool transfer__follows_snapshot(const struct transfer *transfer, const struct transfer_part *part)

@@ -5,6 +5,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/model/storage/volume_kinds.h"
+#include "server/model/storage/xfs_pools.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
 
@@ -47,7 +48,12 @@ static int read_places(struct sql *sql, void *ud, struct error *err)
         project_using(sql, in->filter->project, "features.images", &project, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (str_eq(pool.type, "dir") || pool_driver_concurrent(pool.type)) { /* these keep no unpacked images */
+    struct settings shared = {0};
+    if (phased_load_config(sql, &pool_kind, pool.id, 0, &shared, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool is_directory = str_eq(pool.type, "dir") && settings_get(&shared, POOL_FILE_SYSTEM) == NULL;
+    if (is_directory || pool_driver_concurrent(pool.type)) { /* these keep no unpacked images */
         return STATUS_OK;
     }
     struct sql_stmt *s = sql_query(sql,

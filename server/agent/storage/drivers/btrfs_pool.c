@@ -65,16 +65,6 @@ static int format_device(const char *pool, const char *device, struct error *err
                      device);
 }
 
-/* The pool's source becomes the UUID, because device names can change. */
-static int answer_uuid(const char *device, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
-{
-    AUTO(free_memory) char *uuid = disks__property(device, "UUID");
-    if (strlen(uuid) != UUID_LENGTH)
-        return error_set(err, STATUS_INTERNAL, "Failed to find the file system that was created on \"%.200s\"", device);
-    answer[0] = (struct pool_answer){"source", xstrdup(uuid)};
-    return STATUS_OK;
-}
-
 static int create_on_device(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
 {
     const char *source = pools__key(pool->spec, "source");
@@ -82,13 +72,13 @@ static int create_on_device(const struct pool *pool, struct pool_answer answer[P
     if (source_is_mirror(source)) {
         if (mirror_find_disks(source, &mirror, err) || btrfs_mirror_format(pool->spec->name, &mirror, err))
             return (int)err->code;
-        return answer_uuid(mirror.disks[0], answer, err);
+        return disks__answer_uuid(mirror.disks[0], answer, err);
     }
     if (source[0] != '/') { /* a repeated call, after the UUID was stored */
         answer[0] = (struct pool_answer){"source", xstrdup(source)};
         return STATUS_OK;
     }
-    return format_device(pool->spec->name, source, err) ? (int)err->code : answer_uuid(source, answer, err);
+    return format_device(pool->spec->name, source, err) ? (int)err->code : disks__answer_uuid(source, answer, err);
 }
 
 /* ---- a directory on the administrator's btrfs ---- */
@@ -125,17 +115,6 @@ int btrfs__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER
     return btrfs__mount(pool, err);
 }
 
-static int mount_loop_file(const struct pool *pool, const char *options, struct error *err)
-{
-    AUTO(free_memory) char *file = loop__path(pool->host, pool->spec->name);
-    AUTO(free_memory) char *all_options = xasprintf("loop,%s", options);
-    if (access(file, F_OK) < 0)
-        return disks__missing(pool, "file", file, err);
-    if (RUN(NULL, err, "mount", "-t", "btrfs", "-o", all_options, file, pool->folder))
-        return error_prefix(err, "Failed to mount storage pool \"%s\"", pool->spec->name);
-    return STATUS_OK;
-}
-
 /* The source names devices only until the creation has ended. */
 static int mount_device(const struct pool *pool, const char *options, struct error *err)
 {
@@ -164,7 +143,7 @@ int btrfs__mount(const struct pool *pool, struct error *err)
         return STATUS_OK;
     if (dir_make(pool->folder, 0711, err))
         return err->code;
-    if (kind == LOOP_FILE ? mount_loop_file(pool, options, err) : mount_device(pool, options, err))
+    if (kind == LOOP_FILE ? loop__mount(pool, "btrfs", options, err) : mount_device(pool, options, err))
         return (int)err->code;
     if (RUN(NULL, ERROR_IGNORED, "btrfs", "qgroup", "clear-stale", pool->folder)) /* left by removed volumes */
         log_debug("pool.quotas", "pool=%s text=\"quotas are not enabled\"", pool->spec->name);

@@ -1,6 +1,7 @@
 /* Tools, loop files and mounts for drivers whose pools are separate file systems or disks; see disks.h. */
 #include "disks.h"
 
+#include "proto/core/cleanup.h"
 #include "proto/core/size.h"
 #include "server/agent/system/files.h"
 #include "server/agent/system/host_context.h"
@@ -17,7 +18,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-enum { UNMOUNT_TRIES = 40, UNMOUNT_AGAIN_MS = 50 };
+enum { UUID_LENGTH = 36, UNMOUNT_TRIES = 40, UNMOUNT_AGAIN_MS = 50 };
 #define LOOP_BYTES_MIN (INT64_C(5) << 30) /* without `size`, a fifth of the free space, within these bounds */
 #define LOOP_BYTES_MAX (INT64_C(30) << 30)
 
@@ -39,6 +40,15 @@ char *disks__property(const char *device, const char *name)
     struct buf out = {0};
     int status = RUN(&out, ERROR_IGNORED, "blkid", "-p", "-o", "value", "-s", name, device);
     return first_line(&out, status);
+}
+
+int disks__answer_uuid(const char *device, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
+{
+    AUTO(free_memory) char *uuid = disks__property(device, "UUID");
+    if (strlen(uuid) != UUID_LENGTH)
+        return error_set(err, STATUS_INTERNAL, "Failed to find the file system that was created on \"%.200s\"", device);
+    answer[0] = (struct pool_answer){"source", xstrdup(uuid)};
+    return STATUS_OK;
 }
 
 int disks__missing(const struct pool *pool, const char *kind, const char *name, struct error *err)
@@ -186,33 +196,6 @@ int loop__remove_file(const struct pool *pool, struct error *err)
     char *path = loop__path(pool->host, pool->spec->name);
     int status = unlink(path) < 0 && errno != ENOENT ? error_errno(err, errno, "Failed to remove %s", path) : STATUS_OK;
     free(path);
-    return status;
-}
-
-char *loop__device(const char *path)
-{
-    struct buf out = {0};
-    int status = RUN(&out, ERROR_IGNORED, "losetup", "--noheadings", "--output", "NAME", "--associated", path);
-    char *device = first_line(&out, status);
-    if (!*device) {
-        free(device);
-        return NULL;
-    }
-    return device;
-}
-
-int loop__attach(const char *path, char **device, struct error *err)
-{
-    struct buf out = {0};
-    *device = loop__device(path);
-    if (*device)
-        return STATUS_OK;
-    int status = RUN(&out, err, "losetup", "--find", "--show", path);
-    *device = first_line(&out, status);
-    if (status) {
-        free(*device);
-        *device = NULL;
-    }
     return status;
 }
 

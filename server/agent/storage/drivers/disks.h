@@ -14,6 +14,8 @@ int disks__run(struct buf *out, struct error *err, const char *const argv[]);
 
 /* Returns a device's property as blkid reports it, or "". The caller frees it. */
 char *disks__property(const char *device, const char *name);
+/* Makes the UUID of the device's file system the pool's source, because the names of devices can change. */
+int disks__answer_uuid(const char *device, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err);
 /* Returns NOT_FOUND for a pool whose `kind` of storage ("file", "device" …) called `name` does not exist. */
 int disks__missing(const struct pool *pool, const char *kind, const char *name, struct error *err);
 bool disks__is_device(const char *path);
@@ -34,8 +36,12 @@ int loop__grow_file(const struct pool *pool, char **path, struct error *err);
 /* The same for a file that is attached to a loop device. */
 int loop__grow(const struct pool *pool, char **device, struct error *err);
 int loop__remove_file(const struct pool *pool, struct error *err);
+
+/* ---- loop_devices.c: they use direct I/O where the host supports that ---- */
 char *loop__device(const char *path); /* the attached loop device, or NULL; the caller frees it */
 int loop__attach(const char *path, char **device, struct error *err);
+/* Mounts the loop file at the pool's directory. Its file system must have sectors of at least 4 KiB. */
+int loop__mount(const struct pool *pool, const char *type, const char *options, struct error *err);
 
 /* ---- volumes that each have a file system of their own ---- */
 /* Marker file in a volume's directory, with three lines: device, type and options. */

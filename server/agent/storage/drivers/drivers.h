@@ -5,6 +5,8 @@
 #define COVEY_STORAGE_DRIVERS_H
 
 #include "server/agent/system/specs.h"
+#include "server/model/storage/tree_pass.h"
+#include "server/model/unchanged.h"
 #include <jansson.h>
 
 #define VOLUME_DISK "rootfs/root.img" /* in the directory of a block volume or of a machine */
@@ -93,6 +95,10 @@ struct storage_driver {
      * 0700; `bytes` is 0 if no size is known. Without `volume_clone`, files are copied. */
     int (*volume_make)(const struct pool *pool, const char *path, int64_t bytes, struct error *err);
     int (*volume_clone)(const struct pool *pool, const char *from, const char *to, struct error *err);
+    /* Only if `volume_clone` goes file by file, and so shows no single instant of a volume in use. For both, `to` may
+     * be an existing volume, of which the equal files are kept. */
+    int (*volume_clone_pass)(const struct pool *pool, const char *from, const char *to, enum tree_pass pass,
+                             struct unchanged_baseline since, struct error *err);
     /* Optional, instead of `volume_clone`: makes `to` a read-only view of the custom volume `from` at this instant. */
     int (*volume_snapshot)(const struct pool *pool, const char *from, const char *to, struct error *err);
     /* Optional. Tunes an empty volume for the small writes to a disk, before that disk is created in it. */
@@ -190,6 +196,8 @@ struct storage_driver {
 
 /* Returns the driver with that name, or NULL with an error. */
 const struct storage_driver *driver__find(const char *name, struct error *err);
+/* The same for a pool, whose keys may select a variant of the driver. */
+const struct storage_driver *driver__of_pool(const PoolSpec *spec, struct error *err);
 void drivers__tick(struct host *host);
 /* These act on a volume of any driver, for callers that know only its path. */
 int driver__remove_volume(struct host *host, const char *path, struct error *err);

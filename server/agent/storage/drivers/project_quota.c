@@ -1,10 +1,12 @@
 /* See project_quota.h. */
 #include "project_quota.h"
+#include "proto/core/cleanup.h"
 #include "proto/core/core.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/fs.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <sys/ioctl.h>
 #include <sys/quota.h>
@@ -16,6 +18,8 @@ enum {
     PROJECT_QUOTAS = 2,       /* PRJQUOTA; the kernel's header conflicts with libc's */
     PROJECT_ID_MIN = 1 << 20, /* lower IDs are left to administrators (/etc/projects) */
     PROJECT_ID_TRIES = 64,
+    OWN_IDS_FIRST = 256,
+    OWN_TRIES_PER_RANGE = 4, /* then the range doubles */
     QUOTA_BLOCK = 1024,
     DEPTH_MAX = 500, /* each level needs a descriptor */
 };
@@ -112,6 +116,45 @@ int project_quota_begin(const char *path, struct error *err)
     return local.code;
 }
 
+bool project_quota_is_on(const char *path)
+{
+    AUTO(close_descriptor) const int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    return fd >= 0 &&
+           (control_quota(fd, Q_GETQUOTA, 0, &(struct dqblk){0}) == 0 || (errno != ENOSYS && errno != ESRCH));
+}
+
+/* XFS never frees the record of an ID, so the IDs come from a range that is little larger than their number. */
+static uint32_t find_empty_id(int fd)
+{
+    for (unsigned i = 0; i < PROJECT_ID_TRIES; i++) {
+        struct dqblk now = {0};
+        uint32_t id = 0;
+        random_bytes(&id, sizeof id);
+        id = id % ((uint32_t)OWN_IDS_FIRST << (i / OWN_TRIES_PER_RANGE)) + PROJECT_ID_MIN;
+        if (control_quota(fd, Q_GETQUOTA, id, &now) < 0 && errno != ENOENT) {
+            return 0;
+        }
+        if (now.dqb_curspace == 0 && now.dqb_curinodes == 0) {
+            return id;
+        }
+    }
+    errno = EAGAIN;
+    return 0;
+}
+
+int project_quota_begin_own(const char *path, struct error *err)
+{
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* an ID is taken once the directory counts for it */
+    AUTO(close_descriptor) const int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    pthread_mutex_lock(&lock);
+    const uint32_t id = fd >= 0 ? find_empty_id(fd) : 0;
+    const bool is_set = id != 0 && control_quota(fd, Q_SETQUOTA, id, &(struct dqblk){.dqb_valid = QIF_BLIMITS}) == 0 &&
+                        set_project_id(fd, id, true) == 0;
+    const int why = errno;
+    pthread_mutex_unlock(&lock);
+    return is_set ? STATUS_OK : error_errno(err, why, "Failed to set the quota project of the volume");
+}
+
 int project_quota_set(const char *path, int64_t bytes, struct error *err)
 {
     if (bytes && project_quota_begin(path, err))
@@ -123,7 +166,7 @@ int project_quota_set(const char *path, int64_t bytes, struct error *err)
     struct dqblk values = {.dqb_valid = QIF_BLIMITS,
                            .dqb_bhardlimit = (uint64_t)(bytes + QUOTA_BLOCK - 1) / QUOTA_BLOCK};
     int status = STATUS_OK;
-    if (!id)
+    if (!id || !project_quota_is_on(path))
         status = bytes
                      ? error_set(err, STATUS_UNIMPLEMENTED, "The file system of the storage pool has no project quotas")
                      : STATUS_OK;

@@ -5,6 +5,7 @@
 #include "drivers.h"
 #include "server/helpers/common/file_locks.h"
 #include "server/model/storage/storage_keys.h"
+#include "server/model/storage/xfs_pools.h"
 #include "share.h"
 #include <errno.h>
 #include <pthread.h>
@@ -16,7 +17,7 @@
 enum { PROBE_INTERVAL_MS = 30 * 1000 }; /* tools may be installed while the daemon runs */
 
 extern const struct storage_driver driver_dir, driver_btrfs, driver_lvm, driver_zfs, driver_ceph, driver_cephfs,
-    driver_nfs;
+    driver_nfs, driver_dir_xfs;
 
 static const struct storage_driver *const drivers[] = {&driver_cephfs, &driver_nfs,  &driver_btrfs, &driver_lvm,
                                                        &driver_zfs,    &driver_ceph, &driver_dir};
@@ -30,6 +31,11 @@ const struct storage_driver *driver__find(const char *name, struct error *err)
     }
     error_set(err, STATUS_INVALID_ARGUMENT, "Unknown driver");
     return NULL;
+}
+
+const struct storage_driver *driver__of_pool(const PoolSpec *spec, struct error *err)
+{
+    return pool_is_xfs(spec) ? &driver_dir_xfs : driver__find(spec->driver, err);
 }
 
 const char *pools__value(const PoolSpec *spec, const char *key)

@@ -1,0 +1,61 @@
+/* See wear.h. */
+#include "wear.h"
+
+#include "server/model/schedule.h"
+#include "server/model/storage/pool_fill.h"
+#include "server/model/storage/xfs_pools.h"
+#include <inttypes.h>
+
+enum {
+    MINUTES_PER_DAY = 24 * 60,
+    COMMIT_BYTES = 5 << 19, /* on each host, for the update of one line; from tests/bench/run replica-wear */
+};
+#define NOTABLE_BYTES_PER_DAY (INT64_C(1) << 30)
+#define HEAVY_BYTES_PER_DAY (INT64_C(20) << 30)
+#define ADVICE "A dir pool on XFS (--xfs), or a longer interval (--replica-schedule), writes less."
+
+enum update_cost protection__update_cost(const Covey__Internal__V1__PoolSpec *pool, bool has_snapshots)
+{
+    if (str_eq(pool->driver, "btrfs")) {
+        return UPDATE_COSTS_COMMITS;
+    }
+    return has_snapshots || pool_is_xfs(pool) ? UPDATE_COSTS_CHANGES : UPDATE_COSTS_COPY;
+}
+
+int64_t protection__updates_per_day(const char *schedule)
+{
+    int64_t count = 0;
+    for (int64_t minute = 0; minute < MINUTES_PER_DAY; minute++) {
+        count += schedule_due_in(NULL, schedule, minute, 0);
+    }
+    return count;
+}
+
+static void describe_copies(Covey__V1__ProtectionStep *shown, struct replica_wear wear, struct arena *arena)
+{
+    const int64_t daily_bytes = wear.bytes * (int64_t)wear.hosts * wear.updates_per_day;
+    const char *amount =
+        daily_bytes > 0 ? arena_printf(arena, ": up to %s a day", pool_fill_size_text(daily_bytes, arena)) : "";
+    const char *text = arena_printf(
+        arena, "However small a change is, each update writes all its files in pool %s again on %zu hosts%s. " ADVICE,
+        wear.pool, wear.hosts, amount);
+    if (daily_bytes >= HEAVY_BYTES_PER_DAY) {
+        ADD_TEXT(shown, warnings, arena, "%s", text);
+    } else if (daily_bytes >= NOTABLE_BYTES_PER_DAY || (wear.bytes == 0 && wear.updates_per_day > 1)) {
+        ADD_TEXT(shown, effects, arena, "%s", text);
+    }
+}
+
+void protection__describe_wear(Covey__V1__ProtectionStep *shown, struct replica_wear wear, struct arena *arena)
+{
+    const int64_t commit_bytes = COMMIT_BYTES * (int64_t)wear.hosts;
+    if (wear.cost == UPDATE_COSTS_COPY) {
+        describe_copies(shown, wear, arena);
+    } else if (wear.cost == UPDATE_COSTS_COMMITS && commit_bytes * wear.updates_per_day >= NOTABLE_BYTES_PER_DAY) {
+        ADD_TEXT(shown, effects, arena,
+                 "However small a change is, each update in the btrfs pool %s writes about %s on its %zu hosts "
+                 "together: about %s a day if it keeps changing. " ADVICE,
+                 wear.pool, pool_fill_size_text(commit_bytes, arena), wear.hosts,
+                 pool_fill_size_text(commit_bytes * wear.updates_per_day, arena));
+    }
+}
