@@ -37,6 +37,7 @@ const struct flag flag_table[] = {
     {"form-disk", "disk", 0, "path", "Block device for this host's storage pool"},
     {"form-mirror", "mirror", 0, "path", "Second block device, which mirrors that of --disk"},
     {"wipe", "wipe", 0, NULL, "Erase the disk that --disk names"},
+    {"xfs", "xfs", 0, NULL, "Create the pool on XFS, which is fast for databases, but has no checksums"},
     {"form-lan", "lan", 0, NULL, "Also create the network \"lan\" on the hosts' bridges"},
     {"bridge-name", "bridge", 0, "name", "Name of the bridge (default: br0)"},
     {"bridge-manager", "manager", 0, "name", "ifupdown, networkd, netplan or networkmanager (default: detected)"},

@@ -54,6 +54,12 @@ int run_storage_create(struct cli *cli, struct error *err)
     json_t *config = cli_pairs(cli->argv + 2, cli->argc - 2, err);
     if (!config)
         return (int)err->code;
+    if (cli_switch(cli, "xfs") && !str_eq(cli->argv[1], "dir")) {
+        json_decref(config);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--xfs needs the driver dir");
+    }
+    if (cli_switch(cli, "xfs"))
+        json_object_set_new(config, "dir.filesystem", json_string("xfs"));
     int status = cli_resolve(cli, cli->argv[0], &client, &name, err);
     if (status) {
         json_decref(config);

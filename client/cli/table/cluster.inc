@@ -80,7 +80,7 @@
  "Revoke a join token", run_cluster_revoke_token},
 {"cluster form", "", "", 0, 0,
  "form-join,form-address,member-address,form-name,form-preseed,print-preseed,passphrase-file,expect,yes,form-disk,wipe,"
- "form-mirror,form-lan,ceph-disk,ceph-wipe,ceph-network",
+ "form-mirror,xfs,form-lan,ceph-disk,ceph-wipe,ceph-network",
  "Form a cluster from several hosts, or add hosts to it", run_cluster_form,
  .description = "Run the command on the first host, and with --join on the others. They find each other on the local "
                 "network and authenticate with the passphrase that the first host prints. After checking all hosts, it "

@@ -3,12 +3,13 @@
  "Manage storage pools and volumes", NULL},
 {"storage list", "ls", "[<remote>:]", 0, 1, "format",
  "List storage pools", run_storage_list},
-{"storage create", "", "[<remote>:]<name> <driver> [<key>=<value>...]", 2, -1, "target,description,recreate",
+{"storage create", "", "[<remote>:]<name> <driver> [<key>=<value>...]", 2, -1, "target,description,recreate,xfs",
  "Create a storage pool", run_storage_create,
  .description = "The driver is dir, btrfs, lvm, zfs, ceph, cephfs or nfs. In a cluster, first define the pool on "
                 "every member with --target, and then create it without --target. An nfs pool needs only the second "
-                "step.",
+                "step, and so does a dir pool with --xfs, which stands for dir.filesystem=xfs.",
  .examples = "covey storage create fast btrfs size=50GiB\n"
+             "covey storage create databases dir --xfs\n"
              "covey storage create nas nfs source=nas.lan:/covey\n"
              "# In a cluster of two members\n"
              "covey storage create data dir --target node1\n"

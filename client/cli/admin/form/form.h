@@ -40,6 +40,9 @@ struct disk_filter {
 };
 
 /* One run of the command. Strings live in `arena` or in `preseed`. Only the main thread changes it. */
+/* In facts and plans, this stands for the driver `dir` with `dir.filesystem=xfs`. */
+#define FORM_XFS "xfs"
+
 struct form {
     struct cli *cli;
     struct covey_client *daemon;
@@ -57,7 +60,7 @@ struct form {
     const char *disk;           /* NULL if none was named or selected */
     const char *mirror;         /* the disk that mirrors it, or NULL */
     bool wipe;                  /* both */
-    bool wants_lan;
+    bool wants_lan, wants_xfs;
     json_t *ceph_disks; /* this host's paths for Ceph, or NULL; owned */
     bool ceph_wipe;
     const char *ceph_network; /* or NULL */

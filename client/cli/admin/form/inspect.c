@@ -6,6 +6,7 @@
 #include "disks.h"
 #include "lan.h"
 #include "programs.h"
+#include "proto/core/cleanup.h"
 #include "server/model/network_rules.h"
 #include <errno.h>
 #include <stdlib.h>
@@ -42,17 +43,24 @@ static void inspect_programs(struct arena *arena, FormFacts *facts)
     }
 }
 
-/* A host that is itself a container has no loop devices, and some kernels lack btrfs. */
-static bool can_mount_loop_btrfs(void)
+static bool kernel_has(const char *file_system)
 {
-    if (access("/dev/loop-control", F_OK) != 0)
-        return false;
-    if (access("/sys/fs/btrfs", F_OK) == 0)
+    AUTO(free_memory) char *path = xasprintf("/sys/fs/%s", file_system);
+    if (access(path, F_OK) == 0)
         return true;
     struct process_result result = {0};
-    int status = form_run_program((const char *[]){"modprobe", "--dry-run", "btrfs", NULL}, &result, ERROR_IGNORED);
+    int status = form_run_program((const char *[]){"modprobe", "--dry-run", file_system, NULL}, &result, ERROR_IGNORED);
     process_result_free(&result);
     return status == STATUS_OK;
+}
+
+/* A host that is itself a container has no loop devices, and some kernels lack a file system. */
+static void inspect_file_systems(struct arena *arena, FormFacts *facts)
+{
+    AUTO(free_memory) char *mkfs = form_find_program("mkfs.xfs");
+    facts->loop_btrfs = access("/dev/loop-control", F_OK) == 0 && kernel_has("btrfs");
+    if (mkfs && kernel_has("xfs"))
+        append_string(arena, &facts->drivers, &facts->n_drivers, FORM_XFS);
 }
 
 /* ---- the disk ---- */
@@ -213,7 +221,7 @@ static int inspect_pools(struct form *form, FormFacts *facts, struct error *err)
         Covey__Internal__V1__FormationFacts__PoolsEntry *entry = arena_alloc(&form->arena, sizeof *entry);
         covey__internal__v1__formation_facts__pools_entry__init(entry);
         entry->key = arena_strdup(&form->arena, json_text(pool, "name"));
-        entry->value = arena_strdup(&form->arena, json_text(pool, "driver"));
+        entry->value = arena_strdup(&form->arena, form_pool_driver(pool));
         facts->pools[facts->n_pools++] = entry;
     }
     json_decref(reply);
@@ -297,7 +305,7 @@ int inspect_host(struct form *form, bool standalone, FormFacts **facts, struct e
         return (int)err->code;
     inspect_programs(&form->arena, own);
     form_lan_inspect(form, own);
-    own->loop_btrfs = can_mount_loop_btrfs();
+    inspect_file_systems(&form->arena, own);
     inspect_disk(form, own);
     const char *ceph_problem = form_ceph_inspect(form, own);
     if (ceph_problem)
@@ -314,4 +322,11 @@ const char *facts_pool_driver(const FormFacts *facts, const char *pool)
             return facts->pools[i]->value;
     }
     return NULL;
+}
+
+const char *form_pool_driver(const json_t *pool)
+{
+    const char *driver = json_string_value(json_object_get(pool, "driver"));
+    const bool is_xfs = str_eq(json_text(json_object_get(pool, "config"), "dir.filesystem"), "xfs");
+    return is_xfs ? FORM_XFS : driver;
 }

@@ -19,5 +19,7 @@ int inspect_host(struct form *form, bool standalone, FormFacts **facts, struct e
 const char *facts_pool_driver(const FormFacts *facts, const char *pool);
 /* Returns this host's member-specific keys for a new pool. The caller owns the object. */
 json_t *own_pool_config(const struct form *form, const FormFacts *facts);
+/* Returns the driver of a pool, or of a preseed's `storage`, as facts and plans name it. NULL if it has none. */
+const char *form_pool_driver(const json_t *pool);
 
 #endif

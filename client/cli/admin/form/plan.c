@@ -56,7 +56,12 @@ static const char *choose_driver(const struct plan *plan)
 
 static bool driver_takes_disks(const char *driver)
 {
-    return str_eq(driver, "btrfs") || str_eq(driver, "lvm") || str_eq(driver, "zfs");
+    return str_eq(driver, "btrfs") || str_eq(driver, "lvm") || str_eq(driver, "zfs") || str_eq(driver, FORM_XFS);
+}
+
+const char *plan_api_driver(const struct plan *plan)
+{
+    return str_eq(plan->driver, FORM_XFS) ? "dir" : plan->driver;
 }
 
 static void check_disk(struct plan *plan, const FormFacts *facts)
@@ -84,6 +89,9 @@ static void check_storage(struct plan *plan, const FormFacts *facts)
     if (existing && !str_eq(existing, plan->driver))
         plan_add_problem(plan, facts->name, "its pool \"%s\" uses the %s driver instead of %s", plan->pool, existing,
                          plan->driver);
+    else if (str_eq(plan->driver, FORM_XFS) && !supports_driver(facts, FORM_XFS))
+        plan_add_problem(plan, facts->name,
+                         "it cannot create an XFS; that needs the package xfsprogs, and XFS in the kernel");
     else if (!supports_driver(facts, plan->driver))
         plan_add_problem(plan, facts->name, "the %s storage driver is not available; install its tools", plan->driver);
     else if (*facts->disk)
@@ -301,7 +309,8 @@ static void describe_hosts(const struct plan *plan, struct buf *out)
 void plan_describe(const struct plan *plan, struct buf *out)
 {
     describe_hosts(plan, out);
-    buf_printf(out, "Storage pool:    %s (%s, %s)\n", plan->pool, plan->driver, plan->create_pool ? "new" : "existing");
+    buf_printf(out, "Storage pool:    %s (%s, %s)\n", plan->pool,
+               str_eq(plan->driver, FORM_XFS) ? "dir on XFS" : plan->driver, plan->create_pool ? "new" : "existing");
     describe_loop_files(plan, out);
     if (plan->network)
         buf_printf(out, "Network:         %s (%s%s)\n", plan->network, plan->overlay ? "overlay, " : "",
@@ -341,6 +350,9 @@ json_t *plan_preseed(const struct plan *plan, const char *passphrase)
     json_t *network = plan->overlay ? json_pack("{s:s}", "name", plan->network) : json_pack("{s:b}", "enabled", 0);
     if (plan->create_lan)
         json_object_set_new(network, "lan", json_true());
-    return json_pack("{s:s,s:o,s:{s:s,s:s},s:o}", "passphrase", passphrase, "hosts", hosts, "storage", "name",
-                     plan->pool, "driver", plan->driver, "network", network);
+    json_t *storage = json_pack("{s:s,s:s}", "name", plan->pool, "driver", plan_api_driver(plan));
+    if (str_eq(plan->driver, FORM_XFS))
+        json_object_set_new(storage, "config", json_pack("{s:s}", "dir.filesystem", "xfs"));
+    return json_pack("{s:s,s:o,s:o,s:o}", "passphrase", passphrase, "hosts", hosts, "storage", storage, "network",
+                     network);
 }

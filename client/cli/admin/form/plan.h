@@ -45,6 +45,8 @@ void plan_add_problem(struct plan *plan, const char *host, const char *format, .
     __attribute__((format(printf, 3, 4)));
 /* Chooses the driver if necessary, and adds every problem that the hosts' facts show. */
 void plan_check(struct plan *plan);
+/* Returns the name by which the daemon knows the driver. */
+const char *plan_api_driver(const struct plan *plan);
 /* Returns the size of the largest packets that the tunnel will send. */
 unsigned plan_mtu(const struct plan *plan);
 /* Appends the table of hosts and a summary of the changes. */

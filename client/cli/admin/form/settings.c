@@ -154,7 +154,7 @@ static int read_ceph_flags(struct form *form, struct error *err)
 
 static int read_flags(struct form *form, struct error *err)
 {
-    static const char *const first_host_only[] = {"expect", "print-preseed", "ceph-network", "form-lan", NULL};
+    static const char *const first_host_only[] = {"expect", "print-preseed", "ceph-network", "form-lan", "xfs", NULL};
     const struct cli *cli = form->cli;
     const char *address = cli_flag(cli, "form-address"), *own = cli_flag(cli, "member-address");
     int64_t expected = 0;
@@ -165,6 +165,7 @@ static int read_flags(struct form *form, struct error *err)
     form->mirror = cli_flag(cli, "form-mirror");
     form->wipe = cli_switch(cli, "wipe");
     form->wants_lan = cli_switch(cli, "form-lan");
+    form->wants_xfs = cli_switch(cli, "xfs");
     if (form->joining && refuse_flags(cli, first_host_only, "join", err))
         return (int)err->code;
     if (read_ceph_flags(form, err))
@@ -192,7 +193,7 @@ int form_read_settings(struct form *form, struct error *err)
 {
     static const char *const in_preseed[] = {
         "form-join", "form-address", "member-address", "expect",   "form-disk",   "wipe", "print-preseed",
-        "ceph-disk", "ceph-wipe",    "ceph-network",   "form-lan", "form-mirror", NULL};
+        "ceph-disk", "ceph-wipe",    "ceph-network",   "form-lan", "form-mirror", "xfs",  NULL};
     const struct cli *cli = form->cli;
     const char *preseed = cli_flag(cli, "form-preseed"), *passphrase_file = cli_flag(cli, "passphrase-file");
     form->name = cli_flag(cli, "form-name") ? cli_flag(cli, "form-name") : short_host_name(form);

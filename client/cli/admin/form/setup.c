@@ -75,13 +75,13 @@ static int survey_pool(struct form *form, const json_t *profile, struct plan *pl
     form->pool = plan->pool = wanted ? wanted : current && !pool ? current : FORM_DEFAULT_POOL;
     json_decref(pool);
     plan->preseed = form->preseed;
-    plan->driver = json_string_value(preseed_field(form, "storage", "driver"));
+    plan->driver = form->wants_xfs ? FORM_XFS : form_pool_driver(json_object_get(form->preseed, "storage"));
     plan->add_root_disk = !current || (!is_clustered(plan) && !str_eq(current, plan->pool));
     if (get_optional(form, "StoragePools/GetStoragePool", plan->pool, &pool, err))
         return (int)err->code;
     plan->create_pool = needs_creation(pool);
     if (pool && !plan->driver)
-        plan->driver = arena_strdup(&form->arena, json_text(pool, "driver"));
+        plan->driver = arena_strdup(&form->arena, form_pool_driver(pool));
     json_decref(pool);
     return STATUS_OK;
 }
@@ -230,7 +230,8 @@ static int define_pool_on_members(struct form *form, const struct plan *plan, js
     json_t *address;
     json_object_foreach(plan->members, member, address)
     {
-        json_t *request = json_pack("{s:s,s:s,s:s}", "name", plan->pool, "driver", plan->driver, "target", member);
+        json_t *request =
+            json_pack("{s:s,s:s,s:s}", "name", plan->pool, "driver", plan_api_driver(plan), "target", member);
         if (str_eq(member, form->name))
             json_object_set(request, "config", own_config);
         int status = client_call(form->daemon, "StoragePools/CreateStoragePool", request, NULL, err);
@@ -255,8 +256,11 @@ static int create_pool(struct form *form, const struct plan *plan, struct error 
     if (is_clustered(plan))
         json_object_clear(config);
     json_object_update_missing(config, preseed_field(form, "storage", "config"));
-    return create_object(form, "StoragePools/GetStoragePool", "StoragePools/CreateStoragePool",
-                         json_pack("{s:s,s:s,s:o}", "name", plan->pool, "driver", plan->driver, "config", config), err);
+    if (str_eq(plan->driver, FORM_XFS))
+        json_object_set_new(config, "dir.filesystem", json_string("xfs"));
+    return create_object(
+        form, "StoragePools/GetStoragePool", "StoragePools/CreateStoragePool",
+        json_pack("{s:s,s:s,s:o}", "name", plan->pool, "driver", plan_api_driver(plan), "config", config), err);
 }
 
 static int create_network(struct form *form, const struct plan *plan, struct error *err)

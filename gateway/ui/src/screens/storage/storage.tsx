@@ -46,6 +46,15 @@ const DISK_KEYS: Variant["keys"] = {
   size: { label: "Size of the loop file", control: DiskSize, placeholder: "Automatic" },
 };
 
+const XFS: Variant = {
+  id: "xfs",
+  label: "dir on XFS (for databases)",
+  entity: "storage_dir",
+  body: { driver: "dir" },
+  keys: DISK_KEYS,
+  config: { "dir.filesystem": "xfs" },
+};
+
 function variantsOf(drivers: string[]): Variant[] {
   return [...drivers]
     .sort((a, b) => Number(b === "dir") - Number(a === "dir"))
@@ -56,7 +65,8 @@ function variantsOf(drivers: string[]): Variant[] {
       body: { driver },
       ...(driver === "nfs" && { direct: {} }),
       keys: DRIVER_KEYS[driver] ?? (isSharedDriver(driver) ? {} : DISK_KEYS),
-    }));
+    }))
+    .flatMap((variant) => (variant.id === "dir" ? [variant, XFS] : [variant]));
 }
 
 function PoolUsage({ pool, target }: { pool: string; target?: string }): JSX.Element {
@@ -89,7 +99,7 @@ function Pools(): JSX.Element {
           empty={["No storage pools", "Instances need a pool. Create one first."]}
           columns={[
             nameColumn((pool) => link("storage", pool.name)),
-            ["Driver", (pool) => pool.driver],
+            ["Driver", (pool) => (pool.config["dir.filesystem"] ? "dir on XFS" : pool.driver)],
             ["Status", (pool) => <Status text={pool.status} />],
             viewsServer() && [
               "Disk space",
