@@ -1,4 +1,4 @@
-"""The part `replica-wear` of tests/bench/run: how much protected containers make their hosts write."""
+"""The parts `replica-wear` and `replica-wear-xfs` of tests/bench/run: what protected containers make hosts write."""
 import argparse
 import collections
 import contextlib
@@ -11,6 +11,7 @@ from typing import Iterator, NamedTuple, Optional
 import harness
 import prepare
 from loads import FAILURES, begin_test, end_test, three_voters
+from moving import create_pool
 
 POOL = "bench"
 DISK_BYTES = 24 << 30
@@ -19,6 +20,7 @@ WINDOW_SECONDS = 120
 SETTLE_SECONDS = 900
 UPDATE_FREE_SECOND = 50  # of each minute: the updates have ended, and the next ones have not begun
 IDLE_GIB_MAX = 10
+XFS_ACTIVE_GIB_MAX = 170  # of fifty containers
 ACTIVE_SHARE_MAX = 1 / 3
 FAILOVER_SECONDS_MAX = 10
 
@@ -62,13 +64,10 @@ def pool_of(member: harness.Member) -> str:
     return f"{member.dir}/storage-pools/{POOL}"
 
 
-def start_cluster(names: list[str]) -> harness.Cluster:
+def start_cluster(names: list[str], pool: str) -> harness.Cluster:
     cluster = harness.Cluster(3)
     three_voters(cluster)
-    for member in cluster:
-        cluster[1].rest.post(f"/1.0/storage-pools?target={member.name}",
-                             {"name": POOL, "driver": "btrfs", "config": {"size": "5GiB"}})
-    cluster[1].rest.post("/1.0/storage-pools", {"name": POOL, "driver": "btrfs"})
+    create_pool(cluster, POOL, pool, "5GiB")
     cluster.import_image()
     for name in names:
         cluster[1].covey("launch", "busybox", name, "--storage", POOL)
@@ -130,10 +129,13 @@ def failover_seconds(cluster: harness.Cluster, names: list[str]) -> float:
     return time.monotonic() - killed - threshold
 
 
-def check_targets(kind: str, idle: Window, active: Window, failover: float) -> None:
+def compare_versions(kind: str, active: Window) -> None:
     active_gib[kind] = active.gib_per_day
     if kind == "beside" and active_gib["covey"] > ACTIVE_SHARE_MAX * active.gib_per_day:
         FAILURES.append("replica-wear: containers that append a line write more than a third of the other version's")
+
+
+def check_targets(kind: str, idle: Window, active: Window, failover: float) -> None:
     if kind == "covey" and idle.gib_per_day > IDLE_GIB_MAX:
         FAILURES.append(f"replica-wear: idle containers write more than {IDLE_GIB_MAX} GiB a day")
     if kind == "covey" and min(idle.updated_share, active.updated_share) < 1:
@@ -142,15 +144,12 @@ def check_targets(kind: str, idle: Window, active: Window, failover: float) -> N
         FAILURES.append(f"replica-wear: the failover ends more than {FAILOVER_SECONDS_MAX} s after the threshold")
 
 
-def part_replica_wear(kind: str, options: argparse.Namespace) -> Rows:
-    """what fifty protected containers on btrfs make three hosts write in a day, and how soon they fail over"""
-    if kind == "lxd":
-        return {}
+def measure(kind: str, options: argparse.Namespace, pool: str) -> Rows:
     names = [f"c{number}" for number in range(options.wear_containers)]
     begin_test(kind, "replica-wear")
     try:
         with common_disk() as disk:
-            cluster = start_cluster(names)
+            cluster = start_cluster(names, pool)
             for name in names:
                 cluster[1].covey("protect", name, "--no-backups", "--yes", seconds=SETTLE_SECONDS)
             await_round(cluster[1], names)
@@ -158,18 +157,35 @@ def part_replica_wear(kind: str, options: argparse.Namespace) -> Rows:
             for name in names:
                 cluster[1].covey("exec", name, "--", "setsid", "sh", "-c",
                                  "while date >>/root/log; do sleep 60; done </dev/null >/dev/null 2>&1 &")
-            await_round(cluster[1], names)
+            for _ in range(2):  # on XFS, the first update with a change creates the spare volumes
+                await_round(cluster[1], names)
             active = measure_window(cluster, disk, names)
             failover = failover_seconds(cluster, names)
     finally:
         end_test()
     check_targets(kind, idle, active, failover)
+    if pool == "btrfs":
+        compare_versions(kind, active)
+    elif active.gib_per_day > XFS_ACTIVE_GIB_MAX * len(names) / 50:
+        FAILURES.append(f"replica-wear-xfs: fifty containers write more than {XFS_ACTIVE_GIB_MAX} GiB a day")
     rows: Rows = {}
-    for what, window in (("idle protected containers", idle), ("that append a line every minute", active)):
+    on = " on XFS" if pool == "xfs" else ""
+    for what, window in ((f"idle protected containers{on}", idle), (f"that append a line every minute{on}", active)):
         rows[f"{len(names)} {what}, written"] = (window.gib_per_day, "GiB/day", False)
-        rows[f"{len(names)} {what}, commits of the pools"] = (window.commits_per_minute, "/min", False)
+        if pool == "btrfs":
+            rows[f"{len(names)} {what}, commits of the pools"] = (window.commits_per_minute, "/min", False)
         rows[f"{len(names)} {what}, replicas updated in time"] = (100 * window.updated_share, "%", True)
-    return rows | {"all run again after the healing threshold": (failover, "s", False)}
+    return rows | {f"all run again after the healing threshold{on}": (failover, "s", False)}
 
 
-PARTS = {"replica-wear": part_replica_wear}
+def part_replica_wear(kind: str, options: argparse.Namespace) -> Rows:
+    """what fifty protected containers on btrfs make three hosts write in a day, and how soon they fail over"""
+    return measure(kind, options, "btrfs") if kind != "lxd" else {}
+
+
+def part_replica_wear_xfs(kind: str, options: argparse.Namespace) -> Rows:
+    """the same in a dir pool on XFS"""
+    return measure(kind, options, "xfs") if kind == "covey" else {}
+
+
+PARTS = {"replica-wear": part_replica_wear, "replica-wear-xfs": part_replica_wear_xfs}

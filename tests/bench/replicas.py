@@ -22,18 +22,20 @@ Rows = dict[str, tuple[Optional[float], str, bool]]
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--replica-files", type=prepare.positive(int), default=200_000, help="of the part replicas")
     parser.add_argument("--replica-rounds", type=prepare.positive(int), default=7, help="of the part replicas")
-    parser.add_argument("--replica-driver", choices=["btrfs", "zfs", "dir"], default="btrfs",
+    parser.add_argument("--replica-driver", choices=["btrfs", "zfs", "dir", "xfs"], default="btrfs",
                         help="of the part replicas")
 
 
-def start_cluster(driver: str) -> harness.Cluster:
+def start_cluster(kind: str) -> harness.Cluster:
+    driver, shared = ("dir", {"dir.filesystem": "xfs"}) if kind == "xfs" else (kind, {})
     cluster = harness.Cluster(3)
     three_voters(cluster)
     for member in cluster:
-        config = {"btrfs": {"size": "4GiB"}, "zfs": {"size": "4GiB", "zfs.pool_name": f"{POOL}-{member.name}"}}
+        config = {"btrfs": {"size": "4GiB"}, "xfs": {"size": "4GiB"},
+                  "zfs": {"size": "4GiB", "zfs.pool_name": f"{POOL}-{member.name}"}}
         cluster[1].rest.post(f"/1.0/storage-pools?target={member.name}",
-                             {"name": POOL, "driver": driver, "config": config.get(driver, {})})
-    cluster[1].rest.post("/1.0/storage-pools", {"name": POOL, "driver": driver})
+                             {"name": POOL, "driver": driver, "config": config.get(kind, {})})
+    cluster[1].rest.post("/1.0/storage-pools", {"name": POOL, "driver": driver, "config": shared})
     cluster.import_image()
     return cluster
 

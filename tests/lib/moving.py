@@ -17,11 +17,14 @@ while :; do sleep 1000 & wait; done
 MOVE = {"migration": True, "live": False}
 
 
-def create_pool(cluster: Cluster, name: str, driver: str, size: str = "1GiB") -> None:
+def create_pool(cluster: Cluster, name: str, kind: str, size: str = "1GiB") -> None:
+    """`kind` is a driver, or "xfs" for a dir pool on XFS."""
+    driver, shared = ("dir", {"dir.filesystem": "xfs"}) if kind == "xfs" else (kind, {})
+    own = {"size": size} if kind in ("btrfs", "xfs") else {}
     for member in cluster:
         cluster[1].rest.post(f"/1.0/storage-pools?target={member.name}",
-                             {"name": name, "driver": driver, "config": {"size": size} if driver == "btrfs" else {}})
-    cluster[1].rest.post("/1.0/storage-pools", {"name": name, "driver": driver})
+                             {"name": name, "driver": driver, "config": own})
+    cluster[1].rest.post("/1.0/storage-pools", {"name": name, "driver": driver, "config": shared})
 
 
 def sent_bytes(cluster: Cluster) -> int:
