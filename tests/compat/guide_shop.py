@@ -17,7 +17,7 @@ def set_up(reader):
         if block.heading == "Write the shop":
             reader.execute(block)
         elif block.heading == "Set up the service":
-            for line in re.findall(r"^covey (?:launch|expose) .*", block.text, re.MULTILINE):
+            for line in re.findall(r"^covey (?:storage|launch|expose) .*", block.text, re.MULTILINE):
                 reader.shell(reader.first, line)
 
 

@@ -44,18 +44,22 @@ class Disk:
         subprocess.run(["umount", "--lazy", self.path], check=True)
 
     def alter(self, file: pathlib.Path, old: bytes, new: bytes) -> None:
-        """Replaces the bytes `old`, which must be unique to the file, on the disk."""
-        assert len(old) == len(new)
-        subprocess.run(["sync", "-f", self.path], check=True)
-        with self.image.open("r+b") as image, mmap.mmap(image.fileno(), 0) as memory:
-            at = 0
-            while (at := next_data(image.fileno(), at)) >= 0:
-                end = os.lseek(image.fileno(), at, os.SEEK_HOLE)
-                while (found := memory.find(old, at, end)) >= 0:
-                    memory[found:found + len(old)] = new
-                at = end
-        with file.open("rb") as cached:
-            os.posix_fadvise(cached.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        alter_image(self.image, file, old, new)
+
+
+def alter_image(path: pathlib.Path, file: pathlib.Path, old: bytes, new: bytes) -> None:
+    """Replaces the bytes `old`, which must be unique to the file, in the image of its file system."""
+    assert len(old) == len(new)
+    subprocess.run(["sync", "-f", file], check=True)
+    with path.open("r+b") as image, mmap.mmap(image.fileno(), 0) as memory:
+        at = 0
+        while (at := next_data(image.fileno(), at)) >= 0:
+            end = os.lseek(image.fileno(), at, os.SEEK_HOLE)
+            while (found := memory.find(old, at, end)) >= 0:
+                memory[found:found + len(old)] = new
+            at = end
+    with file.open("rb") as cached:
+        os.posix_fadvise(cached.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def next_data(fd: int, at: int) -> int:

@@ -375,6 +375,16 @@ def power_loss_lvm():
     in_machine(USER_MODE, script("power_loss.py"), *pool, "--clients=2", "--random=10")
 
 
+@scenario(2 * HOUR, needs="kernel-storage")
+def power_loss_xfs():
+    in_machine(QEMU, script("power_loss.py"), "dir", "dir.filesystem=xfs", "size=600MiB", "--random=5")
+
+
+@scenario(HOUR, needs="kernel-storage")
+def xfs_quotas():
+    in_machine(QEMU, script("xfs-quotas"))
+
+
 @scenario(HOUR)
 def vlans():
     in_machine(USER_MODE, script("devices"), "vlans")

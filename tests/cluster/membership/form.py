@@ -193,6 +193,27 @@ def form_with_disks():
 
 
 @test(300, cost="long")
+def form_on_xfs():
+    """The first host has a loop file and the second a disk. The third joins later, and learns the kind of pool."""
+    cluster, disk = HostCluster(3, formed=False), Disk("spare", formatted=False)
+    first = unattended(cluster[1], "--xfs", "--expect", "2", "--print-preseed")
+    other = unattended(cluster[2], "--join", "--disk", disk.path)
+    first.ends(0, "driver: dir", "dir.filesystem: xfs")
+    other.process.wait(60)
+    first = unattended(cluster[1], "--xfs", "--expect", "2", "--yes")
+    unattended(cluster[2], "--join", "--disk", disk.path).ends(0)
+    first.ends(0, "local (dir on XFS, new)", "loop file")
+    first = unattended(cluster[1], "--expect", "3", "--yes")
+    unattended(cluster[3], "--join").ends(0)
+    first.ends(0, "local (dir on XFS, existing)")
+    assert_formed(cluster.members, "dir")
+    assert disk.content() == "xfs"
+    for member in cluster[1], cluster[3]:
+        config = member.rest.get(f"/1.0/storage-pools/local?target={member.name}")["config"]
+        assert (config["dir.filesystem"], config["source"]) == ("xfs", f"{member.dir}/disks/local.img"), config
+
+
+@test(300, cost="long")
 def form_with_mirrors():
     cluster = HostCluster(2, formed=False)
     a, b, c, d = (Disk(name, formatted=name == "d") for name in "abcd")

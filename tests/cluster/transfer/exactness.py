@@ -45,6 +45,11 @@ def copies_are_exact_on_btrfs():
 
 
 @test(300, cost="long")
+def copies_are_exact_on_xfs():
+    check_every_way(start_cluster("xfs"), "own", "dir")
+
+
+@test(300, cost="long")
 def evacuation_of_a_full_pool():
     """An instance with a snapshot fills 70 % of a pool, first without a replica and then with one."""
     cluster = start_cluster("btrfs", size="500MiB")

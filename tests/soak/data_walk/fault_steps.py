@@ -6,7 +6,6 @@ import time
 
 from . import actions, checks, guests
 from .failover_steps import shut_down_host, wait_for_members, without_healing
-from .hosts import POOLS
 from .session import require, step
 
 
@@ -92,8 +91,8 @@ def fill_pool(walk, instance):
     """An instance that cannot start again meanwhile must be in the doctor's report."""
     require(not instance.shared)
     actions.write(walk, instance)
-    member, pool = walk.dice.choice([(instance.member, instance.pool),
-                                     (walk.dice.choice(walk.members), walk.dice.choice(POOLS))])
+    any_pool = walk.dice.choice(walk.members), walk.dice.choice(list(walk.hosts[1].pool_paths))
+    member, pool = walk.dice.choice([(instance.member, instance.pool), any_pool])
     walk.note(f"  the pool {pool} of {member} is full")
     with walk.hosts.named(member).full(pool, walk.dice.choice([0, 1 << 20, 3 << 20])):
         checks.check_doctor_names(walk, pool, "pool")

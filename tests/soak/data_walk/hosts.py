@@ -1,4 +1,4 @@
-"""Hosts on one link, each with a btrfs pool and a dir pool on disks that can fill up and lose power."""
+"""Hosts on one link, each with a btrfs pool and dir pools on disks that can fill up and lose power."""
 import contextlib
 import errno
 import os
@@ -12,6 +12,7 @@ from overlay_cluster import OverlayCluster, host
 from published import plug
 
 POOLS = ("btrfs", "dir")  # named after their drivers
+XFS_POOL = "xfs"  # a dir pool with dir.filesystem=xfs, which only some tests add
 SECONDS = 90
 BLOCK = 4096
 # Each boot has its own ID. Containers may mount /proc only while the host has one in which nothing is covered.
@@ -56,6 +57,10 @@ class Host(HostMember):
                                        env=dict(os.environ, COVEY_TEST_ID=self.test.id))
         assert self.holder.stdout.readline(), f"{self.name} has no mount namespace"
         self.launcher = ("nsenter", f"--target={self.holder.pid}", "--mount", "--net", "--")
+
+    def add_xfs_pool(self):
+        self.disks[XFS_POOL] = pathlib.Path(self.dir, "disks", f"{XFS_POOL}.img")
+        self.pool_paths[XFS_POOL] = f"{self.dir}/storage-pools/{XFS_POOL}"
 
     def create_dir_disk(self, size_mib):
         self.disks["dir"].parent.mkdir(exist_ok=True)
@@ -117,9 +122,20 @@ class Hosts(OverlayCluster):
                                   {"name": pool, "driver": pool, "config": member.pool_config(pool, size_mib)})
             self[1].rest.post("/1.0/storage-pools", {"name": pool, "driver": pool})
 
+    def create_xfs_pool(self, size_mib):
+        """After create_pools(). It is chosen as often as both other local pools together."""
+        request = {"name": XFS_POOL, "driver": "dir"}
+        for member in self:
+            member.add_xfs_pool()
+            self[1].rest.post(f"/1.0/storage-pools?target={member.name}",
+                              request | {"config": member.pool_config(XFS_POOL, size_mib)})
+        self[1].rest.post("/1.0/storage-pools", request | {"config": {"dir.filesystem": "xfs"}})
+        self.root_pools += (XFS_POOL,) * len(POOLS)
+        self.file_pools += (XFS_POOL,) * len(POOLS)
+
     def stored(self):
         """All volumes and images that the pools have."""
-        directories = [path for member in self for pool in POOLS
+        directories = [path for member in self for pool in member.pool_paths
                        for path in member.pool_directory(pool).iterdir() if path.is_dir()]
         return [str(path) for parent in directories for path in parent.iterdir()]
 

@@ -56,6 +56,8 @@ class Walk(Session):
         use_restic()
         self.hosts = (CephHosts if on_ceph else Hosts)(3, config={"cluster.offline_threshold": str(self.threshold)})
         self.hosts.create_pools(3072 if with_machine else 512)
+        if not on_ceph:
+            self.hosts.create_xfs_pool(3072 if with_machine else 512)
         if with_machine:
             machines.allow_emulation(*self.hosts)
         self.s3 = S3Server(OUTSIDE, launcher=("nsenter", f"--net=/run/netns/{self.hosts.switch}"), tls=False)
