@@ -9,11 +9,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <linux/magic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/socket.h>
+#include <sys/statfs.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -227,6 +229,21 @@ static bool cannot_create_in_directory(int reason)
 
 /* ---- owners and attributes ---- */
 
+/* An NFS server that maps root to another user has chosen the owner of root's file itself. */
+static int judge_refused_owner(int folder, int64_t uid, int64_t gid, int reason, struct error *err)
+{
+    struct statfs info;
+    if ((reason != EPERM && reason != EINVAL) || fstatfs(folder, &info) < 0 || info.f_type != NFS_SUPER_MAGIC) {
+        return error_errno(err, reason, "Failed to set the owner");
+    }
+    if (uid <= 0 && gid <= 0) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "The NFS server does not allow that owner for a new file: use the UID and GID 0, as with "
+                     "--uid 0 --gid 0");
+}
+
 /* Sets the owner and permissions of a new entry. IDs that the container does not map are skipped. */
 static int set_owner(const struct file_work *work, int folder, const char *name, mode_t otherwise, struct error *err)
 {
@@ -239,8 +256,9 @@ static int set_owner(const struct file_work *work, int folder, const char *name,
     if (gid < 0 || (mapped && id_ranges_outside(&work->root.ids, true, gid) < 0)) {
         gid = -1;
     }
-    if (fchownat(folder, name, (uid_t)uid, (gid_t)gid, AT_SYMLINK_NOFOLLOW | (*name ? 0 : AT_EMPTY_PATH)) < 0) {
-        return error_errno(err, errno, "Failed to set the owner");
+    if (fchownat(folder, name, (uid_t)uid, (gid_t)gid, AT_SYMLINK_NOFOLLOW | (*name ? 0 : AT_EMPTY_PATH)) < 0 &&
+        judge_refused_owner(folder, uid, gid, errno, err) != STATUS_OK) {
+        return (int)err->code;
     }
     mode_t wanted = mode < 0 ? otherwise : (mode_t)mode & FILE_PERMISSIONS;
     if (otherwise && (*name ? fchmodat(folder, name, wanted, 0) : fchmod(folder, wanted)) < 0) {
