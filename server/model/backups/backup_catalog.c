@@ -172,11 +172,16 @@ static bool is_intact(const struct stored *backup)
     return backup->is_whole && catalog__unread_part(backup) == NULL;
 }
 
+bool catalog_facts_are_flawed(const struct backup_facts *facts)
+{
+    return str_eq(facts->consistency, CONSISTENCY_NONE) && !facts->is_directory;
+}
+
 bool catalog_is_inconsistent(const struct stored *backup)
 {
-    bool found = str_eq(backup->facts.consistency, CONSISTENCY_NONE);
+    bool found = catalog_facts_are_flawed(&backup->facts);
     for (size_t i = 0; i < backup->volume_count && !found; i++) {
-        found = str_eq(backup->volumes[i]->facts.consistency, CONSISTENCY_NONE);
+        found = catalog_facts_are_flawed(&backup->volumes[i]->facts);
     }
     return found;
 }

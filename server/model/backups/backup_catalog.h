@@ -35,6 +35,7 @@ struct backup_facts {
     const char *omitted;     /* see omissions.h; may be NULL */
     bool unmeasured;         /* it could not be determined whether the root or volume had contents */
     bool is_suspect;         /* it has found a silent change, or the warning about one was not acknowledged yet */
+    bool is_directory;       /* the volume is an existing directory on NFS, which can only be read in place */
 };
 
 struct stored {
@@ -121,7 +122,9 @@ int64_t catalog_missing_volumes(const struct stored *backup);
 /* Returns the backup or, for an instance, a backup in its set that is damaged; otherwise NULL. */
 const struct stored *catalog_damaged_part(const struct stored *backup);
 
-/* Whether the backup or, for an instance, a backup in its set shows no single instant. */
+/* Whether the backup shows no single instant, although it could have. */
+bool catalog_facts_are_flawed(const struct backup_facts *facts);
+/* Whether that holds for the backup or, for an instance, for a backup in its set. */
 bool catalog_is_inconsistent(const struct stored *backup);
 /* Whether the backup is whole and consistent, and no verification has failed to read it. */
 bool catalog_is_sound(const struct stored *backup);

@@ -19,6 +19,7 @@ static const struct {
              {"unmeasured", offsetof(struct backup_facts, unmeasured)},
              {"spool", offsetof(struct backup_facts, is_spool)},
              {"suspect", offsetof(struct backup_facts, is_suspect)},
+             {"directory", offsetof(struct backup_facts, is_directory)},
              {"rehearses", offsetof(struct backup_facts, holds_rehearsed)}};
 
 static int64_t *number_at(struct backup_facts *facts, size_t index)

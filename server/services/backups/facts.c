@@ -7,7 +7,7 @@
 #include "retention.h"
 #include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
-#include "server/model/backups/consistency.h"
+#include "server/services/volumes/nfs.h"
 #include "server/services/volumes/volumes.h"
 
 struct rehearsed {
@@ -158,11 +158,12 @@ int facts_store(struct op *op, const struct bucket *bucket, struct backup_part *
     struct arena *arena = op_arena(op);
     part->facts.consistency = part->row.consistency;
     part->facts.omitted = part->row.omitted;
+    part->facts.is_directory = volume_has_directory(part->owner.volume);
     if (note_contents(part, err) != STATUS_OK || note_suspicion(part, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     inventory_note_facts(&(struct stored_object){bucket->name, part->name.kind, part->name.id},
-                         str_eq(part->facts.consistency, CONSISTENCY_NONE));
+                         catalog_facts_are_flawed(&part->facts));
     /* An interrupted run may have found other facts. */
     if (op_taken_up(op) && marks_delete_unused(bucket, &part->name, arena, err) != STATUS_OK) {
         return (int)err->code;

@@ -12,6 +12,7 @@
 #include "server/model/storage/omissions.h"
 #include "server/services/transfer/route.h"
 #include "server/services/transfer/transfer.h"
+#include "server/services/volumes/nfs.h"
 
 enum { MAKE_ATTEMPTS_MAX = 3 }; /* for an instance whose volumes keep being replaced */
 
@@ -202,13 +203,15 @@ static int mark_inconsistent(struct backup_run *run, struct error *err)
                     err);
 }
 
-/* A volume that is in use, and is not read from the capture, shows another instant than the instance. */
+/* A volume that is in use, and is not read from the capture, shows another instant than the instance. An
+ * existing directory always does, so only its own backup says that. */
 static int send_volume(struct backup_run *run, struct backup_part *part, struct error *err)
 {
     if (send_to_target(run, part, err) != STATUS_OK) {
         return error_prefix(err, "Volume \"%s/%s\"", part->name.pool, part->name.name);
     }
-    if ((part->in_use || str_eq(part->row.consistency, CONSISTENCY_NONE)) && mark_inconsistent(run, err) != STATUS_OK) {
+    const bool is_apart = part->in_use || str_eq(part->row.consistency, CONSISTENCY_NONE);
+    if (is_apart && !volume_has_directory(part->owner.volume) && mark_inconsistent(run, err) != STATUS_OK) {
         return (int)err->code;
     }
     const char *step = arena_printf(run->arena, "stored-%s", part->row.file);
@@ -395,7 +398,8 @@ static int complete_set(struct backup_run *run, struct error *err)
     if (!str_empty(last_part(run)->row.consistency)) {
         op_set_metadata(run->op, "consistency", json_string(last_part(run)->row.consistency));
     }
-    if (str_eq(last_part(run)->row.consistency, CONSISTENCY_NONE)) {
+    if (str_eq(last_part(run)->row.consistency, CONSISTENCY_NONE) &&
+        !volume_has_directory(last_part(run)->owner.volume)) {
         op_warn(run->op,
                 "The backup of \"%s\" is inconsistent: volumes that were in use could not be copied at one instant. "
                 "That needs space for a temporary copy in their pools, and backups.freeze must not be false.",

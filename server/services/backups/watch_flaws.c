@@ -4,6 +4,7 @@
 #include "retention.h"
 #include "server/core/base/advice.h"
 #include "server/model/keys/project_name.h"
+#include "server/services/volumes/nfs.h"
 
 enum { NS_PER_MS = 1000000 };
 
@@ -103,7 +104,7 @@ static int add_flawed(struct sql *sql, struct flaw_check *check, const struct fl
     if (watch_load_owner(sql, &one->object, arena, &owner, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (owner.volume == NULL && owner.instance == NULL) {
+    if ((owner.volume == NULL && owner.instance == NULL) || volume_has_directory(owner.volume)) {
         return STATUS_OK;
     }
     if (find_consent(sql, &owner, arena, &consents, err) != STATUS_OK ||
