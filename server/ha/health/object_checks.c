@@ -72,7 +72,8 @@ static void check_pool(struct findings *findings, const struct pool_usage *pool)
             condition.fix = arena_printf(
                 findings->arena,
                 "Start or repair the NFS server that \"covey storage show %s\" names, and let it export that path to "
-                "all members with NFS 4.1 or later. Instances that use it then continue or start automatically. If the "
+                "all members with NFS 4.1 or later. If other members reach it, check the network of the named ones. "
+                "Running instances then continue, and failed automatic starts are repeated. If the "
                 "server has a new address, run \"covey storage set %s nfs.host=ADDRESS\", and restart those instances.",
                 pool->pool, pool->pool);
         } else if (pool->shared) {

@@ -3,6 +3,7 @@
 
 #include "proto/core/speedup.h"
 #include "server/model/keys/key_table.h"
+#include "server/model/storage/nfs_rules.h"
 
 #include <ctype.h>
 #include <stdlib.h>
@@ -386,6 +387,17 @@ static const char *key_of_fault(const Covey__V1__Problem *problem, struct arena 
     return arena_printf(arena, "%s: %s", problem->check, shape);
 }
 
+/* All pools of a silent NFS server have one cause. */
+static const char *key_of_condition(const struct scene_condition *condition, struct arena *arena)
+{
+    const Covey__V1__Problem *problem = condition->problem;
+    const char *server =
+        condition->kind == WARNING_POOL_UNAVAILABLE ? strstr(problem->description, NFS_SILENCE_BEGIN) : NULL;
+    const char *end = server != NULL ? strstr(server, NFS_SILENCE_END) : NULL;
+    return end != NULL ? arena_printf(arena, "%s: %.*s", problem->check, (int)(end - server), server)
+                       : key_of_fault(problem, arena);
+}
+
 static int rank_in_absence(enum warning_kind kind)
 {
     switch (kind) {
@@ -443,7 +455,7 @@ static void place_part(const struct grouping *grouping, struct part *part)
     } else if (!condition->ended) {
         part->cause = find_cause(grouping, condition);
     }
-    part->key = key_of_fault(condition->problem, arena);
+    part->key = key_of_condition(condition, arena);
     part->advises = part->cause == NULL || advises_as_effect(condition->kind) || is_pool_on_bad_disk(part);
 }
 

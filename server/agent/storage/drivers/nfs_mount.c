@@ -5,6 +5,7 @@
 #include "path_lock.h"
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/tools.h"
+#include "server/model/storage/nfs_rules.h"
 #include "server/model/storage/storage_keys.h"
 #include <errno.h>
 #include <stdlib.h>
@@ -77,7 +78,7 @@ int nfs__usable(char **version, struct error *err)
 
 int nfs__report_silence(const struct share *fs, int64_t waited_ms, struct error *err)
 {
-    return error_set(err, STATUS_FAILED_PRECONDITION, "The NFS server %s does not answer", fs->nfs.host);
+    return error_set(err, STATUS_FAILED_PRECONDITION, NFS_SILENCE_BEGIN "%s" NFS_SILENCE_END, fs->nfs.host);
 }
 
 /* The program waits for the server only after the mount is gone. */
