@@ -176,6 +176,7 @@ const struct flag flag_table[] = {
     {"recover-in-place", "in-place", 0, NULL, "Replace the instance and the volumes that exist"},
     {"recover-keep-volumes", "keep-volumes", 0, NULL, "Restore only the instance, and attach the existing volumes"},
     {"recover-disk", "disk", 0, NULL, "Restore the root disk of a virtual machine as a block volume"},
+    {"recover-storage", "storage", 's', "pool", "Storage pool for the root disk and the volumes"},
     {"recover-start", "start", 0, NULL, "Start the instance afterwards"},
     {"backup-member", "member", 0, "old=new", "Restore the instances of a former member on this member (repeatable)"},
     {"destination-target", "destination-target", 0, "member", "Cluster member that receives the volume"},

@@ -88,7 +88,7 @@
  .examples = "covey backup import offsite KEY web2"},
 {"backup restore", "", "[<remote>:]<backup-target> <name> [<new-name>]", 1, 3,
  "recover-in-place,recover-keep-volumes,recover-disk,recover-start,backup-before,backup-cluster,target,target-project,"
- "storage,instance-only,dry-run,yes,backup-member,host-is-off",
+ "recover-storage,instance-only,dry-run,yes,backup-member,host-is-off",
  "Restore an instance with its volumes, or a volume", run_backup_restore,
  .description = "The name is an instance or POOL/VOLUME, whose newest backup is restored, or the ID or key of a backup. "
                 "With a new name, the result is a copy, which gets volumes of its own.\n"

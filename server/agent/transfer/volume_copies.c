@@ -5,6 +5,7 @@
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/disk.h"
+#include "server/agent/storage/nfs_volumes.h"
 #include "server/agent/storage/volume_descriptions.h"
 #include "server/agent/storage/volume_ids.h"
 #include "server/model/backups/consistency.h"
@@ -172,12 +173,15 @@ static const char *assume_consistency(const struct opened_volume *source)
     return is_disk && stable_read__is_in_use(source) ? CONSISTENCY_CRASH : "";
 }
 
+/* An existing directory on NFS has no place for a copy, and a writer on another member cannot be paused for one. */
 static bool should_skip(const struct capture *capture, bool *in_use)
 {
+    const VolumeSpec *first = capture->parts[0].source->spec;
     for (size_t i = 0; i < capture->count && !*in_use; i++) {
         *in_use = stable_read__is_in_use(capture->parts[i].source);
     }
-    return capture__copies_data(capture) && (!*in_use || !capture__fits(capture));
+    return nfs_volume__has_directory(first) || nfs_volume__other_writer(first) != NULL ||
+           (capture__copies_data(capture) && (!*in_use || !capture__fits(capture)));
 }
 
 /* `capture` has everything but the parts. */

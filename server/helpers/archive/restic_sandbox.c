@@ -46,8 +46,10 @@ static int attach(const struct restic_mount *what, struct error *err)
     /* New access times would end the sharing between clones. A host that is a container may refuse the change. */
     (void)mount_setattr(tree, "", AT_EMPTY_PATH, &no_times, sizeof no_times);
     if (what->users >= 0 && mount_setattr(tree, "", AT_EMPTY_PATH, &mapped, sizeof mapped) < 0) {
-        return error_errno(err, errno, "%s has another UID/GID map than the instance, which needs idmapped mounts",
-                           what->target);
+        return error_errno(err, errno,
+                           "The snapshot %s has another UID/GID map than its instance or volume: delete it, leave out "
+                           "the snapshots, or use a target with format=archive. An idmapped mount has failed",
+                           strrchr(what->target, '/') + 1);
     }
     if (move_mount(tree, "", AT_FDCWD, inside, MOVE_MOUNT_F_EMPTY_PATH) < 0) {
         return error_errno(err, errno, "Failed to mount %s", what->source);

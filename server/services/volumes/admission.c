@@ -2,6 +2,7 @@
 #include "admission.h"
 
 #include "nfs.h"
+#include "proto/core/hint.h"
 #include "server/core/base/features.h"
 #include "server/services/snapshots/names.h"
 
@@ -265,6 +266,9 @@ static int check_restrictions_of(struct sql *sql, const struct check *check, int
         status = error_set(
             err, STATUS_PERMISSION_DENIED,
             "Project \"%s\" doesn't allow " VOLUME_UNMAPPED ": it needs restricted.containers.privilege=allow", name);
+        if (in->source_unmapped) {
+            error_hint(err, "the source has that key, or an existing directory on NFS; an administrator can copy it");
+        }
     }
     free(name);
     return status != STATUS_OK && !is_waived(in, err) ? status : STATUS_OK;

@@ -8,7 +8,6 @@
 
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
-#include "server/model/storage/nfs_rules.h"
 #include "server/services/pools/pools.h"
 #include "server/services/transfer/copied_sources.h"
 #include "server/services/transfer/migration.h"
@@ -139,9 +138,9 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     if (source->block && config.count > 0 && (source->iso || settings_get(&config, "size") == NULL)) {
         settings_set(&config, "size", settings_get(was, "size"), in->arena);
     }
-    if (volume_has_directory(source)) { /* the copy has a directory of its own */
+    if (volume_has_directory(source)) {
         settings_overlay(&config, config.count > 0 ? &(struct settings){0} : was, in->arena);
-        settings_set(&config, VOLUME_DIRECTORY_KEY, NULL, in->arena);
+        volume_leave_directory(&config, in->arena);
     }
     Covey__Internal__V1__VolumeSettings *settings = arena_alloc(in->arena, sizeof *settings);
     covey__internal__v1__volume_settings__init(settings);

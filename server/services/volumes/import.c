@@ -4,6 +4,7 @@
 #include "server/core/base/features.h"
 #include "task.h"
 
+#include "nfs.h"
 #include "server/core/base/project.h"
 #include "server/model/backups/consistency.h"
 #include "server/model/keys/size_text.h"
@@ -139,6 +140,9 @@ static int compose_volume(struct sql *sql, const struct volume_import *import, b
     out->driver = pool.type;
     out->volume.pool_id = pool.id;
     out->volume.config = select_keys(&import->config, pool.type, valid_only, arena);
+    if (settings_get(&import->config, VOLUME_DIRECTORY_KEY) != NULL) {
+        volume_leave_directory(&out->volume.config, arena);
+    }
     for (size_t i = 0; i < import->config.count && str_eq(pool.type, "nfs") && !out->volume.block; i++) {
         const struct setting *item = &import->config.items[i]; /* a backup's keys cannot be edited */
         if (nfs_volume_key_problem(item->key, item->value) != NULL) {

@@ -17,6 +17,14 @@ bool volume_has_directory(const struct volume *volume)
     return directory_of(volume) != NULL;
 }
 
+void volume_leave_directory(struct settings *config, struct arena *arena)
+{
+    settings_set(config, VOLUME_DIRECTORY_KEY, NULL, arena);
+    if (str_eq(settings_get(config, "backups.schedule"), "@never")) {
+        settings_set(config, "backups.schedule", NULL, arena);
+    }
+}
+
 bool volume_is_unmapped(const struct volume *volume)
 {
     return volume_flag(&volume->config, VOLUME_UNMAPPED) || volume_has_directory(volume);
@@ -116,7 +124,8 @@ static int check_separation(struct sql *sql, const struct volume *next, struct e
     error_set(err, STATUS_FAILED_PRECONDITION, "%s",
               directory != NULL ? "The directory contains volumes that covey has created"
                                 : "The pool's path is in the existing directory of another volume");
-    return error_hint(err, "keep the volumes that covey creates in a pool whose path is outside that directory");
+    return error_hint(err, "keep the volumes that covey creates in a pool whose path is outside that directory, which "
+                           "a restore takes with --storage");
 }
 
 int volume_admit_nfs(struct sql *sql, const struct volume_admission *in, const char *driver, struct error *err)

@@ -9,6 +9,8 @@ struct volume_admission;
 
 /* Whether the volume shows an existing directory, which covey must never delete, replace or give other owners. */
 bool volume_has_directory(const struct volume *volume);
+/* Turns the keys of such a volume into those of its copy, which has a directory of its own and is backed up. */
+void volume_leave_directory(struct settings *config, struct arena *arena);
 /* Whether the owners of its files are never changed. */
 bool volume_is_unmapped(const struct volume *volume);
 

@@ -52,11 +52,12 @@ int recover_run(struct cli *cli, struct covey_client *client, json_t *request, j
 static json_t *begin_request(struct cli *cli, enum backup_argument backup, struct covey_client **client,
                              struct error *err)
 {
+    const char *pool = cli_flag(cli, "storage") != NULL ? cli_flag(cli, "storage") : cli_flag(cli, "recover-storage");
     json_t *request = backup_request(cli, backup, client, err);
     if (request != NULL &&
         json_object_update_new(request, json_pack("{s:s, s:s*, s:s*, s:s}", "project", cli_project(cli, *client),
-                                                  "target", cli_flag(cli, "target"), "pool", cli_flag(cli, "storage"),
-                                                  "name", cli->argc > 2 ? cli->argv[2] : "")) != 0) {
+                                                  "target", cli_flag(cli, "target"), "pool", pool, "name",
+                                                  cli->argc > 2 ? cli->argv[2] : "")) != 0) {
         error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
         json_decref(request);
         return NULL;

@@ -12,7 +12,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define INSTEAD "; without that, volumes can only have an existing directory (" VOLUME_DIRECTORY_KEY ")"
+#define INSTEAD                                                                                                        \
+    "; without that, volumes can only have an existing directory (" VOLUME_DIRECTORY_KEY                               \
+    "), and a copy or restore needs another pool, as with --storage"
 
 enum {
     REQUEST_MS = 10 * 1000, /* a NAS may have to wake its disks */
