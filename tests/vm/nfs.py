@@ -2,6 +2,8 @@
 """For tests/vm/run: pools on a real NFS server.
 
     nfs.py kernel|ganesha MEMBERS STEP…
+
+The step `walk` needs two members and restic, and takes a seed as in `walk=7`.
 """
 import contextlib
 import hashlib
@@ -22,6 +24,7 @@ import background  # noqa: E402
 import harness  # noqa: E402
 import leftovers  # noqa: E402
 import nfs_servers  # noqa: E402
+import nfs_walk  # noqa: E402
 import pool_usage  # noqa: E402
 from guide_blocks import blocks  # noqa: E402
 from harness import refused, wait_until  # noqa: E402
@@ -29,6 +32,7 @@ from nfs_servers import ADDRESS, ADDRESS6, NAME, OTHER_ADDRESS, OWNER  # noqa: E
 
 SECONDS = 300
 PROMPT_SECONDS = 90  # for a command that must not wait for the server
+WALK_STEPS = 50
 BASE = 1000000  # the host's ID of a container's root
 
 
@@ -187,6 +191,24 @@ def volumes(cluster, nas):
     assert [one.read_bytes() for one in nas.root.glob("open/.covey-nas/data/*/rootfs/root.img")] == [iso]
 
 
+def copy_library_in_use(member):
+    """The container b can write to mapped/media, in whose export covey cannot create anything."""
+    covey(member, "storage volume copy mapped/media default/copied")
+    assert covey(member, "storage volume file pull default copied/new/two -") == "new\n"
+    covey(member, "storage volume unset mapped media backups.schedule")
+    for line in ("backup create t b", "backup create t mapped/media", "storage volume set mapped media "
+                 "backups.schedule=@never", "backup create t mapped/media"):
+        result = member.covey(*line.split(), seconds=SECONDS)
+        assert "inconsistent" not in result.stderr, result.stderr
+    listed = json.loads(covey(member, "backup list t --format json"))
+    assert {one["name"] for one in listed if one.get("consistency") == "none"} == {"media"}, listed
+    assert "backup-flawed" not in json.dumps(incidents(member))
+    fails(member, "--storage", "backup restore t mapped/media back")
+    covey(member, "backup restore t mapped/media back --storage default")
+    for name in ("copied", "back"):
+        assert "@never" not in covey(member, f"storage volume show default {name}")
+
+
 def library(cluster, nas):
     """The manual's recipe for owners, and every way in which covey could change an existing directory."""
     first = cluster[1]
@@ -254,7 +276,9 @@ def library(cluster, nas):
     (nas.root.parent / "three").write_text("three", encoding="utf-8")
     covey(first, f"storage volume file push {nas.root.parent}/three mapped media/new/three")
     covey(first, f"file push {nas.root.parent}/three b/mapped/new/four")
+    fails(first, "--uid 0 --gid 0", f"file push {nas.root.parent}/three b/mapped/new/five --uid 33")
     assert [one.stat().st_uid for one in (nas.root / "mapped/media/new").iterdir()] == [OWNER] * 3
+    copy_library_in_use(first)
     delete_all(first, nas)
     assert tree(nas.root / "open/media") == before
 
@@ -314,6 +338,7 @@ def hang(cluster, nas):
         covey(first, f"storage volume create nas {name}")
     (nas.root / "open/films").mkdir()
     covey(first, "storage volume create nas films nfs.directory=films")
+    covey(first, f"storage create library nfs source={NAME}:/mapped")
     launch(first, "user1", "data")
     covey(first, "storage volume attach nas films user1 /films")
     launch(second, "user2", "data")
@@ -326,7 +351,8 @@ def hang(cluster, nas):
     run(first, "user1", "echo kept >/data/file")
     covey(first, "storage volume snapshot nas data s0")
     assert first.rest.get("/1.0/storage-pools/nas/volumes/custom/data/snapshots/s0")["consistency"] == "none"
-    fails(first, "can write to the volume on another cluster member", "storage volume copy nas/data nas/copy")
+    for copy in ("nas/copy", "default/copy --destination-target node2"):
+        fails(first, "can write to the volume on another cluster member", f"storage volume copy nas/data {copy}")
     nas.hang()
     second.stop(signal.SIGPWR, SECONDS)
     assert not mounts_of(second)
@@ -347,7 +373,8 @@ def hang(cluster, nas):
     fails(first, "open files on the NFS server", "stop --force user3")
     for line in ("storage volume create nas late", "start user5"):
         fails(first, "does not answer", line)
-    wait_until(lambda: "user2" in json.dumps(incidents(first)), 120, "the incident", every=3)
+    wait_until(lambda: all(word in json.dumps(incidents(first)) for word in ("user2", "library")), 120, "the incident",
+               every=3)
     found = incidents(first)
     print(first.covey("doctor", check=False).stdout, flush=True)
     assert len(found) == 1 and "Start or repair the NFS server" in json.dumps(found), found
@@ -439,7 +466,48 @@ def sizes(cluster, nas):
     pool_usage.await_sizes(first, "nas", "", {"volume data": (5, 6)})
 
 
-STEPS = (manual, refusals, volumes, library, sizes, restart_under_load, hang, new_address, failover)
+def as_separate_clients():
+    """The members share a kernel, so the server would not recall one member's delegation when another one writes."""
+    pathlib.Path("/proc/sys/fs/leases-enable").write_text("0", encoding="ascii")
+
+
+def caches(cluster, nas):
+    """A member has cached the attributes of a file, which another member changes without changing its directory."""
+    first, second = cluster[1], cluster[2]
+    as_separate_clients()
+    create_pool(first, "nfs.mount_options=actimeo=600")
+    covey(first, "storage volume create nas data")
+    launch(first, "one", "data")
+    run(first, "one", "echo first >/data/file")
+    covey(first, "storage volume copy nas/data default/copy --destination-target node1")
+    launch(second, "two", "data")
+    archive, text = nas.root.parent / "data.tar.gz", "first\n"
+    for line in ("storage volume copy nas/data default/copy --destination-target node1 --refresh",
+                 f"storage volume export nas data {archive}", "storage volume snapshot nas data s0"):
+        covey(first, "start --all")
+        for name in ("one", "two"):
+            run(first, name, "ls -l /data")
+        text += "more\n"
+        run(first, "two", "echo more >>/data/file")
+        covey(first, "stop --force two")
+        covey(first, line)
+    assert covey(first, "storage volume file pull default copy/file - --target node1") == "first\nmore\n"
+    assert subprocess.check_output(["tar", "-xOf", archive, "--wildcards", "*/file"]) == b"first\nmore\nmore\n"
+    assert [one.read_text("ascii") for one in nas.root.glob("open/.covey-nas/data/*/rootfs/file")] == [text] * 2
+    covey(first, "stop --force one")
+    covey(first, "config set two security.idmap.isolated=true")
+    for name in ("two", "one"):  # each shifts the owners
+        covey(first, f"start {name}")
+        assert run(first, name, "stat -c %u /data /data/file; echo more >>/data/file") == "0\n0\n"
+        covey(first, f"stop --force {name}")
+
+
+def walk(cluster, nas, seed="1"):
+    as_separate_clients()
+    nfs_walk.run(int(seed), WALK_STEPS, cluster, nas)
+
+
+STEPS = (caches, walk, manual, refusals, volumes, library, sizes, restart_under_load, hang, new_address, failover)
 
 
 def check(server, members, *steps):
@@ -450,9 +518,9 @@ def check(server, members, *steps):
         nas.start()
         cluster = harness.Cluster(int(members))
         cluster.import_image()
-        for name in steps:
+        for name, *arguments in (step.split("=") for step in steps):
             began = time.monotonic()
-            next(step for step in STEPS if step.__name__ == name)(cluster, nas)
+            next(step for step in STEPS if step.__name__ == name)(cluster, nas, *arguments)
             delete_all(cluster[1], nas)
             print(f"ok {name}: {time.monotonic() - began:.0f} s", flush=True)
         assert not any(member.log_defects() for member in cluster)

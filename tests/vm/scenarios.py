@@ -13,6 +13,7 @@ import tempfile
 import harness
 import prepare
 from harness import ROOT, main, test
+from restic_program import use_restic
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PREFIX = os.path.abspath(os.environ.get("COVEY_PREFIX") or os.path.join(ROOT, "build", "release", "stage"))
@@ -153,12 +154,21 @@ def ci_nfs_on_a_single_server():
 
 @scenario(HOUR, needs="kernel-storage")
 def nfs_of_the_kernel():
-    on_nfs("kernel", 2, "volumes", "restart_under_load", "hang", "new_address")
+    on_nfs("kernel", 2, "volumes", "restart_under_load", "hang", "new_address", "caches")
 
 
 @scenario(HOUR, needs="kernel-storage")
 def nfs_of_ganesha():
     on_nfs("ganesha", 2, "refusals", "volumes", "library", "restart_under_load", "hang", "new_address")
+
+
+@scenario(HOUR, needs="kernel-storage")
+def nfs_data_walk():
+    use_restic()
+    with tempfile.TemporaryDirectory(dir=BUILD) as folder:  # the machine sees only this tree
+        restic = shutil.copy(os.environ["COVEY_RESTIC"], folder)
+        os.chmod(folder, 0o755)
+        in_machine(USER_MODE, "env", f"COVEY_RESTIC={restic}", script("nfs.py"), "kernel", "2", "walk=1")
 
 
 @scenario(HOUR, needs="kernel-storage")
