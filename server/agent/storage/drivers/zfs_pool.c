@@ -1,7 +1,7 @@
-/* A zfs pool is a ZFS pool on a loop file in the state directory (without `source`) or on one or two block devices, or it is a
- * pool or dataset that the administrator created. The child dataset `covey` holds the pool's directory and is the
- * parent of the volumes' datasets. What covey created has a marker property, and is deleted with the storage pool. Any
- * thread. */
+/* A zfs pool is a ZFS pool on a loop file in the state directory (without `source`) or on one or two block devices, or
+ * it is a pool or dataset that the administrator created. The child dataset `covey` holds the pool's directory and is
+ * the parent of the volumes' datasets. What covey created has a marker property, and is deleted with the storage pool.
+ * Any thread. */
 #include "disks.h"
 #include "mirrors.h"
 #include "proto/core/cleanup.h"
