@@ -44,6 +44,16 @@ static int check_root_and_runtime(struct host *host, const InstanceSpec *spec, s
     return runtime_find(host, spec->type, err) != NULL ? STATUS_OK : (int)err->code;
 }
 
+/* The next daemon would take the volume of that start for the instance's, and refuse all work on the present one. */
+static int forget_last_start(const struct host *host, const char *key, struct error *err)
+{
+    AUTO(free_memory) char *path = runtime_file(host, key, "start.json");
+    if (unlink(path) < 0) {
+        return errno == ENOENT ? STATUS_OK : error_errno(err, errno, "Failed to remove %s", path);
+    }
+    return file_sync_parent(path, err);
+}
+
 int instances__make(struct host *host, const InstanceSpec *spec, const struct volume_content *content, struct error *err)
 {
     AUTO(host_job_end) struct host_job *job = NULL;
@@ -59,6 +69,8 @@ int instances__make(struct host *host, const InstanceSpec *spec, const struct vo
     /* The volume may have existed before, so after a failure only the leader can know whether to delete it. */
     if (!rc && !(rc = dir_make(run, 0711, err)))
         rc = dir_make(logs, 0700, err);
+    if (!rc && instances__is_other(one, spec))
+        rc = forget_last_start(host, one->key, err);
     if (!rc) {
         exit_reason__forget_final_stop(host, one->key); /* of an earlier stay on this member */
         instances__set_volume(one, spec->volume);
