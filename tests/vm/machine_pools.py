@@ -3,6 +3,7 @@
 
     machine_pools.py lvm IMAGE          for tests/vm/run
     machine_pools.py zfs                the same
+    machine_pools.py zfs-backups        the same; only checks that incremental backups read the changes
     machine_pools.py ceph IMAGE         for tests/vm/with-rbd-fuse
 
 IMAGE is from deploy/make-vm-image. ZFS needs an emulated host, in which a guest would be too slow. There the machine
@@ -18,12 +19,15 @@ import time
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 sys.dont_write_bytecode = True
+import disk_backups  # noqa: E402
 import disks  # noqa: E402
 import harness  # noqa: E402
 import leftovers  # noqa: E402
 import machines  # noqa: E402
+import restic_targets  # noqa: E402
 from disks import MIB  # noqa: E402
 from harness import wait_until  # noqa: E402
+from restic_program import use_restic  # noqa: E402
 
 SECONDS = 1800
 NAME_KEYS = {"lvm": "lvm.vg_name", "zfs": "zfs.pool_name"}
@@ -243,21 +247,40 @@ class CheckWithoutGuest(Check):
         """Only a guest can ask QEMU for that."""
 
 
+def check_zfs_backups():
+    use_restic()
+    member = SlowCluster(1, config=restic_targets.directory_config())[1]
+    member.covey("storage", "create", "own", "zfs", "size=1GiB")
+    machine = disk_backups.StoppedMachine(member, "own", location=member.name)
+    disk_backups.check_changed_segments(machine)
+    disk_backups.check_restored_snapshot(machine)
+    machine.covey("delete", machine.name)
+    wait_until(lambda: len(output("zfs", "list", "-H", "-t", "all").splitlines()) == 2, SECONDS,
+               "the removal of all volumes", every=3)
+
+
+def check_machine(driver, image):
+    check = (Check if image else CheckWithoutGuest)(driver)
+    check.create(image)
+    check.snapshot()
+    check.grow()
+    check.discard()
+    check.expect_sparse(check.first)
+    check.move_live()
+    check.move_cold()
+    if driver == "ceph":
+        check.fail_over()
+    check.restore_from_backup()
+    check.delete(image)
+
+
 def main(driver, image=None):
     harness.CURRENT = harness.Test(f"machine-{driver}")
     try:
-        check = (Check if image else CheckWithoutGuest)(driver)
-        check.create(image)
-        check.snapshot()
-        check.grow()
-        check.discard()
-        check.expect_sparse(check.first)
-        check.move_live()
-        check.move_cold()
-        if driver == "ceph":
-            check.fail_over()
-        check.restore_from_backup()
-        check.delete(image)
+        if driver == "zfs-backups":
+            check_zfs_backups()
+        else:
+            check_machine(driver, image)
     except BaseException:
         for member in harness.CURRENT.members:
             print(member.name, member.log_tail(), flush=True)

@@ -13,7 +13,7 @@ import tempfile
 import harness
 import prepare
 from harness import ROOT, main, test
-from restic_program import use_restic
+from restic_program import RESTIC, use_restic
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PREFIX = os.path.abspath(os.environ.get("COVEY_PREFIX") or os.path.join(ROOT, "build", "release", "stage"))
@@ -332,6 +332,11 @@ def ceph_raw_disks():
 
 
 @scenario(HOUR, needs="kernel-ceph")
+def ceph_raw_backups():
+    machines_beside_ceph("ceph_disks.py", "disk_backups_read_the_changes_on_ceph")
+
+
+@scenario(HOUR, needs="kernel-ceph")
 def ceph_raw_guests():
     machines_beside_ceph("ceph_guests.py", "machine_runs_on_ceph")
 
@@ -470,6 +475,13 @@ def lvm_machine():
 def zfs_machine():
     run(script("add-zfs"))
     in_machine(QEMU, script("machine_pools.py"), "zfs")
+
+
+@scenario(HOUR)
+def zfs_disk_backups():
+    use_restic()
+    run(script("add-zfs"))
+    run("env", f"COVEY_VM_SHARE={os.path.dirname(RESTIC)}", script("run"), script("machine_pools.py"), "zfs-backups")
 
 
 @scenario(HOUR, needs="kernel-ceph")

@@ -85,6 +85,9 @@ static const char *name_user(const json_t *user, struct arena *arena)
     if (str_eq(type, "other")) {
         return arena_printf(arena, "unknown volume %s", name);
     }
+    if (str_eq(type, "backup-base")) {
+        role = "backup base of ";
+    }
     if (*snapshot != '\0') {
         what = is_set(user, "custom") ? "volume snapshot" : "snapshot";
         name = arena_printf(arena, "%s/%s", name, snapshot);

@@ -54,12 +54,13 @@
              "covey backup list offsite web --project shop"},
 {"backup files", "", "[<remote>:]<backup-target> <backup> [<path>]", 2, 3, "format,backup-snapshot",
  "List a directory in a backup", run_backup_files,
- .description = "The backup must be of a container or a file system volume, in the format restic.",
+ .description = "The backup must have the format restic. For the disk of a machine or a block volume, the member needs "
+                "libguestfs; /@filesystems then has each file system of the disk.",
  .examples = "covey backup files offsite web /etc"},
 {"backup pull", "", "[<remote>:]<backup-target> <backup> <path> [<file>]", 3, 4, "backup-snapshot",
  "Download one file from a backup", run_backup_pull,
- .description = "The backup must be of a container or a file system volume, in the format restic. By default the file "
-                "is written to the current directory. The file - is standard output.",
+ .description = "The backup must have the format restic. By default the file is written to the current directory. The "
+                "file - is standard output.",
  .examples = "covey backup pull offsite web /etc/hosts hosts.old"},
 {"backup verify", "", "[<remote>:]<backup-target>", 1, 1, "backup-percent",
  "Check that the backups in a target are intact", run_backup_verify,

@@ -38,10 +38,12 @@ int restic_upload_add(const char *id, const char *path, const json_t *repository
 {
     json_t *record = json_load_file(path, 0, NULL);
     const json_int_t format = json_integer_value(json_object_get(record, "format"));
-    if (format != 1 || !is_record(record)) {
+    if (format != (json_object_get(record, "disks") != NULL ? RESTIC_FORMAT_SEGMENTS : RESTIC_FORMAT_FILES) ||
+        !is_record(record)) {
         json_decref(record);
-        return format > 1 ? error_set(err, STATUS_UNIMPLEMENTED, "The backup needs a later version of covey")
-                          : error_set(err, STATUS_DATA_LOSS, "The record of the backup is damaged");
+        return format > RESTIC_FORMAT_SEGMENTS
+                   ? error_set(err, STATUS_UNIMPLEMENTED, "The backup needs a later version of covey")
+                   : error_set(err, STATUS_DATA_LOSS, "The record of the backup is damaged");
     }
     struct entry *entry = xmalloc(sizeof *entry);
     pthread_mutex_lock(&uploads.lock);

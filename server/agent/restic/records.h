@@ -1,16 +1,19 @@
 /* The record of a restic backup: the small object in the target that names its snapshot, and so makes it a backup. A
  * member that restores a backup holds its record in place of an uploaded archive. Any thread.
  *
- * A record is JSON with "format" (1), "snapshot", "index" (as in an archive), "config" (the path of the configuration
+ * A record is JSON with "format", "snapshot", "index" (as in an archive), "config" (the path of the configuration
  * in an archive), "bytes", "added_bytes", "flagged" (the volumes that have flags of chattr) and "volumes". Those are
  * the snapshots, oldest first, and then the instance or volume, each with "prefix", "folder", "disk", "machine",
- * "disk_bytes" and "disk_used_bytes". */
+ * "disk_bytes" and "disk_used_bytes". Format 2 adds "disks", which are stored in segments
+ * (server/helpers/archive/segment_plan.h). */
 #ifndef COVEY_SERVER_AGENT_RESTIC_RECORDS_H
 #define COVEY_SERVER_AGENT_RESTIC_RECORDS_H
 
 #include "runs.h"
 #include "server/model/instances/id_ranges.h"
 #include "server/model/unchanged.h"
+
+enum { RESTIC_FORMAT_FILES = 1, RESTIC_FORMAT_SEGMENTS = 2 };
 
 /* ---- saving.c ---- */
 
@@ -19,10 +22,13 @@ enum { RESTIC_SILENT_CHANGES_SIZE = 1024 };
 enum restic_view { RESTIC_VIEW_IN_PLACE, RESTIC_VIEW_SNAPSHOT, RESTIC_VIEW_COPY };
 
 struct restic_saving {
-    const char *job;   /* MakeBackupRequest.restic: JSON with "repository", "key", "subject" and "host" */
+    /* MakeBackupRequest.restic: JSON with "repository", "key", "subject" and "host". With "disk_owner", the ID of the
+     * machine's root or the block volume, its disk is stored in segments. */
+    const char *job;
     const char *index; /* as JSON */
     const char *config;
     const json_t *volumes; /* as `covey-archive backup` takes them */
+    const PoolSpec *pool;  /* that has them */
     const char *file;      /* exists, and receives the record; removing it cancels the backup */
     bool read_all;
     enum restic_view view;

@@ -1,6 +1,7 @@
 /* Saves volumes in a repository, and writes their record. See records.h. */
 #include "records.h"
 
+#include "disks.h"
 #include "server/agent/storage/disk.h"
 #include "server/agent/system/host_context.h"
 #include <dirent.h>
@@ -49,10 +50,14 @@ static int write_record(const struct restic_saving *saving, json_t *index, const
                                : error_errno(err, errno, "Failed to open the backup's record");
     }
     json_t *record =
-        json_pack("{s:i, s:O, s:O, s:O, s:O, s:s, s:o, s:O}", "format", 1, "flagged", json_object_get(saved, "flagged"),
-                  "snapshot", json_object_get(saved, "snapshot"), "bytes", json_object_get(saved, "bytes"),
-                  "added_bytes", json_object_get(saved, "added_bytes"), "config", saving->config, "volumes",
-                  describe_volumes(saving->volumes), "index", index);
+        json_pack("{s:i, s:O, s:O, s:O, s:O, s:s, s:o, s:O}", "format", RESTIC_FORMAT_FILES, "flagged",
+                  json_object_get(saved, "flagged"), "snapshot", json_object_get(saved, "snapshot"), "bytes",
+                  json_object_get(saved, "bytes"), "added_bytes", json_object_get(saved, "added_bytes"), "config",
+                  saving->config, "volumes", describe_volumes(saving->volumes), "index", index);
+    if (json_object_get(saved, "disks") != NULL) {
+        json_object_set_new(record, "format", json_integer(RESTIC_FORMAT_SEGMENTS));
+        json_object_set(record, "disks", json_object_get(saved, "disks"));
+    }
     FILE *out = fdopen(file, "w");
     if (out == NULL) {
         core_oom();
@@ -81,19 +86,24 @@ static void remove_old_manifests(const char *directory)
     closedir(list);
 }
 
-/* Each instance or volume has one manifest for each repository. */
-static json_t *prepare_manifest(const struct host *host, const json_t *request)
+static json_t *manifest_path(const char *directory, const json_t *request, const char *purpose)
 {
-    char *directory = xasprintf("%s/restic/manifests", host->state_dir), name[65];
-    char *subject = xasprintf("%s %s", restic_text(request, "host"),
-                              restic_text(json_object_get(request, "repository"), "location"));
+    char *subject = xasprintf("%s %s", restic_text(request, "host"), purpose), name[65];
     sha256_hex(subject, strlen(subject), name);
+    free(subject);
+    return json_sprintf("%s/%s", directory, name);
+}
+
+/* Each instance or volume has one manifest of its files for each repository, and one of its disks for all. */
+static void add_manifests(const struct host *host, const json_t *request, json_t *in)
+{
+    char *directory = xasprintf("%s/restic/manifests", host->state_dir);
+    const char *location = restic_text(json_object_get(request, "repository"), "location");
     dir_make(directory, 0700, ERROR_IGNORED); /* the backup then reads all files */
     remove_old_manifests(directory);
-    json_t *path = json_sprintf("%s/%s", directory, name);
-    free(subject);
+    json_object_set_new(in, "manifest", manifest_path(directory, request, location));
+    json_object_set_new(in, "disk_manifest", manifest_path(directory, request, "disks"));
     free(directory);
-    return path;
 }
 
 static json_t *describe_job(const struct host *host, const struct restic_saving *saving, const json_t *request,
@@ -103,11 +113,21 @@ static json_t *describe_job(const struct host *host, const struct restic_saving 
         [RESTIC_VIEW_IN_PLACE] = "in-place", [RESTIC_VIEW_SNAPSHOT] = "snapshot", [RESTIC_VIEW_COPY] = "copy"};
     char baseline[UNCHANGED_TEXT_SIZE];
     unchanged_format(saving->baseline, baseline);
-    return json_pack("{s:s, s:s, s:s, s:O?, s:O, s:I, s:o?, s:b, s:s, s:s, s:b}", "key", restic_text(request, "key"),
+    return json_pack("{s:s, s:s, s:s, s:O?, s:O, s:I, s:b, s:s, s:s, s:b}", "key", restic_text(request, "key"),
                      "subject", restic_text(request, "subject"), "host", restic_text(request, "host"), "index", index,
-                     "volumes", saving->volumes, "size", (json_int_t)host->map.size, "manifest",
-                     prepare_manifest(host, request), "read_all", (int)saving->read_all, "view", views[saving->view],
-                     "baseline", baseline, "in_use", (int)saving->in_use);
+                     "volumes", saving->volumes, "size", (json_int_t)host->map.size, "read_all", (int)saving->read_all,
+                     "view", views[saving->view], "baseline", baseline, "in_use", (int)saving->in_use);
+}
+
+static int run_job(struct host *host, const struct restic_saving *saving, const json_t *request,
+                   const struct restic_job *job, json_t **saved, struct error *err)
+{
+    struct restic_disks disks;
+    add_manifests(host, request, job->in);
+    restic_disks__begin(host, saving, restic_text(request, "disk_owner"), job->in, &disks);
+    const int status = restic_run(host, job, saved, err);
+    restic_disks__end(&disks, *saved);
+    return status;
 }
 
 int restic_save(struct host *host, const struct restic_saving *saving, struct error *err)
@@ -122,7 +142,7 @@ int restic_save(struct host *host, const struct restic_saving *saving, struct er
     if (job.repository == NULL || index == NULL) {
         json_decref(job.in);
         status = error_set(err, STATUS_INVALID_ARGUMENT, "The request for the backup is not valid JSON");
-    } else if (restic_run(host, &job, &saved, err) != STATUS_OK) {
+    } else if (run_job(host, saving, request, &job, &saved, err) != STATUS_OK) {
         /* The leader takes NOT_FOUND for a volume that has moved. */
         err->code = err->code == STATUS_NOT_FOUND ? STATUS_FAILED_PRECONDITION : err->code;
         status = (int)err->code;

@@ -10,7 +10,8 @@
 #include <string.h>
 #include <unistd.h>
 
-static const char *const prefixes[BASE_SIDES] = {[BASE_SENT] = "sent-", [BASE_RECEIVED] = VOLUME_BASE_PREFIX};
+static const char *const prefixes[BASE_SIDES] = {
+    [BASE_SENT] = "sent-", [BASE_RECEIVED] = VOLUME_BASE_PREFIX, [BASE_BACKUP] = VOLUME_BACKUP_BASE_PREFIX};
 
 char *bases__path(const char *pool, enum base_side side, const char *id)
 {
@@ -25,7 +26,8 @@ const char *bases__owner(const char *name, enum base_side side)
 
 bool bases__is_name(const char *name)
 {
-    return bases__owner(name, BASE_SENT) != NULL || bases__owner(name, BASE_RECEIVED) != NULL;
+    return bases__owner(name, BASE_SENT) != NULL || bases__owner(name, BASE_RECEIVED) != NULL ||
+           bases__owner(name, BASE_BACKUP) != NULL;
 }
 
 static bool volume_is_gone(const char *pool, const char *id)

@@ -6,7 +6,7 @@
 
 #include "server/agent/system/specs.h"
 
-enum base_side { BASE_SENT, BASE_RECEIVED, BASE_SIDES };
+enum base_side { BASE_SENT, BASE_RECEIVED, BASE_BACKUP /* see backup_bases.h */, BASE_SIDES };
 
 /* Returns the path of a volume's base in the pool's directory, whether or not it exists. The caller frees it. */
 char *bases__path(const char *pool, enum base_side side, const char *id);

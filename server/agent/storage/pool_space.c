@@ -1,6 +1,7 @@
 /* See pool_space.h. */
 #include "pool_space.h"
 
+#include "backup_bases.h"
 #include "server/agent/storage/drivers/disks.h"
 #include "server/agent/system/host_context.h"
 #include "volume_sizes.h"
@@ -26,6 +27,7 @@ void pool_space__measured(struct host *host, const PoolSpec *spec, Covey__V1__St
         resources->full_in_seconds =
             pool_observer->measured(spec->name, resources->space->used, resources->space->total);
     }
+    backup_bases__tidy(host, spec, resources->space->used, resources->space->total);
     volume_sizes__refresh(host, spec);
 }
 

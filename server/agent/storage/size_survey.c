@@ -240,8 +240,9 @@ static void scan_kind(struct survey *survey, size_t kind)
         return; /* its volumes have no size */
     }
     for (const struct dirent *entry; !survey->pool.host->stopping && (entry = readdir(directory)) != NULL;) {
-        /* A base has the same data as its volume. */
-        if (entry->d_type != DT_LNK && is_volume_name(entry->d_name) && !bases__is_name(entry->d_name)) {
+        /* The base of a stream has the same data as its volume. */
+        const bool is_listed = !bases__is_name(entry->d_name) || bases__owner(entry->d_name, BASE_BACKUP) != NULL;
+        if (entry->d_type != DT_LNK && is_volume_name(entry->d_name) && is_listed) {
             scan_volume(survey, kind, entry->d_name);
         }
     }

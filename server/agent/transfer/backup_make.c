@@ -130,10 +130,12 @@ static struct unchanged_baseline baseline_of(const struct backup_work *in)
 static int write_record(struct backup_work *in, struct error *err)
 {
     char *path = backups__path(in->host, in->request->id, false);
+    const size_t count = in->request->n_volumes;
     const struct restic_saving saving = {.job = in->request->restic,
                                          .index = in->request->index,
                                          .config = in->request->config_path,
                                          .volumes = in->volumes,
+                                         .pool = count > 0 ? in->request->volumes[count - 1]->volume->pool : NULL,
                                          .file = path,
                                          .read_all = in->request->read_all,
                                          .view = view_of(&in->last),

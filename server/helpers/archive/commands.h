@@ -26,6 +26,8 @@ int helper__restic_backup(const json_t *in, json_t *out, struct error *err);
 int helper__restic_restore(const json_t *in, json_t *out, struct error *err);
 int helper__restic_list(const json_t *in, json_t *out, struct error *err);
 int helper__restic_dump(const json_t *in, json_t *out, struct error *err);
+int helper__restic_serve_disk(const json_t *in, json_t *out, struct error *err);
+int helper__disk_read_files(const json_t *in, json_t *out, struct error *err);
 int helper__restic_snapshots(const json_t *in, json_t *out, struct error *err);
 int helper__restic_prune(const json_t *in, json_t *out, struct error *err);
 int helper__restic_check(const json_t *in, json_t *out, struct error *err);

@@ -30,6 +30,8 @@ static const struct helper_entry commands[] = {
     {"restic-restore", helper__restic_restore, true},
     {"restic-list", helper__restic_list, true},
     {"restic-dump", helper__restic_dump, true},
+    {"restic-serve-disk", helper__restic_serve_disk, true},
+    {"disk-read-files", helper__disk_read_files, true},
     {"restic-snapshots", helper__restic_snapshots, true},
     {"restic-prune", helper__restic_prune, true},
     {"restic-check", helper__restic_check, true},

@@ -44,6 +44,8 @@ struct restic_mount {
     int users; /* the user namespace of an idmapped mount, or -1 */
 };
 
+struct served_files;
+
 /* One invocation. */
 struct restic_run {
     const char **arguments;
@@ -51,6 +53,9 @@ struct restic_run {
     enum restic_lock lock;
     const struct restic_mount *mounts;
     size_t mount_count;
+    const struct served_files *served; /* a file system that is mounted at `served_at`, or NULL */
+    const char *served_at;
+    const char *mount_point;      /* a directory on which restic may mount a FUSE file system, or NULL */
     const char *file, *file_text; /* a further file in restic's root directory, or NULL */
     const struct id_ranges *ids;  /* if set, restic reads and writes the files of a container with this map */
     bool keeps_holes;             /* restic cannot preallocate files */
@@ -64,6 +69,8 @@ struct restic_run {
     bool (*on_fault)(void *ud, const struct restic_fault *fault);
     /* Called once, while restic runs. An error stops restic. */
     int (*meanwhile)(void *ud, struct error *err);
+    /* Called several times a second until it fails, which stops restic. */
+    int (*watch)(void *ud, pid_t restic, struct error *err);
     void *ud;
 
     /* The result. */
@@ -84,19 +91,26 @@ int restic__try(struct restic_session *session, struct restic_run *run, struct e
 int restic__result(const struct restic_run *run, struct error *err);
 /* Both steps. */
 int restic__run(struct restic_session *session, struct restic_run *run, struct error *err);
+/* For long work between runs: fails if the command is cancelled. */
+int restic__check_wanted(const struct restic_session *session, struct error *err);
 /* Sends a line to the daemon, and takes `message`. */
 void restic__send(const struct restic_session *session, json_t *message);
 /* The argument that names a directory in the command's "snapshot". */
 const char *restic__subtree(struct restic_session *session, const char *path);
+/* The argument that includes exactly this path. */
+const char *restic__include(struct restic_session *session, const char *path);
 
 /* ---- restic_maintenance.c ---- */
 /* Sends the list of snapshots to the daemon. With `damaged`, which has short IDs as keys, the list is read again. */
 int restic__send_snapshots(struct restic_session *session, const json_t *damaged, struct error *err);
 
 /* ---- restic_sandbox.c ---- */
-/* Starts restic with these descriptors as its output. */
-int restic__start(struct restic_session *session, const struct restic_run *run, int output, int messages, pid_t *pid,
-                  struct error *err);
+struct restic_descriptors {
+    int output, messages;
+    int served; /* the mount of the run's `served`, or -1 */
+};
+int restic__start(struct restic_session *session, const struct restic_run *run, struct restic_descriptors fds,
+                  pid_t *pid, struct error *err);
 
 /* ---- restic_update.c: prepares a volume that has the files of another part of the snapshot ---- */
 struct restic_selection {

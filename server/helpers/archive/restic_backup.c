@@ -3,8 +3,11 @@
 #include "restic_parent.h"
 
 #include "commands.h"
+#include "segment_plan.h"
+#include "served_mount.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/portable_files.h"
+#include "server/model/machines/machine_files.h"
 #include "server/model/machines/machine_state_keys.h"
 #include <fcntl.h>
 #include <string.h>
@@ -39,8 +42,9 @@ struct saving {
     json_t *flagged;             /* the prefixes of those volumes, as keys */
     bool has_listed_flags;
     struct restic_parent parent;
-    const char *previous; /* the snapshot from which the next run takes unchanged files, or NULL */
-    json_t *new_data;     /* as keys: the files in which a verbose run has found data that the repository lacked */
+    struct segment_plan *disks; /* NULL unless the volumes have disks that are stored in segments */
+    const char *previous;       /* the snapshot from which the next run takes unchanged files, or NULL */
+    json_t *new_data; /* as keys: the files in which a verbose run has found data that the repository lacked */
     json_t *summary;
     int64_t added_bytes;
     bool has_vanished_files, has_flags; /* in the last run */
@@ -103,10 +107,13 @@ static int list_flags(void *ud, struct error *err)
     return STATUS_OK;
 }
 
-/* Leaves out the host's own files, and the memory of a machine. `directory` is a pattern. */
-static void exclude_host_files(struct restic_session *session, struct restic_run *run, const char *directory,
-                               bool machine)
+/* Leaves out the host's own files, the memory of a machine, and a disk in segments. `directory` is a pattern. */
+static void exclude_host_files(struct saving *saving, struct restic_run *run, const char *directory, bool machine)
 {
+    struct restic_session *session = &saving->session;
+    if (saving->disks != NULL) {
+        RESTIC_ADD(session, run, arena_printf(&session->arena, "--exclude=%s/rootfs/" MACHINE_DISK_NAME, directory));
+    }
     RESTIC_ADD(session, run, arena_printf(&session->arena, "--exclude=%s/" VOLUME_MARKS "*", directory),
                arena_printf(&session->arena, "--exclude=%s/" BACKUP_CONFIG "*", directory));
     if (machine) {
@@ -156,6 +163,7 @@ static bool is_vanished_file(void *ud, const char *message)
 enum pass {
     PASS_PLAIN,
     PASS_WITHOUT_REREADS, /* leaves out the files that the next pass must read */
+    PASS_ONLY_DISKS,      /* leaves out all files, and lets restic choose the parent */
     PASS_VERBOSE,         /* fills `new_data` */
 };
 
@@ -175,14 +183,22 @@ static struct restic_run describe_run(struct saving *saving, enum pass pass)
                              .meanwhile = saving->has_listed_flags ? NULL : list_flags,
                              .ud = saving};
     RESTIC_ADD(session, &run, "backup", "--json", "--no-scan", "--host", helper__text(session->in, "host"), "--tag",
-               helper__text(session->in, "key"), "--tag", helper__text(session->in, "subject"), "/backup",
-               saving->previous != NULL
-                   ? arena_printf(&session->arena, "--parent=%.*s", PARENT_DIGITS, saving->previous)
-                   : "--force");
-    exclude_host_files(session, &run, saving->mounts[count - 1].target, machine);
+               helper__text(session->in, "key"), "--tag", helper__text(session->in, "subject"), "/backup");
+    if (pass == PASS_ONLY_DISKS) {
+        RESTIC_ADD(session, &run, "--exclude=/backup/*", "--exclude=!" SEGMENTS_DIRECTORY);
+    } else if (saving->previous != NULL) {
+        RESTIC_ADD(session, &run, arena_printf(&session->arena, "--parent=%.*s", PARENT_DIGITS, saving->previous));
+    } else {
+        RESTIC_ADD(session, &run, "--force");
+    }
+    if (saving->disks != NULL) {
+        run.served = segment_view__files(&saving->disks->next.disks, &session->arena);
+        run.served_at = SEGMENTS_DIRECTORY;
+    }
+    exclude_host_files(saving, &run, saving->mounts[count - 1].target, machine);
     if (count > 1) {
         const char *first = saving->mounts[0].target;
-        exclude_host_files(session, &run,
+        exclude_host_files(saving, &run,
                            arena_printf(&session->arena, "%.*s/*", (int)(strrchr(first, '/') - first), first), machine);
     }
     for (size_t i = 0; pass == PASS_WITHOUT_REREADS && i < json_array_size(saving->parent.rereads); i++) {
@@ -223,14 +239,28 @@ static int run_until_complete(struct saving *saving, enum pass pass, struct erro
     }
 }
 
+/* Makes the next run read all files. The stamps of segments make any parent safe for them, so a snapshot with nothing
+ * else becomes the parent. If restic cannot save one, the next run reads the segments too, and reports the cause. */
+static int drop_parent(struct saving *saving, struct error *err)
+{
+    saving->previous = NULL;
+    if (saving->disks == NULL || (!saving->disks->keeps_stamps && saving->summary == NULL) ||
+        json_is_true(json_object_get(saving->session.in, "read_all"))) {
+        return STATUS_OK;
+    }
+    struct restic_run run = describe_run(saving, PASS_ONLY_DISKS);
+    saving->has_read_all = true;
+    return restic__try(&saving->session, &run, err);
+}
+
 /* restic has no option to read chosen files, but it reads those that the parent lacks. */
 static int reread_files(struct saving *saving, struct error *err)
 {
     const enum pass pass = json_object_size(saving->parent.suspects) > 0 ? PASS_VERBOSE : PASS_PLAIN;
-    if (saving->parent.reads_all) {
-        saving->previous = NULL;
-    } else if (run_until_complete(saving, PASS_WITHOUT_REREADS, err) != STATUS_OK) {
-        return (int)err->code;
+    const int status =
+        saving->parent.reads_all ? drop_parent(saving, err) : run_until_complete(saving, PASS_WITHOUT_REREADS, err);
+    if (status != STATUS_OK) {
+        return status;
     }
     return run_until_complete(saving, pass, err);
 }
@@ -241,8 +271,9 @@ static int save_snapshot(struct saving *saving, struct error *err)
 {
     struct restic_parent *parent = &saving->parent;
     const bool compares = parent->reads_all && parent->old_file != NULL;
-    saving->previous = parent->reads_all ? NULL : parent->old.snapshot;
-    if (run_until_complete(saving, compares ? PASS_VERBOSE : PASS_PLAIN, err) != STATUS_OK ||
+    saving->previous = parent->old.snapshot;
+    if ((parent->reads_all && drop_parent(saving, err) != STATUS_OK) ||
+        run_until_complete(saving, compares ? PASS_VERBOSE : PASS_PLAIN, err) != STATUS_OK ||
         restic__await_scan(parent, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -263,6 +294,10 @@ static int scan_and_save(struct saving *saving, struct error *err)
     restic__end_scan(&saving->parent);
     if (status != STATUS_OK) {
         return status;
+    }
+    if (saving->disks != NULL && segment_plan__revise(saving->disks) &&
+        run_until_complete(saving, PASS_PLAIN, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (*helper__text(saving->summary, "snapshot_id") == '\0') {
         return error_set(err, STATUS_INTERNAL, "restic has not reported its snapshot");
@@ -297,10 +332,61 @@ static int add_first_key(struct restic_session *session, struct error *err)
     return restic__run(session, &run, err);
 }
 
+/* A host without FUSE stores a disk as one file. */
+static int plan_disks(struct saving *saving, json_t *out, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    if (*helper__text(saving->session.in, "disk_id") == '\0') {
+        return STATUS_OK;
+    }
+    if (served_mount__check(&why) != STATUS_OK) {
+        json_object_set_new(out, "obstacle", json_string(why.text));
+        return STATUS_OK;
+    }
+    saving->parent.skips_disks = true;
+    saving->disks = arena_alloc(&saving->session.arena, sizeof *saving->disks);
+    return segment_plan__create(&saving->session, saving->disks, err);
+}
+
+static void finish_disks(struct saving *saving, json_t *out)
+{
+    const struct segment_plan *plan = saving->disks;
+    const json_t *in = saving->session.in;
+    segment_manifest__write(&plan->next, arena_printf(&saving->session.arena, "%s/disks", helper__text(in, "run")),
+                            helper__text(in, "disk_manifest"));
+    json_object_update_new(out, json_pack("{s:o, s:I, s:I, s:I}", "disks", segment_plan__describe(plan), "read_bytes",
+                                          (json_int_t)*plan->next.disks.read_bytes, "reread_bytes",
+                                          (json_int_t)plan->reread_bytes, "reread_ms", (json_int_t)plan->reread_ms));
+}
+
+static json_t *describe_silent_changes(const struct saving *saving)
+{
+    struct buf text = {0};
+    if (saving->disks != NULL && saving->disks->changed != NULL) {
+        buf_printf(&text,
+                   " The data of %s differs, although the pool shows no write there. The new backup has read the "
+                   "whole disk.",
+                   saving->disks->changed);
+    }
+    if (saving->disks != NULL && saving->disks->unreadable != NULL) {
+        buf_printf(&text, " The data of %s cannot be read. The new backup has it from the previous one.",
+                   saving->disks->unreadable);
+    }
+    const char *files = restic__describe_silent_changes(&saving->parent);
+    buf_printf(&text, "%s%s", *files != '\0' ? " " : "", files);
+    json_t *description = json_string(text.len > 0 ? text.data + 1 : "");
+    buf_free(&text);
+    return description;
+}
+
 /* Input: "volumes" and "size" as for `backup`, "index", "host", the tags "key" and "subject", "manifest" (the file that
  * describes the parent) and "read_all". For the last volume: its "baseline", "in_use", and "view", which is "snapshot",
  * "copy" or "in-place". Output: "snapshot", "bytes" (the size of all files), "added_bytes", "flagged" and
- * "silent_changes". */
+ * "silent_changes".
+ *
+ * With "disk_id", which names the present state of the last volume, the disks are stored in segments. Further input:
+ * "disk_manifest", the "state" of each volume, and that of the previous backup as "base" (disk_changes.h). Further
+ * output: "disks", "read_bytes", "reread_bytes" and "reread_ms", or else the "obstacle". */
 int helper__restic_backup(const json_t *in, json_t *out, struct error *err)
 {
     struct saving saving = {
@@ -312,7 +398,7 @@ int helper__restic_backup(const json_t *in, json_t *out, struct error *err)
         return (int)err->code;
     }
     keep_reserve(&saving.session);
-    if (scan_and_save(&saving, err) != STATUS_OK) {
+    if (plan_disks(&saving, out, err) != STATUS_OK || scan_and_save(&saving, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool used_first = saving.session.keys == helper__text(saving.session.repository, "encryption_keys");
@@ -320,10 +406,13 @@ int helper__restic_backup(const json_t *in, json_t *out, struct error *err)
         return (int)err->code;
     }
     restic__keep_parent(&saving.parent, helper__text(saving.summary, "snapshot_id"));
+    if (saving.disks != NULL) {
+        finish_disks(&saving, out);
+    }
     json_object_set(out, "snapshot", json_object_get(saving.summary, "snapshot_id"));
     json_object_set(out, "bytes", json_object_get(saving.summary, "total_bytes_processed"));
     json_object_set(out, "flagged", saving.flagged);
     json_object_set_new(out, "added_bytes", json_integer(saving.added_bytes));
-    json_object_set_new(out, "silent_changes", json_string(restic__describe_silent_changes(&saving.parent)));
+    json_object_set_new(out, "silent_changes", describe_silent_changes(&saving));
     return STATUS_OK;
 }

@@ -99,6 +99,7 @@ int restic__begin_scan(struct restic_session *session, struct restic_parent *out
     const pid_t helper = getpid();
     int ends[2];
     *out = (struct restic_parent){.session = session,
+                                  .skips_disks = out->skips_disks,
                                   .next = {.format = MANIFEST_FORMAT,
                                            .host_epoch = unchanged_baseline_of(directory, 0).epoch,
                                            .baseline = unchanged_parse(helper__text(session->in, "baseline"))},

@@ -31,6 +31,7 @@ struct restic_parent {
     struct restic_session *session;
     struct parent_header old, next;
     FILE *old_file, *next_file; /* either may be NULL */
+    bool skips_disks;           /* they are stored in segments; set before restic__begin_scan() */
     bool reads_all;             /* restic must use no parent */
     pid_t scanner;              /* or 0 */
     int results;                /* a pipe from the scanner */

@@ -3,6 +3,8 @@
 #include "restic.h"
 
 #include "commands.h"
+#include "proto/core/cleanup.h"
+#include "segments.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/sandbox.h"
 #include "server/helpers/common/writeback.h"
@@ -12,10 +14,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <fts.h>
+#include <linux/openat2.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
+
+#define DISK "rootfs/" MACHINE_DISK_NAME
 
 struct restoring {
     struct restic_session session;
@@ -25,6 +30,7 @@ struct restoring {
     struct id_ranges ids;
     int64_t disk_bytes; /* 0 unless the volume has a disk */
     bool only_disk;
+    bool has_segments; /* its disk is not among its files */
     struct restic_selection selection;
     unsigned omitted; /* see omissions.h */
     bool finished;    /* restic has reached the end of the snapshot */
@@ -52,29 +58,21 @@ static bool is_refused_device(void *ud, const char *message)
     return is_refused;
 }
 
-static const char *include_literally(const char *path, struct arena *arena)
-{
-    struct buf pattern = {0};
-    for (const char *c = path; *c != '\0'; c++) {
-        buf_printf(&pattern, "%s%c", strchr("\\[]*?", *c) != NULL ? "\\" : "", *c);
-    }
-    const char *argument = arena_printf(arena, "--include=%s", pattern.data);
-    buf_free(&pattern);
-    return argument;
-}
-
 /* The patterns follow restic__belongs() and server/model/storage/file_attributes.h. */
 static void add_filters(struct restoring *in, struct restic_run *run)
 {
     struct restic_session *session = &in->session;
     if (in->only_disk) {
-        RESTIC_ADD(session, run, "--include=/rootfs/" MACHINE_DISK_NAME);
+        RESTIC_ADD(session, run, "--include=/" DISK);
     } else if (in->selection.all) {
         RESTIC_ADD(session, run, "--include=/rootfs", "--include=/templates", "--include=/metadata.yaml",
                    "--include=/" OCI_CONFIG_FILE, "--include=/" TPM_STATE_PREFIX "*");
     }
     for (size_t i = 0; i < in->selection.count && !in->selection.all; i++) {
-        RESTIC_ADD(session, run, include_literally(in->selection.paths[i], &session->arena));
+        RESTIC_ADD(session, run, restic__include(session, in->selection.paths[i]));
+    }
+    if (in->has_segments) {
+        RESTIC_ADD(session, run, "--include=!/" DISK); /* or an update would delete it */
     }
     if (in->ids.count > 0) {
         RESTIC_ADD(session, run, "--exclude-xattr=trusted.*", "--exclude-xattr=security.*",
@@ -191,9 +189,40 @@ static int restore_flags(struct restoring *in, struct error *err)
                : STATUS_OK;
 }
 
+/* A disk belongs to the owner of its directory. */
+static int restore_segments(struct restoring *in, struct error *err)
+{
+    const int flags = O_RDWR | O_NONBLOCK | (*in->base == '\0' ? O_CREAT | O_TRUNC : 0);
+    struct stat owner;
+    AUTO(close_descriptor)
+    int disk = helper__open_within(AT_FDCWD, DISK, flags, (flags & O_CREAT) != 0 ? 0600 : 0,
+                                   RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
+    if (disk < 0 || stat("rootfs", &owner) < 0 || fchown(disk, owner.st_uid, owner.st_gid) < 0) {
+        return error_errno(err, errno, "Failed to open the disk");
+    }
+    return segments__restore(&in->session, in->prefix, in->base, disk, err);
+}
+
+/* For the block volume that receives the disk of a machine. */
+static int restore_only_segments(struct restoring *in, struct error *err)
+{
+    struct stat owner;
+    if (enter_volume(in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (stat(".", &owner) < 0 || (mkdir("rootfs", 0711) < 0 && errno != EEXIST) ||
+        lchown("rootfs", owner.st_uid, owner.st_gid) < 0) {
+        return error_errno(err, errno, "Failed to create the directory of the disk");
+    }
+    return restore_segments(in, err);
+}
+
 static int restore_volume(struct restoring *in, struct error *err)
 {
-    const bool updates = *in->base != '\0', updates_disk = updates && in->disk_bytes > 0;
+    const bool updates = *in->base != '\0', updates_disk = updates && in->disk_bytes > 0 && !in->has_segments;
+    if (in->has_segments && in->only_disk) {
+        return restore_only_segments(in, err);
+    }
     in->selection.all = in->selection.all || !updates;
     if (enter_volume(in, err) != STATUS_OK ||
         (has_flags(in, in->base) && restic__clear_flags(&in->session, in->base, err) != STATUS_OK) ||
@@ -206,6 +235,9 @@ static int restore_volume(struct restoring *in, struct error *err)
     if (access("rootfs", F_OK) < 0) {
         return error_set(err, STATUS_DATA_LOSS, "The backup lacks %s", in->prefix);
     }
+    if (in->has_segments) {
+        return restore_segments(in, err);
+    }
     return updates_disk && in->selection.disk_differs ? restic__punch_disk(err) : STATUS_OK;
 }
 
@@ -215,6 +247,7 @@ static int prepare(const json_t *in, const json_t *volume, struct restoring *out
     out->base = helper__text(volume, "base");
     out->target = helper__text(volume, "volume");
     out->disk_bytes = helper__number(volume, "disk_bytes", 0);
+    out->has_segments = json_object_get(json_object_get(in, "disks"), out->prefix) != NULL;
     out->directory = open(out->target, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (out->directory < 0) {
         return error_errno(err, errno, "Failed to open the target directory");
@@ -223,7 +256,7 @@ static int prepare(const json_t *in, const json_t *volume, struct restoring *out
 }
 
 /* Input: "snapshot", "prefix" (of the volume in it), "volume" (the directory), "base" (the prefix of what that has
- * now), "flagged", "privileged" (as for `restore`), "ids", "disk_bytes" and "only_disk" (of a machine, for a
+ * now), "flagged", "disks", "privileged" (as for `restore`), "ids", "disk_bytes" and "only_disk" (of a machine, for a
  * block volume). Output: "omitted". */
 int helper__restic_restore(const json_t *in, json_t *out, struct error *err)
 {

@@ -102,7 +102,32 @@ static int add_host_files(const struct restic_session *session, struct error *er
     return helper__bind_read_only(helper__text(session->in, "program"), PROGRAM, err);
 }
 
-static int enter_root(struct restic_session *session, const struct restic_run *run, struct error *err)
+static int attach_served(int tree, const char *target, struct error *err)
+{
+    if (dir_make(target + 1, 0700, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return move_mount(tree, "", AT_FDCWD, target + 1, MOVE_MOUNT_F_EMPTY_PATH) == 0
+               ? STATUS_OK
+               : error_errno(err, errno, "Failed to mount %s", target);
+}
+
+/* restic mounts with the program fusermount3. */
+static int prepare_mount_point(const char *path, struct error *err)
+{
+    static const char *const devices[] = {"/dev/fuse", "/dev/null"};
+    if (dir_make(path + 1, 0700, err) != STATUS_OK || dir_make("dev", 0755, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < sizeof devices / sizeof *devices; i++) {
+        if (mknod(devices[i] + 1, S_IFREG, 0) < 0 || mount(devices[i], devices[i] + 1, NULL, MS_BIND, NULL) < 0) {
+            return error_errno(err, errno, "Failed to mount %s", devices[i]);
+        }
+    }
+    return STATUS_OK;
+}
+
+static int enter_root(struct restic_session *session, const struct restic_run *run, int served, struct error *err)
 {
     const char *directory = helper__text(session->repository, "directory");
     const char *authorities = helper__text(session->repository, "authorities");
@@ -115,6 +140,7 @@ static int enter_root(struct restic_session *session, const struct restic_run *r
         add_host_files(session, err) != STATUS_OK || attach(&own[0], err) != STATUS_OK ||
         attach(&own[1], err) != STATUS_OK || (has_directory && attach(&own[2], err) != STATUS_OK) ||
         (*authorities != '\0' && write_file(AUTHORITIES, authorities, err) != STATUS_OK) ||
+        (run->mount_point != NULL && prepare_mount_point(run->mount_point, err) != STATUS_OK) ||
         (run->file != NULL && write_file(run->file, run->file_text, err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -123,7 +149,8 @@ static int enter_root(struct restic_session *session, const struct restic_run *r
             return (int)err->code;
         }
     }
-    if (helper__pivot_root(err) != STATUS_OK) {
+    if ((served >= 0 && attach_served(served, run->served_at, err) != STATUS_OK) ||
+        helper__pivot_root(err) != STATUS_OK) {
         return (int)err->code;
     }
     return chdir(access("/work", F_OK) == 0 ? "/work" : "/") == 0 ? STATUS_OK
@@ -187,7 +214,7 @@ static int open_users(struct restic_session *session, const struct restic_run *r
 /* Only ambient capabilities survive the exec of a user that is not the namespace's root. */
 static int limit_privileges(const struct restic_run *run, int users, struct error *err)
 {
-    uint32_t kept = 1U << CAP_DAC_OVERRIDE;
+    uint32_t kept = 1U << CAP_DAC_OVERRIDE | (run->mount_point != NULL ? 1U << CAP_SYS_ADMIN : 0);
     if (run->ids != NULL) {
         kept |= 1U << CAP_CHOWN | 1U << CAP_DAC_READ_SEARCH | 1U << CAP_FOWNER | 1U << CAP_FSETID | 1U << CAP_SETFCAP |
                 1U << CAP_MKNOD | (users < 0 ? 1U << CAP_SYS_ADMIN : 0); /* for the attributes trusted.* */
@@ -218,8 +245,11 @@ static int refuse_preallocation(struct error *err)
 static int build_environment(struct restic_session *session, const char *out[ENVIRONMENT_MAX], struct error *err)
 {
     static const char *const constant[] = {"RESTIC_FEATURES=device-id-for-hardlinks", /* snapshots differ in it */
-                                           "RESTIC_CACHE_DIR=/cache", "RESTIC_PROGRESS_FPS=1", "TMPDIR=/tmp",
-                                           "GODEBUG=netdns=go"};
+                                           "RESTIC_CACHE_DIR=/cache",
+                                           "RESTIC_PROGRESS_FPS=1",
+                                           "TMPDIR=/tmp",
+                                           "GODEBUG=netdns=go",
+                                           "PATH=/usr/bin"};
     static const char *const variables[][2] = {{"AWS_ACCESS_KEY_ID", "access_key"},
                                                {"AWS_SECRET_ACCESS_KEY", "secret_key"},
                                                {"AWS_SESSION_TOKEN", "session_token"},
@@ -288,15 +318,16 @@ static int hide_processes(struct error *err)
 }
 
 /* Returns only after a failure. */
-static int execute(struct restic_session *session, const struct restic_run *run, int users, struct error *err)
+static int execute(struct restic_session *session, const struct restic_run *run, int users, int served,
+                   struct error *err)
 {
     const char *environment[ENVIRONMENT_MAX];
     if (unshare(CLONE_NEWUTS) < 0 || sethostname(session->host, strlen(session->host)) < 0) {
         return error_errno(err, errno, "Failed to set the host name of restic");
     }
     if ((run->unlocks && hide_processes(err) != STATUS_OK) ||
-        build_environment(session, environment, err) != STATUS_OK || enter_root(session, run, err) != STATUS_OK ||
-        limit_privileges(run, users, err) != STATUS_OK ||
+        build_environment(session, environment, err) != STATUS_OK ||
+        enter_root(session, run, served, err) != STATUS_OK || limit_privileges(run, users, err) != STATUS_OK ||
         (run->keeps_holes && refuse_preallocation(err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -304,8 +335,8 @@ static int execute(struct restic_session *session, const struct restic_run *run,
     return error_errno(err, errno, "Failed to start restic");
 }
 
-int restic__start(struct restic_session *session, const struct restic_run *run, int output, int messages, pid_t *pid,
-                  struct error *err)
+int restic__start(struct restic_session *session, const struct restic_run *run, struct restic_descriptors fds,
+                  pid_t *pid, struct error *err)
 {
     const bool is_mapped = run->ids != NULL && run->ids->count > 0;
     const int users = is_mapped ? open_users(session, run, err) : -1;
@@ -314,9 +345,9 @@ int restic__start(struct restic_session *session, const struct restic_run *run, 
     }
     *pid = fork();
     if (*pid == 0) {
-        if (dup2(output, STDOUT_FILENO) >= 0 && dup2(messages, STDERR_FILENO) >= 0) {
-            execute(session, run, users, err);
-            dprintf(messages, "%s\n", err->text);
+        if (dup2(fds.output, STDOUT_FILENO) >= 0 && dup2(fds.messages, STDERR_FILENO) >= 0) {
+            execute(session, run, users, fds.served, err);
+            dprintf(fds.messages, "%s\n", err->text);
         }
         _exit(EXIT_NOT_STARTED);
     }

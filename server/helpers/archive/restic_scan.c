@@ -255,6 +255,7 @@ static bool is_left_out(const struct scan *scan)
 {
     const char *path = path_in_volume(scan);
     return str_prefix(path, "/" VOLUME_MARKS) || str_prefix(path, "/" BACKUP_CONFIG) ||
+           (scan->parent->skips_disks && str_eq(path, "/rootfs/" MACHINE_DISK_NAME)) ||
            (scan->is_machine && str_prefix(path, "/rootfs/" MACHINE_STATE_NAME));
 }
 

@@ -5,6 +5,7 @@
 #include "restic.h"
 
 #include "commands.h"
+#include "served_mount.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -63,6 +64,17 @@ const char *restic__subtree(struct restic_session *session, const char *path)
     return arena_printf(&session->arena, "%s:/%s", helper__text(session->in, "snapshot"), path);
 }
 
+const char *restic__include(struct restic_session *session, const char *path)
+{
+    struct buf pattern = {0};
+    for (const char *c = path; *c != '\0'; c++) {
+        buf_printf(&pattern, "%s%c", strchr("\\[]*?", *c) != NULL ? "\\" : "", *c);
+    }
+    const char *argument = arena_printf(&session->arena, "--include=%s", pattern.data);
+    buf_free(&pattern);
+    return argument;
+}
+
 void restic__send(const struct restic_session *session, json_t *message)
 {
     char *text = json_dumps(message, JSON_COMPACT);
@@ -88,6 +100,11 @@ static int check_wanted(const struct restic_session *session, int ms, struct err
                          (long long)(session->free_bytes_min >> 20));
     }
     return STATUS_OK;
+}
+
+int restic__check_wanted(const struct restic_session *session, struct error *err)
+{
+    return check_wanted(session, 0, err);
 }
 
 /* restic repeats nearly every failed request for 15 minutes, and some commands then go on without the file. */
@@ -178,7 +195,10 @@ static int follow(const struct restic_session *session, struct restic_run *run, 
     while ((pipes[0].fd >= 0 || pipes[1].fd >= 0) && time_mono_ms() < kill_ms) {
         struct error failure = ERROR_INIT;
         const bool ready = poll(pipes, 2, CHECK_MS) > 0;
-        int step = check_run(session, run, &failure);
+        int step = status == STATUS_OK && run->watch != NULL ? run->watch(run->ud, pid, &failure) : STATUS_OK;
+        if (step == STATUS_OK) {
+            step = check_run(session, run, &failure);
+        }
         for (size_t i = 0; i < 2 && ready; i++) {
             if (pipes[i].revents != 0 && read_lines(run, &pipes[i], &texts[i], i == 1, &failure) != STATUS_OK) {
                 step = (int)failure.code;
@@ -199,7 +219,7 @@ static int follow(const struct restic_session *session, struct restic_run *run, 
     return status;
 }
 
-static int run_once(struct restic_session *session, struct restic_run *run, struct error *err)
+static int run_process(struct restic_session *session, struct restic_run *run, int served, struct error *err)
 {
     int output[2], messages[2], ended = 0;
     pid_t pid = -1;
@@ -208,8 +228,8 @@ static int run_once(struct restic_session *session, struct restic_run *run, stru
     if (pipe2(output, O_CLOEXEC) < 0 || pipe2(messages, O_CLOEXEC) < 0) {
         return error_errno(err, errno, "Failed to create a pipe");
     }
-    if (restic__start(session, run, run->outputs_data ? session->stream : output[1], messages[1], &pid, err) !=
-        STATUS_OK) {
+    const struct restic_descriptors fds = {run->outputs_data ? session->stream : output[1], messages[1], served};
+    if (restic__start(session, run, fds, &pid, err) != STATUS_OK) {
         return (int)err->code;
     }
     close(output[1]);
@@ -219,6 +239,18 @@ static int run_once(struct restic_session *session, struct restic_run *run, stru
     while (waitpid(pid, &ended, 0) < 0 && errno == EINTR) {
     }
     run->exit_code = WIFEXITED(ended) ? WEXITSTATUS(ended) : -WTERMSIG(ended);
+    return status;
+}
+
+/* The server begins first, so that it does not inherit restic's pipes. */
+static int run_once(struct restic_session *session, struct restic_run *run, struct error *err)
+{
+    struct served_mount served = {.tree = -1};
+    int status = run->served != NULL ? served_mount__start(run->served, &served, err) : STATUS_OK;
+    if (status == STATUS_OK) {
+        status = run_process(session, run, served.tree, err);
+    }
+    served_mount__stop(&served);
     return status;
 }
 

@@ -14,11 +14,10 @@ target_sources(covey_host PRIVATE "${CMAKE_CURRENT_LIST_DIR}/control.c" "${CMAKE
   ${raw_image_source})
 
 # covey-rbd: only hosts with a Ceph pool run it, so only those need its libraries.
-pkg_check_modules(FUSE IMPORTED_TARGET fuse3>=3.8)
 find_path(RBD_INCLUDE_DIR rbd/librbd.h)
 find_library(RBD_LIBRARY rbd)
 find_library(RADOS_LIBRARY rados)
-if(FUSE_FOUND AND RBD_INCLUDE_DIR AND RBD_LIBRARY AND RADOS_LIBRARY)
+if(RBD_INCLUDE_DIR AND RBD_LIBRARY AND RADOS_LIBRARY)
   add_executable(covey-rbd ${rbd_sources} ${raw_image_source})
   target_link_libraries(covey-rbd PRIVATE covey_helper PkgConfig::FUSE ${RBD_LIBRARY} ${RADOS_LIBRARY})
   target_link_options(covey-rbd BEFORE PRIVATE -Wl,--as-needed)
@@ -26,7 +25,7 @@ if(FUSE_FOUND AND RBD_INCLUDE_DIR AND RBD_LIBRARY AND RADOS_LIBRARY)
   install(TARGETS covey-rbd RUNTIME DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/covey)
   add_dependencies(coveyd covey-rbd)
 else()
-  message(WARNING "Without librbd-dev and libfuse3-dev, this build cannot use raw RBD images for disks on Ceph")
+  message(WARNING "Without librbd-dev, this build cannot use raw RBD images for disks on Ceph")
 endif()
 
 covey_unit_test(helpers/spare_space covey_helper)

@@ -6,6 +6,7 @@
 #include "repository.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/background_task.h"
+#include "server/core/base/features.h"
 #include "server/model/keys/server_keys.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -151,7 +152,7 @@ int restic_check_url(const struct bucket *bucket, struct error *err)
                                                  "%s: With format=restic, url must not have a path", bucket->label);
 }
 
-int restic_prepare(struct op *op, const struct bucket *bucket, const struct stored_name *name,
+int restic_prepare(struct op *op, const struct bucket *bucket, const struct stored_name *name, const char *disk_owner,
                    Covey__Internal__V1__MakeBackupRequest *request, struct error *err)
 {
     struct arena *arena = op_arena(op);
@@ -165,6 +166,9 @@ int restic_prepare(struct op *op, const struct bucket *bucket, const struct stor
     json_t *job = json_pack("{s:o, s:s, s:s, s:s}", "repository", repository, "key", key, "subject",
                             arena_printf(arena, "%s/%.*s", kind, (int)(strrchr(object, '/') - object), object), "host",
                             arena_printf(arena, "%s-%" PRId64, kind, name->id));
+    if (disk_owner != NULL && feature_is_usable(FEATURE_RELEASE_0_5)) { /* older members cannot restore segments */
+        json_object_set_new(job, "disk_owner", json_string(disk_owner));
+    }
     char *text = json_dumps(job, JSON_COMPACT);
     request->restic = arena_strdup(arena, text);
     free(text);

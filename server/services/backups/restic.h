@@ -20,8 +20,9 @@ json_t *restic_repository(const struct bucket *bucket, const char *path);
 int restic_check_url(const struct bucket *bucket, struct error *err);
 /* Fails with CANCELLED, or when this member no longer leads. */
 int restic_check_operation(struct op *op, struct error *err);
-/* On the leader: creates the repository if necessary, and makes `request` one for a restic backup. */
-int restic_prepare(struct op *op, const struct bucket *bucket, const struct stored_name *name,
+/* On the leader: creates the repository if necessary, and makes `request` one for a restic backup. `disk_owner` is
+ * as in struct backup_part. */
+int restic_prepare(struct op *op, const struct bucket *bucket, const struct stored_name *name, const char *disk_owner,
                    Covey__Internal__V1__MakeBackupRequest *request, struct error *err);
 /* On the leader: has the member store the record, which has `size` bytes. */
 int restic_store_record(const struct upload *upload, const struct stored_name *name, int64_t size, struct error *err);

@@ -1,17 +1,22 @@
 /* The handlers that list and pull single files of a restic backup. They run on the receiving member. */
 #include "restic.h"
 
+#include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
+#include "server/agent/restic/readers.h"
 #include "server/core/base/bytes.h"
+#include "server/helpers/common/disk_reader_wire.h"
 #include "server/model/devices/volume_source.h"
 #include <limits.h>
 #include <string.h>
+#include <sys/param.h>
 
 struct reading {
     struct rpc_call *call;
     struct restic_upload backup;
-    const char *path;   /* in the snapshot */
-    const char *name;   /* of its last part; "" for the root directory */
+    struct restic_reader *disk; /* if the files are in a disk */
+    const char *path;           /* in the snapshot, or in that disk */
+    const char *name;           /* of its last part; "" for the root directory */
     const char *volume; /* POOL/NAME if the path has led from an instance into the backup of this volume; or "" */
     Covey__V1__ExportFile file;
 };
@@ -34,10 +39,6 @@ static int find_volume(const json_t *record, const char *snapshot, const json_t 
         return error_set(err, STATUS_NOT_FOUND, "The backup has no snapshot \"%.64s\"", snapshot);
     }
     *out = json_array_get(volumes, i);
-    if (json_is_true(json_object_get(*out, "disk")) || json_is_true(json_object_get(*out, "machine"))) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The backup has a disk, not files; restore the disk as a block volume, and attach that");
-    }
     return STATUS_OK;
 }
 
@@ -169,7 +170,7 @@ static int refuse_archive(const char *target, enum stored_kind kind, struct erro
                       target, kind == STORED_VOLUME ? "storage volume " : "");
 }
 
-/* `request` has "backup_target", "key", "snapshot" and "path". Call restic_upload_close() after a failure too. */
+/* `request` has "backup_target", "key", "snapshot" and "path". Call close_path() after a failure too. */
 static int open_path(struct reading *in, const ProtobufCMessage *request, struct error *err)
 {
     struct arena *arena = rpc_arena(in->call);
@@ -197,9 +198,19 @@ static int open_path(struct reading *in, const ProtobufCMessage *request, struct
         (*in->volume != '\0' && find_volume(in->backup.record, "", &volume, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    in->path = arena_printf(arena, "%s/rootfs%s", restic_text(volume, "prefix"), path);
     in->name = *path != '\0' ? strrchr(path, '/') + 1 : "";
+    if (json_is_true(json_object_get(volume, "disk")) || json_is_true(json_object_get(volume, "machine"))) {
+        in->path = path;
+        return restic_reader_open(the_daemon->host, &in->backup, volume, in->call, &in->disk, err);
+    }
+    in->path = arena_printf(arena, "%s/rootfs%s", restic_text(volume, "prefix"), path);
     return STATUS_OK;
+}
+
+static void close_path(struct reading *in)
+{
+    restic_reader_close(&in->disk);
+    restic_upload_close(&in->backup);
 }
 
 static int check_call(void *ud, const struct restic_progress *progress, struct error *err)
@@ -211,21 +222,30 @@ static int check_call(void *ud, const struct restic_progress *progress, struct e
 /* The request for the entries of in->path or, with `itself`, for its own entry. */
 static json_t *helper_request(const struct reading *in, bool itself, const char *after)
 {
-    const size_t length = strlen(in->path) - (itself ? strlen(in->name) : 0);
+    const size_t length = strlen(in->path) - (itself ? strlen(in->name) + 1 : 0);
     return json_pack("{s:s, s:s%, s:s, s:s}", "snapshot", restic_text(in->backup.record, "snapshot"), "path", in->path,
                      length, "name", itself ? in->name : "", "after", after);
+}
+
+/* Takes `request`. The caller releases *answer, after a failure too. */
+static int ask_for_entries(struct reading *in, json_t *request, json_t **answer, struct error *err)
+{
+    const struct restic_job job = {
+        .repository = in->backup.repository, .command = "restic-list", .in = request, .watch = check_call, .ud = in};
+    AUTO(buf_free) struct buf unused = {0};
+    return in->disk != NULL ? restic_reader_ask(in->disk, in->call, request, answer, &unused, err)
+                            : restic_run(the_daemon->host, &job, answer, err);
 }
 
 static int list_entries(struct reading *in, bool itself, const char *after, Covey__V1__ListBackupFilesResponse **out,
                         struct error *err)
 {
-    const struct restic_job job = {.repository = in->backup.repository,
-                                   .command = "restic-list",
-                                   .in = helper_request(in, itself, after),
-                                   .watch = check_call,
-                                   .ud = in};
     json_t *answer = NULL;
-    if (restic_run(the_daemon->host, &job, &answer, err) != STATUS_OK) {
+    if (strlen(after) >= PATH_MAX) {
+        return error_invalid(err, "after", "after: must have fewer than %d bytes", PATH_MAX);
+    }
+    if (ask_for_entries(in, helper_request(in, itself, after), &answer, err) != STATUS_OK) {
+        json_decref(answer);
         return *in->volume != '\0' ? error_prefix(err, "Volume %s", in->volume) : (int)err->code;
     }
     json_object_del(answer, "ok");
@@ -260,23 +280,70 @@ int list_backup_files(struct rpc_call *call, const Covey__V1__ListBackupFilesReq
 {
     struct reading in = {.call = call, .path = "", .name = "", .volume = ""};
     const int status = list_directory(&in, request, response, err);
-    restic_upload_close(&in.backup);
+    close_path(&in);
     return status;
 }
 
 /* ---- pull ---- */
 
-static int send_content(void *ud, int fd, struct error *err)
+static int send_head(struct reading *in, struct error *err)
 {
-    struct reading *in = ud;
     Covey__V1__ExportImageResponse head = COVEY__V1__EXPORT_IMAGE_RESPONSE__INIT;
     Covey__V1__ExportFile *files = &in->file;
     head.files = &files;
     head.n_files = 1;
-    if (rpc_send(in->call, &head.base, err) != STATUS_OK) {
+    return rpc_send(in->call, &head.base, err);
+}
+
+static int send_content(void *ud, int fd, struct error *err)
+{
+    struct reading *in = ud;
+    if (send_head(in, err) != STATUS_OK) {
         return (int)err->code;
     }
     return bytes_send(in->call, fd, in->file.size, 0, err);
+}
+
+static int send_data(const struct reading *in, const struct buf *data, struct error *err)
+{
+    Covey__V1__ExportImageResponse part = COVEY__V1__EXPORT_IMAGE_RESPONSE__INIT;
+    for (size_t done = 0; done < data->len; done += part.data.len) {
+        part.data = (ProtobufCBinaryData){MIN(BYTES_CHUNK_MAX, data->len - done), (uint8_t *)data->data + done};
+        if (rpc_send(in->call, &part.base, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* Other requests get their turns between the parts. */
+static int send_from_disk(struct reading *in, struct error *err)
+{
+    AUTO(buf_free) struct buf data = {0};
+    if (in->file.size < 0) {
+        return error_set(err, STATUS_DATA_LOSS, "The file has an invalid size");
+    }
+    if (send_head(in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (int64_t offset = 0; offset < in->file.size; offset += (int64_t)data.len) {
+        const json_int_t length = MIN(DISK_READER_DATA_BYTES_MAX, in->file.size - offset);
+        json_t *request =
+            json_pack("{s:s, s:I, s:I}", "path", in->path, "offset", (json_int_t)offset, "length", length);
+        json_t *answer = NULL;
+        const int status = restic_reader_ask(in->disk, in->call, request, &answer, &data, err);
+        json_decref(answer);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        if (data.len != (size_t)length) {
+            return error_set(err, STATUS_DATA_LOSS, "The file has less data than its size");
+        }
+        if (send_data(in, &data, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
 static int send_file(struct reading *in, const Covey__V1__PullBackupFileRequest *request, struct error *err)
@@ -315,6 +382,9 @@ static int send_file(struct reading *in, const Covey__V1__PullBackupFileRequest 
     in->file.name = file->name;
     in->file.size = file->size;
     in->file.attributes = attributes;
+    if (in->disk != NULL) {
+        return send_from_disk(in, err);
+    }
     const struct restic_job job = {.repository = in->backup.repository,
                                    .command = "restic-dump",
                                    .in = helper_request(in, true, ""),
@@ -328,6 +398,6 @@ int pull_backup_file(struct rpc_call *call, const Covey__V1__PullBackupFileReque
 {
     struct reading in = {.call = call, .path = "", .name = "", .volume = ""};
     const int status = send_file(&in, request, err);
-    restic_upload_close(&in.backup);
+    close_path(&in);
     return status;
 }

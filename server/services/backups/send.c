@@ -186,7 +186,7 @@ int backup_part_store(struct op *op, const struct bucket *bucket, struct backup_
     op_set_metadata(op, "progress_subject",
                     json_sprintf("%s%s%s", name->pool, *name->pool != '\0' ? "/" : "", name->name));
     *missing = false;
-    if (name->restic && restic_prepare(op, bucket, name, &part->request, err) != STATUS_OK) {
+    if (name->restic && restic_prepare(op, bucket, name, part->disk_owner, &part->request, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = backup_part_write(op, part, &size, err);

@@ -419,6 +419,8 @@ static int load_part(struct sql *sql, struct backup_set *set, struct backup_part
         has_view(sql, row, arena, &is_captured, err) != STATUS_OK) {
         return (int)err->code;
     }
+    const VolumeSpec *own = part->request.volumes[part->request.n_volumes - 1]->volume;
+    part->disk_owner = own->machine || own->block ? own->id : NULL;
     if (is_captured && (row->instance != 0 || set->capture != NULL)) {
         add_to_capture(set, part, view, arena);
     }

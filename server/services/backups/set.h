@@ -15,6 +15,7 @@ struct backup_part {
     bool in_use;               /* set by backup_part_write(): a running instance could write to it */
     bool was_idle;             /* for an instance: its volumes were read in place because nothing was running */
     bool is_captured;          /* it is read from a temporary snapshot */
+    const char *disk_owner;    /* the ID of its own volume if that has a disk, or else NULL */
     /* Its last volume is the owner's own, or the temporary snapshot that stands for it. */
     Covey__Internal__V1__MakeBackupRequest request;
 };

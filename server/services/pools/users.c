@@ -4,6 +4,7 @@
 #include "server/core/base/features.h"
 #include "server/core/base/quota.h"
 #include "server/model/sql_values.h"
+#include "server/model/storage/volume_kinds.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -49,6 +50,12 @@ static const char *const queries[] = {
     "SELECT r.volume, r.node_id, 'replica', p.name, i.name, 0, '', 1, " ROOT_ID ", i.node_id"
     " FROM instances_replicas_parts r JOIN instances i ON i.id = r.instance_id" OF_INSTANCE
     " WHERE r.storage_pool_id = ?1 AND r.storage_volume_id = 0",
+
+    "SELECT '" VOLUME_BACKUP_BASE_PREFIX "' || " ROOT_ID ", i.node_id, 'backup-base', p.name, i.name, 0, '', 1, NULL, 0"
+    " FROM instances i" OF_INSTANCE " WHERE i.storage_pool_id = ?1",
+
+    "SELECT '" VOLUME_BACKUP_BASE_PREFIX "' || v.volume, v.node_id, 'backup-base', p.name, v.name, 1, '', 1, NULL, 0"
+    " FROM storage_volumes v" OF_VOLUME " WHERE v.storage_pool_id = ?1 AND v.type = " SQL_VOLUME_CUSTOM,
 
     "SELECT i.fingerprint, 0, 'image', p.name, i.fingerprint, 0, '', 1, NULL, 0 FROM images i" OF_INSTANCE
     " WHERE ?1 <> 0",

@@ -5,6 +5,7 @@ import os
 import signal
 
 import ceph_machines
+import disk_backups
 import disks
 import harness
 import machines
@@ -208,6 +209,25 @@ def machine_disks_on_ceph():
     check_forged_header(member)
     check_recovery(member, state)
     covey(member, "delete", "v1")
+    ceph_machines.delete_pool(member)
+
+
+def backup_bases() -> list[str]:
+    return [one["name"] for image in query("rbd", "ls", POOL) if image.endswith("-raw")
+            for one in query("rbd", "snap", "ls", f"{POOL}/{image}") if one["name"].startswith("covey-backup-")]
+
+
+@test(1800, cost="long", needs="ceph")
+def disk_backups_read_the_changes_on_ceph():
+    ceph_machines.need_ceph()
+    use_restic()
+    member = Cluster(1, config=restic_targets.directory_config())[1]
+    member.covey("storage", "create", POOL, "ceph", "ceph.osd.pg_num=8", seconds=SECONDS)
+    machine = disk_backups.StoppedMachine(member, POOL)
+    disk_backups.check_changed_segments(machine)
+    assert len(backup_bases()) == 1, backup_bases()
+    disk_backups.check_restored_snapshot(machine)
+    covey(member, "delete", machine.name)
     ceph_machines.delete_pool(member)
 
 

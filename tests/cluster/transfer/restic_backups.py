@@ -315,7 +315,6 @@ def restic_backups_of_machines():
         assert sorted(describe(copy)) == ["qemu.nvram", "root.img", "tpm.t", "tpm.t/state"]
     member.covey("backup", "recover", "off", "m", "rescue", "--disk")
     assert pathlib.Path(files_of(member, "rescue"), "root.img").read_bytes() == states[""]
-    refused(400, "block volume", member.rest.get, query("files", key))
     member.covey("storage", "volume", "create", "own", "disk", "--type", "block", "size=8MiB")
     wanted = write_disk(f"{files_of(member, 'disk')}/root.img", MIB, b"block")
     restore(member, back_up(member, f"{VOLUMES}/disk"), "disk2")

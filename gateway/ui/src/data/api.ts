@@ -71,13 +71,13 @@ export async function request(url: string, init: RequestInit = {}): Promise<Resp
   return response;
 }
 
-export async function getTagged<T>(url: string): Promise<{ value: T; etag: string }> {
-  const response = await request(url, { signal: AbortSignal.timeout(READ_TIMEOUT_MS) });
+export async function getTagged<T>(url: string, timeoutMs = READ_TIMEOUT_MS): Promise<{ value: T; etag: string }> {
+  const response = await request(url, { signal: AbortSignal.timeout(timeoutMs) });
   return { value: ((await response.json()) as { metadata: T }).metadata, etag: response.headers.get("ETag") ?? "" };
 }
 
-export async function get<T>(url: string): Promise<T> {
-  return (await getTagged<T>(url)).value;
+export async function get<T>(url: string, timeoutMs = READ_TIMEOUT_MS): Promise<T> {
+  return (await getTagged<T>(url, timeoutMs)).value;
 }
 
 async function submit<T>(method: string, url: string, body: unknown, extra: HeaderFields = {}): Promise<[string, T]> {

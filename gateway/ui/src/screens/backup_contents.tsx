@@ -7,14 +7,20 @@ import { AskButton, Dialog, Field, type FieldSpec, openDialog } from "../compone
 import { notify } from "../components/feedback";
 import { Progress } from "../components/progress";
 import { useWritable } from "../components/writable";
-import { ApiError, type Query, apiUrl, change, request, segments } from "../data/api";
+import { ApiError, type Query, apiUrl, change, get, request, segments } from "../data/api";
 import { isRunning, operations } from "../data/events";
 import { command, formatBytes, formatTime } from "../data/format";
 import { instanceUrl } from "../data/instances";
-import { useResource } from "../data/resource";
+import { useLoaded } from "../data/resource";
 import { useStore } from "../data/store";
 import type { BackupFile, ListBackupFilesResponse, StoredBackup, VerifyBackupsRequest } from "../data/types";
 import { useVolumes, volumeUrl } from "../data/volumes";
+
+/** The directory that has each file system of a disk on its own. */
+const FILE_SYSTEMS = "@filesystems";
+
+/** The first list of a disk waits for a virtual machine to start. */
+const LIST_TIMEOUT_MS = 20 * 60_000;
 
 interface FilesProps {
   /** The target's path in the API. */
@@ -65,11 +71,16 @@ function FilesDialog({ path, backup }: FilesProps): JSX.Element {
     snapshot,
     path: pathOf([...directory, ...files]),
   });
-  const listing = useResource<ListBackupFilesResponse>(apiUrl(`${path}/files`, { ...query(), after: pages.at(-1) }));
+  const url = apiUrl(`${path}/files`, { ...query(), after: pages.at(-1) });
+  const listing = useLoaded(url, () => get<ListBackupFilesResponse>(url, LIST_TIMEOUT_MS));
   // A directory that a snapshot lacks must not remove the choice of another one.
   const [snapshots, setSnapshots] = useState<string[]>([]);
   if (listing.value && listing.value.snapshots.length > snapshots.length) {
     setSnapshots(listing.value.snapshots);
+  }
+  const [hasDisk, setHasDisk] = useState(false);
+  if (!hasDisk && directory.length === 0 && listing.value?.files.some(({ name }) => name === FILE_SYSTEMS)) {
+    setHasDisk(true);
   }
   const enter = (files: BackupFile[]): void => {
     setDirectory(files);
@@ -92,21 +103,25 @@ function FilesDialog({ path, backup }: FilesProps): JSX.Element {
     required: true,
     choices: [["", "Choose…"], ...places],
   };
+  // Files cannot be written to a block volume, and a machine does not have that directory.
+  const isInGuest = directory[0]?.name !== FILE_SYSTEMS && !(backup.kind === "volume" && hasDisk);
   const actionsOf = (file: BackupFile): JSX.Element => (
     <>
-      <AskButton<string>
-        label="Restore"
-        title={`Restore ${pathOf([...directory, file])}?`}
-        text={
-          `The file is written to the ${backup.kind} ${backup.name} of the project ${backup.project}, where it ` +
-          "replaces a file of that name. It passes through this browser, so keep the page open."
-        }
-        danger
-        fields={places.length > 1 ? { member } : {}}
-        submit={({ member: location = "" }) =>
-          restoreFile({ ...backup, location }, apiUrl(`${path}/file`, query(file)), [...directory, file])
-        }
-      />
+      {isInGuest && (
+        <AskButton<string>
+          label="Restore"
+          title={`Restore ${pathOf([...directory, file])}?`}
+          text={
+            `The file is written to the ${backup.kind} ${backup.name} of the project ${backup.project}, where it ` +
+            "replaces a file of that name. It passes through this browser, so keep the page open."
+          }
+          danger
+          fields={places.length > 1 ? { member } : {}}
+          submit={({ member: location = "" }) =>
+            restoreFile({ ...backup, location }, apiUrl(`${path}/file`, query(file)), [...directory, file])
+          }
+        />
+      )}
       <a class="button" download={file.name} href={apiUrl(`${path}/file`, query(file))}>
         Download
       </a>

@@ -116,7 +116,8 @@ enum ceph_origin { CEPH_ORIGIN_UNPACKED, CEPH_ORIGIN_SNAPSHOT, CEPH_ORIGIN_VOLUM
 /* Creates `to` as a clone of `from`, or as a full copy if the kernel could not map one of them otherwise. */
 int ceph__clone(const struct pool *pool, const struct ceph_image *from, enum ceph_origin kind,
                 const struct ceph_image *to, struct error *err);
-/* Removes the RBD snapshot `name` after its clone was removed or flattened, unless other clones share it. */
+/* Removes the RBD snapshot `name` after its clone was removed or flattened, unless other clones share it, or
+ * it is the base of a backup. */
 int ceph__release_snapshot(const struct ceph_image *image, const char *name, struct error *err);
 
 /* ---- ceph_mount.c ---- */

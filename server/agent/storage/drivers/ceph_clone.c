@@ -4,6 +4,7 @@
  * An unpacked image never changes, so all its clones share one RBD snapshot. Any other clone has its own, which is
  * named after it. A clone that would exceed a limit is flattened. */
 #include "ceph.h"
+#include "ceph_backup_base.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -27,7 +28,7 @@ int ceph__release_snapshot(const struct ceph_image *image, const char *name, str
         return STATUS_OK; /* it is removed with its image */
     char *snapshot = xasprintf("%s@%s", image->path, name);
     int status = RBD(image, NULL, err, "snap", "unprotect", snapshot);
-    if (!status)
+    if (!status && !str_prefix(name, CEPH_BACKUP_SNAPSHOT))
         status = RBD(image, NULL, err, "snap", "rm", "--no-progress", snapshot);
     free(snapshot);
     return status;

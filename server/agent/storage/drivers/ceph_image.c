@@ -353,7 +353,7 @@ int ceph__unlock(const struct host *host, const struct ceph_disk *disk, const ch
 
 /* ---- removal ---- */
 
-/* RBD snapshots exist only for clones. Sets *used if one of them still has a clone. */
+/* RBD snapshots exist only for clones and backups. Sets *used if one of them still has a clone. */
 static int remove_snapshots(const struct ceph_image *image, bool *used, struct error *err)
 {
     json_t *list = QUERY(image, "rbd", err, "snap", "ls", image->path), *one;

@@ -2,9 +2,11 @@
 #include "sizes.h"
 
 #include "ceph.h"
+#include "ceph_backup_base.h"
 #include "layout.h"
 #include "proto/core/cleanup.h"
 #include "server/agent/system/host_context.h"
+#include "server/model/storage/volume_kinds.h"
 #include "share.h"
 
 #include <dirent.h>
@@ -21,9 +23,15 @@ enum {
 
 /* ---- RBD ---- */
 
+struct image_sizes {
+    int64_t bytes;
+    int64_t base_bytes; /* the part of those that the base of a backup has */
+    bool has_base;
+};
+
 /* Each RBD snapshot has a row of its own. A clone does not count the data that it still reads from its origin. Without
  * an object map, Ceph examines each object, so the images are asked for one by one. */
-static int add_image(const struct pool *pool, const char *name, int64_t *bytes, struct error *err)
+static int add_image(const struct pool *pool, const char *name, struct image_sizes *sizes, struct error *err)
 {
     struct ceph_image image = ceph__locate(pool->spec);
     bool exists = true;
@@ -39,7 +47,13 @@ static int add_image(const struct pool *pool, const char *name, int64_t *bytes, 
     }
     const json_t *rows = json_object_get(usage, "images");
     for (size_t i = 0; i < json_array_size(rows); i++) {
-        *bytes += json_integer_value(json_object_get(json_array_get(rows, i), "used_size"));
+        const int64_t bytes = json_integer_value(json_object_get(json_array_get(rows, i), "used_size"));
+        const char *snapshot = json_string_value(json_object_get(json_array_get(rows, i), "snapshot"));
+        sizes->bytes += bytes;
+        if (snapshot != NULL && str_prefix(snapshot, CEPH_BACKUP_SNAPSHOT)) {
+            sizes->base_bytes += bytes;
+            sizes->has_base = true;
+        }
     }
     json_decref(usage);
     return STATUS_OK;
@@ -55,14 +69,18 @@ static int report_entry(const struct pool *pool, const char *key, const char *en
             continue;
         }
         char name[CEPH_NAME_BYTES], raw[CEPH_NAME_BYTES];
-        int64_t bytes = 0;
+        struct image_sizes sizes = {0};
         snprintf(name, sizeof name, "%.*s", (int)strcspn(entry, " "), entry);
         ceph__raw_in_entry(entry, raw);
-        if (add_image(pool, name, &bytes, err) != STATUS_OK ||
-            (raw[0] != '\0' && add_image(pool, raw, &bytes, err) != STATUS_OK)) {
+        if (add_image(pool, name, &sizes, err) != STATUS_OK ||
+            (raw[0] != '\0' && add_image(pool, raw, &sizes, err) != STATUS_OK)) {
             return (int)err->code;
         }
-        receiver->take(receiver->ud, kind, key + strlen(folder) + 1, bytes, kind == KIND_SNAPSHOT);
+        receiver->take(receiver->ud, kind, key + strlen(folder) + 1, sizes.bytes, kind == KIND_SNAPSHOT);
+        if (sizes.has_base) {
+            AUTO(free_memory) char *base = xasprintf(VOLUME_BACKUP_BASE_PREFIX "%s", key + strlen(folder) + 1);
+            receiver->take(receiver->ud, KIND_SNAPSHOT, base, sizes.base_bytes, true);
+        }
     }
     return STATUS_OK;
 }
@@ -84,11 +102,11 @@ static int report_unpacked(const struct pool *pool, const struct size_receiver *
         }
         const char *digits = name + strlen(CEPH_UNPACKED);
         AUTO(free_memory) char *id = xasprintf("%.*s", (int)strcspn(digits, "-"), digits);
-        int64_t bytes = json_integer_value(json_object_get(sums, id));
-        status = add_image(pool, name, &bytes, err);
+        struct image_sizes sizes = {.bytes = json_integer_value(json_object_get(sums, id))};
+        status = add_image(pool, name, &sizes, err);
         if (status == STATUS_OK) {
-            json_object_set_new(sums, id, json_integer(bytes));
-            receiver->take(receiver->ud, KIND_IMAGE, id, bytes, true);
+            json_object_set_new(sums, id, json_integer(sizes.bytes));
+            receiver->take(receiver->ud, KIND_IMAGE, id, sizes.bytes, true);
         }
     }
     json_decref(sums);

@@ -28,6 +28,8 @@ int zfs__update(const struct pool *pool, struct error *err);
 int zfs__space(const struct pool *pool, int64_t *used, int64_t *total, struct error *err);
 
 /* ---- zfs_stream.c ---- */
+/* Returns the ZFS snapshot that has the content of the volume, or NULL if none is known. The caller frees it. */
+char *zfs__content_of(const char *volume);
 int zfs__snapshot_to_send(const char *path, const char *to, struct error *err);
 bool zfs__equals_clone(const char *path, const char *clone);
 bool zfs__related(const struct stream_copy *before, const struct stream_copy *next);

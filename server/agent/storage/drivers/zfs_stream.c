@@ -40,6 +40,12 @@ static int snapshot_of_still(const char *still, char **snapshot, struct error *e
     return *snapshot != NULL ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "%s has no ZFS snapshot", still);
 }
 
+char *zfs__content_of(const char *volume)
+{
+    char *snapshot = NULL;
+    return snapshot_of_still(volume, &snapshot, ERROR_IGNORED) == STATUS_OK ? snapshot : NULL;
+}
+
 /* The clone is never mounted. It only keeps the snapshot from being destroyed. */
 static int hold_snapshot(const char *snapshot, const char *clone, struct error *err)
 {

@@ -20,6 +20,7 @@ const TYPES: Record<string, string> = {
   snapshot: "Snapshot",
   replica: "Replica",
   "lost-copy": "Copy left by a failover",
+  "backup-base": "Base of the next backup",
   image: "Image",
 };
 
