@@ -28,4 +28,13 @@ def promises_hold_after_failed_starts():
     take("fail_starts", "write", "fail_starts", "night")
 
 
+@test(1800, cost="long")
+def promises_about_machine_disks_hold():
+    sys.path.insert(0, os.path.join(ROOT, "tests", "soak"))
+    from promise_model import machine_steps
+    machine_steps.run(1, 0, ("snapshot", "write", "discard", "back_up", "resize", "cut_power", "write", "back_up",
+                             "kill_backup", "restore_snapshot", "back_up", "move", "back_up", "fail_over", "cut_power",
+                             "back_up", "prune", "export"))
+
+
 main()

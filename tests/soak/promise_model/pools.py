@@ -9,10 +9,13 @@ from .world import attached_volumes
 PLACE = "JOIN storage_pools p ON p.id = d.storage_pool_id JOIN nodes n ON n.id = d.node_id"
 
 
+def _select(world, query):
+    return world.rest.post("/internal/sql", {"database": "global", "query": query})["Results"][0].get("rows") or []
+
+
 def _find(world, folder, source, default=""):
     """The directories of the rows `d` that this part of a query selects. `default` is for a row that names none."""
-    query = f"SELECT n.name, p.name, d.volume FROM {source}"
-    rows = world.rest.post("/internal/sql", {"database": "global", "query": query})["Results"][0].get("rows") or []
+    rows = _select(world, f"SELECT n.name, p.name, d.volume FROM {source}")
     return [world.hosts.named(member).pool_directory(pool) / folder / (volume or default) / "rootfs"
             for member, pool, volume in rows]
 
@@ -26,6 +29,20 @@ def directories(world, record):
         found[device], = _find(world, "custom", f"storage_volumes d {PLACE} WHERE (n.name, p.name, d.name) = "
                                                 f"('{record['location']}', '{pool}', '{name}')")
     assert all(one.exists() for one in found.values()), f"the disks of {record['name']} are not in {found}"
+    return found
+
+
+def snapshot_directories(world, record):
+    """Those of the snapshots of any instance and its volumes, by device and name."""
+    owners = {ROOT: ("instances", "instance_id", f"o.name = '{record['name']}'")}
+    for device, (_, name) in attached_volumes(record).items():
+        owners[device] = ("storage_volumes", "storage_volume_id", f"o.name = '{name}'")
+    found = {}
+    for device, (table, column, condition) in owners.items():
+        rows = f"(SELECT s.name, s.volume, o.storage_pool_id, o.node_id FROM {table}_snapshots s " \
+               f"JOIN {table} o ON o.id = s.{column} WHERE {condition})"
+        for name, in _select(world, f"SELECT name FROM {rows}"):
+            found[device, name], = _find(world, "snapshots", f"{rows} d {PLACE} WHERE d.name = '{name}'")
     return found
 
 
