@@ -59,6 +59,10 @@ static bool compare_extents(struct restic_session *session, const json_t *older,
     if (before < 0 || after < 0 || !extent_diff_find(before, after, SEGMENT_BYTES, &diff)) {
         return false;
     }
+    AUTO(close_descriptor) int again = open_disk(older); /* the files of a removed base may be used for other data */
+    if (again < 0) {
+        return false;
+    }
     for (size_t i = 0; i < diff.count; i++) {
         disk_changes__mark(changes, diff.ranges[i].offset, diff.ranges[i].length);
     }

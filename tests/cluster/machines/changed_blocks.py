@@ -66,6 +66,11 @@ def disk_backups_read_the_changes_on_btrfs() -> None:
 
 
 @test(600, cost="long")
+def disk_backups_read_the_changes_on_xfs() -> None:
+    check_pool(start_member("dir", "--xfs", "size=1GiB"))
+
+
+@test(600, cost="long")
 def disk_backups_survive_lost_and_stale_evidence() -> None:
     member = start_member("btrfs", "size=1GiB")
     machine = StoppedMachine(member, "own")

@@ -258,7 +258,7 @@ def new_server(world):
     server = Member(next(world.numbers) + 100, OUTSIDE)
     server.launcher = ("nsenter", f"--net=/run/netns/{world.hosts.switch}")
     server.start()
-    for pool in world.hosts.file_pools:
+    for pool in set(world.hosts.file_pools):
         server.rest.post("/1.0/storage-pools", {"name": pool, "driver": "dir"})
     for target in world.targets.values():
         server.rest.patch("/1.0", {"config": target.config()})

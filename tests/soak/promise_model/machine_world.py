@@ -51,6 +51,7 @@ class MachineWorld(Session):
         use_restic()
         self.hosts = Hosts(3, config={"cluster.offline_threshold": str(OFFLINE_SECONDS)})
         self.hosts.create_pools(1024)
+        self.hosts.create_xfs_pool(1024)
         for name in TARGETS:
             self.add_target(name)
         machines.allow_emulation(self.hosts[1])
@@ -67,7 +68,7 @@ class MachineWorld(Session):
 
     def choose_pool(self):
         """Mostly one that can tell the changes."""
-        return self.dice.choice([one for one in self.hosts.root_pools for _ in range(1 if one == "dir" else 3)])
+        return self.dice.choice([one for one in self.hosts.root_pools for _ in range(3 if one == "btrfs" else 1)])
 
     def create_machine(self):
         member, pool, data_pool = self.dice.choice(self.members), self.choose_pool(), self.choose_pool()

@@ -109,6 +109,8 @@ class World(Session):
         os.environ["COVEY_TEST_CLOCK_OFFSET_S"] = f"@{self.clock.path}"
         self.hosts = Hosts(3, config={"cluster.offline_threshold": str(OFFLINE_SECONDS)})
         self.hosts.create_pools(512)
+        if seed % 4 >= 2:
+            self.hosts.create_xfs_pool(1024)
         self.targets = {one.name: one for one in (self.directory, targets.Bucket(formats[1], self.hosts))}
         self.restic_target, = [one for one in self.targets.values() if one.format == "restic"]
         for target in self.targets.values():
