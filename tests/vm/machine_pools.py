@@ -248,6 +248,7 @@ class CheckWithoutGuest(Check):
 
 
 def check_zfs_backups():
+    output("modprobe", "fuse")
     use_restic()
     member = SlowCluster(1, config=restic_targets.directory_config())[1]
     member.covey("storage", "create", "own", "zfs", "size=1GiB")
