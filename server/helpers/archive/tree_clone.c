@@ -49,11 +49,9 @@ static int remove_name(struct tree_comparison *in, const struct tree_node *node,
     return changes__remove(node->parent->before, node->name, in->path) ? STATUS_OK : write_failed(in, err);
 }
 
-/* Each clone is atomic, but several are not. A machine that is not paused may write to its disk in between, which the
- * second comparison notices. */
+/* Unlike a clone of the whole file, this makes its writers wait only for one range at a time. */
 static bool clone_ranges(const struct tree_node *node, const struct extent_diff *diff, int fd)
 {
-    AUTO(extent_diff_free) struct extent_diff left = {0};
     if (lseek(fd, 0, SEEK_END) > node->st.st_size && ftruncate(fd, node->st.st_size) < 0) {
         return false;
     }
@@ -64,8 +62,17 @@ static bool clone_ranges(const struct tree_node *node, const struct extent_diff 
             return false;
         }
     }
-    return lseek(fd, 0, SEEK_END) == lseek(node->after, 0, SEEK_END) && extent_diff_find(fd, node->after, 1, &left) &&
-           left.count == 0;
+    return true;
+}
+
+/* Each clone is atomic, but several are not. A machine that is not paused may write to its disk in between, which the
+ * second comparison notices. */
+static bool update_clone(const struct tree_node *node, const struct extent_diff *diff, int fd)
+{
+    AUTO(extent_diff_free) struct extent_diff left = {0};
+    const bool has_cloned = clone_ranges(node, diff, fd);
+    return node->is_provisional || (has_cloned && lseek(fd, 0, SEEK_END) == lseek(node->after, 0, SEEK_END) &&
+                                    extent_diff_find(fd, node->after, 1, &left) && left.count == 0);
 }
 
 static int clone_regular(struct tree_comparison *in, const struct tree_node *node, const struct extent_diff *diff,
@@ -77,7 +84,7 @@ static int clone_regular(struct tree_comparison *in, const struct tree_node *nod
     if (fd < 0) {
         return write_failed(in, err);
     }
-    if ((diff == NULL || !clone_ranges(node, diff, fd)) &&
+    if ((diff == NULL || !update_clone(node, diff, fd)) &&
         ((diff != NULL && ftruncate(fd, 0) < 0) || ioctl(fd, FICLONE, node->after) < 0)) {
         return write_failed(in, err);
     }
@@ -120,7 +127,8 @@ int helper__clone_tree(const json_t *in, json_t *out, struct error *err)
     cloning.comparison.steps = &steps;
     cloning.comparison.scope = COPY_MIRROR_ALL;
     cloning.comparison.pass = (enum tree_pass)helper__number(in, "pass", TREE_ONLY_PASS);
-    if (unchanged_continues(since, unchanged_baseline_of_volume(helper__text(in, "volume")))) {
+    if (cloning.comparison.pass == TREE_FIRST_PASS ||
+        unchanged_continues(since, unchanged_baseline_of_volume(helper__text(in, "volume")))) {
         cloning.comparison.since = since;
     }
     cloning.volume = open(helper__text(in, "volume"), OPEN_DIRECTORY);

@@ -169,12 +169,10 @@ static int compare_link(struct tree_comparison *in, struct tree_node *node, cons
 static int compare_regular(struct tree_comparison *in, struct tree_node *node, struct former *former, struct error *err)
 {
     AUTO(extent_diff_free) struct extent_diff diff = {0};
-    const bool keeps = can_keep(in, node, former);
-    if (keeps && in->pass == TREE_FIRST_PASS && !unchanged_is_settled(in->since, node->st.st_ctim)) {
-        note_links(in, node, former);
-        return STATUS_OK;
-    }
-    if (!keeps || !open_before(node, former) || !extent_diff_find(node->before, node->after, in->block_bytes, &diff)) {
+    node->is_provisional = in->pass == TREE_FIRST_PASS && !unchanged_is_settled(in->since, node->st.st_ctim);
+    if (!can_keep(in, node, former) || !open_before(node, former) ||
+        !(node->is_provisional ? extent_diff_guess : extent_diff_find)(node->before, node->after, in->block_bytes,
+                                                                       &diff)) {
         note_links(in, node, NULL);
         return clear_name(in, node, former, err) == STATUS_OK ? in->steps->regular(in, node, NULL, err)
                                                               : (int)err->code;

@@ -15,8 +15,9 @@ struct tree_node {
     const char *name;
     struct stat st;
     struct file_metadata metadata;
-    int after;  /* of a regular file or a directory; otherwise -1 */
-    int before; /* the same in the earlier tree, if it has such a file that can be kept; otherwise -1 */
+    int after;           /* of a regular file or a directory; otherwise -1 */
+    int before;          /* the same in the earlier tree, if it has such a file that can be kept; otherwise -1 */
+    bool is_provisional; /* a regular file that the last pass will compare again, and whose diff may be wrong */
 
     /* Private. */
     bool entered;    /* a directory, which `enter` has been called for */

@@ -202,7 +202,7 @@ static bool compare_maps(struct comparison *comparison, uint64_t common_bytes)
     return true;
 }
 
-bool extent_diff_find(int before, int after, uint64_t unit, struct extent_diff *out)
+static bool compare_files(int before, int after, uint64_t unit, bool is_exact, struct extent_diff *out)
 {
     struct stat st[2];
     covey_assert(unit > 0);
@@ -219,7 +219,7 @@ bool extent_diff_find(int before, int after, uint64_t unit, struct extent_diff *
                                     .old_again = batch_create(),
                                     .diff = out};
     const bool known = compare_maps(&comparison, smaller((uint64_t)st[0].st_size, comparison.size)) &&
-                       has_stayed(before, &st[0]) && has_stayed(after, &st[1]);
+                       (!is_exact || (has_stayed(before, &st[0]) && has_stayed(after, &st[1])));
     free(comparison.old.map);
     free(comparison.new.map);
     free(comparison.old_again.map);
@@ -227,6 +227,16 @@ bool extent_diff_find(int before, int after, uint64_t unit, struct extent_diff *
         extent_diff_free(out);
     }
     return known;
+}
+
+bool extent_diff_find(int before, int after, uint64_t unit, struct extent_diff *out)
+{
+    return compare_files(before, after, unit, true, out);
+}
+
+bool extent_diff_guess(int before, int after, uint64_t unit, struct extent_diff *out)
+{
+    return compare_files(before, after, unit, false, out);
 }
 
 bool extent_diff_touches(const struct extent_diff *diff, uint64_t offset, uint64_t length)

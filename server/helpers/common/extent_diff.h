@@ -27,6 +27,8 @@ struct extent_diff {
  * Returns false, and leaves *out empty, if the file system cannot tell. Never store a result's evidence instead of
  * `before` itself: the blocks of a deleted file are used again. */
 bool extent_diff_find(int before, int after, uint64_t unit, struct extent_diff *out);
+/* The same while `after` is being written. The result proves nothing, and only serves to work ahead. */
+bool extent_diff_guess(int before, int after, uint64_t unit, struct extent_diff *out);
 /* Whether a range has one of these bytes. */
 bool extent_diff_touches(const struct extent_diff *diff, uint64_t offset, uint64_t length);
 void extent_diff_free(struct extent_diff *diff);

@@ -5,7 +5,7 @@
 /* A volume that is in use takes two passes. Both get the same baseline (unchanged.h), from before the first. */
 enum tree_pass {
     TREE_ONLY_PASS,  /* nothing changes the volume */
-    TREE_FIRST_PASS, /* may leave out the files that are not settled */
+    TREE_FIRST_PASS, /* may leave the files that are not settled wrong */
     TREE_LAST_PASS,  /* skips those that are; the writers are paused */
 };
 
