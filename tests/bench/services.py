@@ -1,5 +1,6 @@
 """The parts `database`, `small-files` and `replica-size` of tests/bench/run: services in each kind of pool."""
 import argparse
+import concurrent.futures
 import io
 import os
 import pathlib
@@ -7,7 +8,6 @@ import re
 import statistics
 import subprocess
 import tarfile
-import threading
 import time
 from typing import NamedTuple, Optional
 
@@ -33,6 +33,7 @@ Rows = dict[str, tuple[Optional[float], str, bool]]
 class Turn(NamedTuple):
     rate: float
     bytes_each: float
+    longest_ms: float = 0  # of one transaction
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -41,6 +42,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--database-seconds", type=number, default=60,
                         help="of each turn of the part database; a protected one has one replica update")
     parser.add_argument("--database-scale", type=number, default=30, help="of pgbench")
+    parser.add_argument("--database-setting", action="append", default=[], metavar="NAME=VALUE", help="of PostgreSQL")
     parser.add_argument("--small-files", type=number, default=50_000, help="of the part small-files")
     parser.add_argument("--replica-mib", type=number, default=1024,
                         help="of the smaller volume in the part replica-size; the other has ten times as much")
@@ -122,11 +124,12 @@ def relative_rows(what: str, turns: dict[str, list[Turn]], unit: str) -> tuple[R
 
 # ---- PostgreSQL ----
 
-def start_database(place: Place, scale: int) -> None:
+def start_database(place: Place, scale: int, settings: list[str]) -> None:
     """Its socket is in the directory, so nothing listens on the network."""
     place.add_host_programs()
+    options = " ".join(f"-c {one}" for one in ("listen_addresses=", "dynamic_shared_memory_type=sysv", *settings))
     place.run("initdb --no-sync --auth trust db; pg_ctl --wait --pgdata db --log log --options "
-              f"'-c listen_addresses= -c dynamic_shared_memory_type=sysv -k {place.path}' start; "
+              f"'{options} -k {place.path}' start; "
               f"pgbench --host {place.path} --initialize --quiet --scale {scale} postgres; "
               f"psql --host {place.path} -c checkpoint postgres")
 
@@ -134,15 +137,15 @@ def start_database(place: Place, scale: int) -> None:
 def run_transactions(place: Place, seconds: int, protected: bool) -> Turn:
     """The update sends the changes of the previous turn, as a schedule of that interval would."""
     before = written_bytes()
-    update = threading.Thread(target=place.update_replicas)
-    if protected:
-        update.start()
-    said = place.run(f"pgbench --host {place.path} --no-vacuum --client {CLIENTS} --time {seconds} postgres; "
-                     f"psql --host {place.path} -c checkpoint postgres")
-    if protected:
-        update.join()
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        update = pool.submit(place.update_replicas if protected else lambda: None)
+        said = place.run(f"pgbench --host {place.path} --no-vacuum --client {CLIENTS} --time {seconds} --log "
+                         f"--aggregate-interval 1 postgres; psql --host {place.path} -c checkpoint postgres; "
+                         "cat pgbench_log.*; rm pgbench_log.*")
+        update.result()
     count = int(re.findall(r"actually processed: (\d+)", said)[0])
-    return Turn(float(re.findall(r"tps = ([\d.]+)", said)[0]), (written_bytes() - before) / count)
+    longest_us = max(map(int, re.findall(r"^(?:\d+ ){5}(\d+)", said, re.MULTILINE)))
+    return Turn(float(re.findall(r"tps = ([\d.]+)", said)[0]), (written_bytes() - before) / count, longest_us / 1000)
 
 
 def part_database(kind: str, options: argparse.Namespace) -> Rows:
@@ -156,7 +159,7 @@ def part_database(kind: str, options: argparse.Namespace) -> Rows:
         places = {"host": Place(member, "host"), **{name: Place(member, pool, pool) for pool, name in POOLS.items()},
                   protected: Place(member, "protected", "xfs")}
         for place in places.values():
-            start_database(place, options.database_scale)
+            start_database(place, options.database_scale, options.database_setting)
         places[protected].protect(2)
         for place in places.values():  # gives the first update its changes, and the others the same history
             run_transactions(place, options.database_seconds, False)
@@ -168,6 +171,8 @@ def part_database(kind: str, options: argparse.Namespace) -> Rows:
     finally:
         end_test()
     rows, ratios = relative_rows("PostgreSQL's transactions", turns, "/s")
+    for name, own in turns.items():
+        rows[f"the longest transaction, {name}"] = (statistics.median(one.longest_ms for one in own), "ms", False)
     if ratios[xfs].rate < RATE_MIN:
         FAILURES.append(f"database: PostgreSQL on XFS has less than {RATE_MIN} of the host's rate")
     if ratios[xfs].bytes_each > WRITES_MAX:

@@ -21,6 +21,11 @@ def web_ui_tasks():
     run_script(cluster, "tasks.js", host=host)
 
 
+@test(300, cost="long")
+def web_ui_creates_a_pool_on_xfs():
+    run_script(Cluster(2), "xfs.js")
+
+
 @test(600, cost="long")
 def web_ui_safety():
     """Masked secrets, remedies, screens that fail, and a silent member."""

@@ -40,7 +40,7 @@ def check_content(configs):
     expect("storage_lvm", "common", "lvm.vg_name", scope="local", fixed=True)
     expect("storage_volume_zfs", "common", "zfs.blocksize", applies="creation")
     for entity, name in (("server", "core.debug_address"), ("network_macvlan", "ipv4.routes"),
-                         ("network_bridge", "parent"), ("storage_dir", "size"),
+                         ("network_bridge", "parent"), ("storage_ceph", "size"),
                          ("storage_volume_dir", "zfs.blocksize")):
         assert name not in keys_of(configs[entity]), (entity, name)
 

@@ -6,6 +6,7 @@ import random
 import re
 import subprocess
 
+from api_level import announcing
 from crashes import allow_crashes, waiting_at
 from harness import Cluster, Member, main, needs_covey, test, volumes_in, wait_until
 from hostile_writer import Writer, assert_same, describe, files_of
@@ -17,6 +18,7 @@ from spare_disks import Disk
 
 MIB = 1 << 20
 XFS = "dir.filesystem=xfs"
+LEVEL_OF_0_4 = 8
 AT_FDCWD, RENAME_EXCHANGE = -100, 2
 
 
@@ -68,6 +70,7 @@ def xfs_pool_limits_shares_and_grows() -> None:
     has_quotas = os.path.exists("/proc/fs/xfs/xqm")  # vm/xfs_quotas has such a kernel
     assert ("does not enforce the size" in said) != has_quotas, said
     member.covey("storage", "unset", "fast", "dir.filesystem")  # like the source, it stays
+    assert "state: " in member.covey("storage", "info", "fast").stdout
     member.covey("launch", "busybox", "db", "--storage", "fast", "-c", "boot.host_shutdown_timeout=1")
     member.covey("storage", "volume", "create", "fast", "data", "size=60MiB")
     member.covey("storage", "volume", "attach", "fast", "data", "db", "/data")
@@ -107,6 +110,26 @@ def xfs_pool_limits_shares_and_grows() -> None:
         member.covey("storage", "volume", "delete", "fast", name)
     member.covey("storage", "delete", "fast")
     assert not os.path.exists(image) and not pool_of(member).exists()
+
+
+@test(200, cost="long")
+def xfs_pool_waits_for_the_upgrade() -> None:
+    needs_covey("LXD creates no file system for a dir pool")
+    cluster = Cluster(0, formed=False)
+    for _ in range(2):
+        member = cluster.add(start=False)
+        member.extra_environment |= announcing(LEVEL_OF_0_4)
+        member.start()
+    cluster.form()
+    create_fast = ("storage", "create", "fast", "dir")
+    for member in cluster:
+        for options in ["--xfs"], ["size=1GiB", "--target", member.name]:
+            fails(cluster[1], "yet: Wait for other cluster nodes", *create_fast, *options)
+        member.extra_environment.clear()
+        member.restart()
+        cluster.wait_online(SECONDS)
+    wait_until(lambda: cluster[1].covey(*create_fast, "--xfs", check=False).returncode == 0, SECONDS, "the upgrade", 1)
+    assert all(os.path.ismount(pool_of(member)) for member in cluster)
 
 
 def change_unnoticeably(top: pathlib.Path) -> None:
@@ -214,6 +237,27 @@ def xfs_replicas_get_exactly_the_changes() -> None:
     home.covey("storage", "volume", "delete", "fast", "data")
     wait_until(lambda: not any(volumes_in(f"{pool_of(member)}/{kind}") for member in cluster
                                for kind in ("containers", "custom", "snapshots")), SECONDS, "empty pools")
+
+
+@test(400, cost="long")
+def xfs_replicas_show_one_instant() -> None:
+    """A program writes a counter to three files in turn, so theirs differ by at most one at any instant."""
+    needs_covey("LXD has no replicas")
+    cluster = start_cluster({})
+    home = cluster[1]
+    replicate(cluster)
+    home.covey("exec", "db", "--", "setsid", "sh", "-c",
+               "i=1000000; while i=$((i+1)); do for f in /data/table /root/counter /data/note; do echo $i 1<>$f; done; "
+               "usleep 500; done </dev/null >/dev/null 2>&1 &")
+    wait_until(lambda: shell(home, "db", "head -c 1 /data/note") == "1", SECONDS, "the first round")
+    latest = 0
+    for _ in range(5):
+        home.covey("replica", "update", "db")
+        volume, root = (files_in(cluster[2], kind) for kind in ("custom", "containers"))
+        first, second, third = (int(path.read_bytes()[:7])
+                                for path in (volume / "table", root / "root/counter", volume / "note"))
+        assert first >= second >= third >= first - 1 and third > latest, (first, second, third, latest)
+        latest = third
 
 
 @test(400, cost="long")
