@@ -13,7 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { LINE_BYTES = 8192, UNIT_BYTES_MAX = 64 << 10 };
+enum { LINE_BYTES = 8192, UNIT_BYTES_MAX = 64 << 10, LINKS_MAX = 40 /* as in the kernel */ };
 
 #define FSTAB "/etc/fstab"
 /* The units of packages describe virtual file systems, and may be disabled. */
@@ -31,28 +31,44 @@ static bool is_mounted(const struct expected_mounts *mounts, const char *directo
     return found == NULL || str_eq(found->directory, directory); /* an unreadable table is no evidence */
 }
 
-/* Resolves only the parent, because a mounted share that hangs would block the lookup of its own directory. */
-static const char *resolve_parent(char *directory, struct arena *arena)
+static const char *without_last_slashes(const char *path, struct arena *arena)
 {
-    char parent[PATH_MAX];
-    const char *name = strrchr(directory, '/');
-    if (name == directory || realpath(arena_strndup(arena, directory, (size_t)(name - directory)), parent) == NULL) {
-        return directory;
+    size_t length = strlen(path);
+    while (length > 0 && path[length - 1] == '/') {
+        length--;
     }
-    return arena_printf(arena, "%s%s", str_eq(parent, "/") ? "" : parent, name);
+    return arena_strndup(arena, path, length);
+}
+
+/* Follows links as mount(8) does, and returns NULL for a place that is mounted. Each step asks the table first, because
+ * a share that hangs would block the lookup of its own directory. */
+static const char *resolve_unmounted(const struct expected_mounts *mounts, const char *place)
+{
+    for (int links = 0; links < LINKS_MAX; links++) {
+        char target[PATH_MAX];
+        const char *written = without_last_slashes(place, mounts->arena);
+        if (written[0] != '/' || is_mounted(mounts, written)) {
+            return NULL;
+        }
+        const char *directory = mounts_resolve_parent(written, mounts->arena);
+        if (is_mounted(mounts, directory)) {
+            return NULL;
+        }
+        const ssize_t length = readlink(directory, target, sizeof target - 1);
+        if (length < 0) {
+            return directory;
+        }
+        target[length] = '\0';
+        const int parent_length = target[0] == '/' ? 0 : (int)(strrchr(directory, '/') + 1 - directory);
+        place = arena_printf(mounts->arena, "%.*s%s", parent_length, directory, target);
+    }
+    return NULL; /* a loop of links is no directory */
 }
 
 static void expect(struct expected_mounts *mounts, const char *place, const char *origin, bool at_boot)
 {
-    char *written = arena_strdup(mounts->arena, place);
-    for (size_t length = strlen(written); length > 0 && written[length - 1] == '/'; length--) {
-        written[length - 1] = '\0';
-    }
-    if (written[0] != '/' || is_mounted(mounts, written)) {
-        return;
-    }
-    const char *directory = resolve_parent(written, mounts->arena);
-    if (!is_mounted(mounts, directory)) {
+    const char *directory = resolve_unmounted(mounts, place);
+    if (directory != NULL) {
         mounts->absent = arena_grow(mounts->arena, mounts->absent, mounts->absent_count, sizeof *mounts->absent);
         mounts->absent[mounts->absent_count++] =
             (struct expected_mount){directory, arena_strdup(mounts->arena, origin), at_boot};

@@ -1,5 +1,7 @@
 /* Directories of pools and volumes, and the rules for a directory that an administrator supplies. Any thread. */
 #include "drivers.h"
+#include "proto/core/cleanup.h"
+#include "server/agent/system/expected_mounts.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
 #include <errno.h>
@@ -24,6 +26,21 @@ char *pool_dir__source(const struct host *host, const PoolSpec *spec)
     return path;
 }
 
+/* The pool would fill the host's own disk, and vanish beneath the mount later. */
+static int check_mounted(const char *path, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    struct expected_mounts mounts = {.arena = &arena};
+    const struct expected_mount *absent = expected_mounts_find_absent(&mounts, path);
+    if (absent == NULL)
+        return STATUS_OK;
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "Source path \"%.200s\" lacks its disk: \"%.200s\" is a mount point in %.100s, but is not "
+                     "mounted; mount it on the host",
+                     path, absent->directory, absent->origin);
+}
+
 int pool_dir__check_source(const struct host *host, const char *path, struct error *err)
 {
     char real[PATH_MAX], state[PATH_MAX];
@@ -38,7 +55,7 @@ int pool_dir__check_source(const struct host *host, const char *path, struct err
     if (str_prefix(real, state) && (real[len] == '/' || real[len] == 0))
         return error_set(err, STATUS_INVALID_ARGUMENT, "Source path \"%.200s\" is inside the server's state directory",
                          path);
-    return STATUS_OK;
+    return check_mounted(path, err);
 }
 
 int pool_dir__remove(struct host *host, const char *path, struct error *err)
