@@ -33,7 +33,9 @@ enum size_verdict size_rules__decide(const struct size_evidence *evidence)
     if (evidence->has_changed) {
         return SIZE_DUE;
     }
-    if (evidence->is_frozen || !has_moved) {
+    /* Writes that btrfs still has in memory change neither the generation nor the used space. */
+    const bool may_lag = evidence->has_generation && evidence->is_in_use && is_short;
+    if (evidence->is_frozen || (!has_moved && !may_lag)) {
         return SIZE_UNCHANGED;
     }
     if (evidence->is_in_use && is_short) {

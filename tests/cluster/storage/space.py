@@ -49,6 +49,11 @@ def shows_sizes(driver, *keys):
     write(member, "db", "/root/table", 20)
     wait_until(lambda: 20 <= listed_mib(member, "db") <= 25, SECONDS, "the size in the list", every=1)
     assert 0.5 < listed_mib(member, "idle") < 5
+    shell(member, "db", "dd if=/dev/zero of=/root/unsynced bs=1M count=10 2>&1")
+    wait_until(lambda: any(label(one) == "instance db" and one["bytes"] >= 30 << 20
+                           for one in usage_on(member, "tank", member.name)["users"]), 10, "unsynced writes", every=1)
+    shell(member, "db", "rm /root/unsynced; sync -f /root")
+    await_sizes(member, "tank", member.name, {"instance db": (20, 25)})
     text = member.covey("info", "db").stdout
     assert re.search(r"Disk usage:\n    files: 12\.\d+MiB.*\n    root: 2\d\.\d+MiB", text), text
     assert re.search(r"Disk usage:\n    root: \d\.\d+MiB", member.covey("info", "idle").stdout)

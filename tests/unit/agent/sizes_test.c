@@ -112,6 +112,9 @@ static void only_changes_cause_measurements(void **state)
     assert_int_equal(size_rules__decide(&now), SIZE_DUE);
     now.has_generation = true;
     assert_int_equal(size_rules__decide(&now), SIZE_UNCHANGED);
+    const struct size_evidence unsynced = {
+        .is_measured = true, .is_wanted = true, .is_in_use = true, .has_generation = true, .bytes = MIB};
+    assert_int_equal(size_rules__decide(&unsynced), SIZE_DUE);
     now.has_changed = true;
     assert_int_equal(size_rules__decide(&now), SIZE_DUE);
 
