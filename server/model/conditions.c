@@ -46,8 +46,8 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_POOL_UNAVAILABLE] =
         {.check = "pool-unavailable",
          .name = "Storage pool unavailable",
-         .fix = "Attach and mount the source that \"covey storage show {name} --target "
-                "{member}\" names. " CONDITION_LAST_RESORT
+         .fix = "Attach and mount the source that \"covey storage show {name}{target}\" "
+                "names. " CONDITION_LAST_RESORT
                 "If the disk of a local pool is lost for good, run \"covey storage create {name} DRIVER "
                 "source=NEW-DISK{target} --recreate\". The instances and volumes that were on it must then be restored "
                 "from their copies.",
@@ -234,7 +234,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_BGP_UNAVAILABLE] = {.check = "bgp",
                                  .name = "BGP unavailable",
                                  .fix = "Install the package bird2 on {member}, and check core.bgp_address with "
-                                        "\"covey config show --target {member}\".",
+                                        "\"covey config show{target}\".",
                                  .severity = WARNING_HIGH},
     [WARNING_INSTANCE_NOT_RUNNING] = {.check = "instance",
                                       .name = "Instance should run but does not",
@@ -273,7 +273,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .severity = WARNING_HIGH},
     [WARNING_UPLINK] = {.check = "uplink",
                         .name = "OVN uplink is unavailable",
-                        .fix = "Restore the interface that \"covey network show {object} --target {member}\" names.",
+                        .fix = "Restore the interface that \"covey network show {object}{target}\" names.",
                         .severity = WARNING_HIGH},
     [WARNING_OVERLAY] =
         {.check = "overlay",
@@ -282,7 +282,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .severity = WARNING_HIGH},
     [WARNING_LAN] = {.check = "lan",
                      .name = "Member is not on the LAN",
-                     .fix = "Connect the bridge that \"covey network show {object} --target {member}\" names.",
+                     .fix = "Connect the bridge that \"covey network show {object}{target}\" names.",
                      .severity = WARNING_HIGH},
     [WARNING_FAILOVER_ADDRESS] = {.check = "failover-address",
                                   .name = "Failover address at risk",

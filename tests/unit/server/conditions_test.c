@@ -4,6 +4,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <string.h>
 
 #include <cmocka.h>
 
@@ -94,6 +95,9 @@ static void texts_name_the_object(void **state)
                         "Correct the reported error. If a pool, interface or device was missing, the instance then "
                         "starts automatically. Otherwise run \"covey start web --project 'r&d'\".");
     assert_string_equal(condition_describe(WARNING_BGP_UNAVAILABLE, "", "No BIRD", &arena), "BGP unavailable: No BIRD");
+    for (int kind = 0; kind < WARNING_KIND_END; kind++) { /* "none" is the location of a single server */
+        assert_null(strstr(condition_default_fix((enum warning_kind)kind, url, "none", "", &arena), "--target none"));
+    }
 }
 
 int main(void)
