@@ -90,7 +90,9 @@ static const bool *eligible_members(struct sql *sql, struct fleet_loading *in, c
                                  .may = arena_alloc(in->arena, query.count + 1),
                                  .next = in->kinds};
     for (size_t i = 0; i < query.count; i++) {
-        made->may[i] = query.members[i].verdict < VERDICT_REFUSED && query.members[i].fit.cause != FIT_POOL_ALMOST_FULL;
+        const enum fit_cause cause = query.members[i].fit.cause;
+        made->may[i] =
+            query.members[i].verdict < VERDICT_REFUSED && cause != FIT_POOL_ALMOST_FULL && cause != FIT_DISK_FAULT;
     }
     in->kinds = made;
     return made->may;

@@ -7,6 +7,8 @@
 #include "server/ha/replicas/replicas.h"
 #include "server/model/keys/project_name.h"
 #include "server/model/storage/pool_fill.h"
+#include "server/services/instances/admission/nics.h"
+#include "server/services/placement/candidates.h"
 #include "server/services/pools/usage.h"
 
 #include <stdlib.h>
@@ -166,36 +168,69 @@ struct remedy {
     const char *harmless, *destructive;
 };
 
-static const char *deletion_of(const struct pool_usage *pool, const Covey__V1__PoolUser *user, const char *target,
-                               struct arena *arena)
+const char *space_deletion_command(const char *pool, const Covey__V1__PoolUser *user, const char *target,
+                                   struct arena *arena)
 {
     const char *name =
         str_empty(user->snapshot) ? user->name : arena_printf(arena, "%s/%s", user->name, user->snapshot);
     const char *project = project_option(user->project, arena);
-    return user->custom ? arena_printf(arena, "\"covey storage volume delete %s %s%s%s\"",
-                                       advice_word(pool->pool, arena), advice_word(name, arena), target, project)
+    return user->custom ? arena_printf(arena, "\"covey storage volume delete %s %s%s%s\"", advice_word(pool, arena),
+                                       advice_word(name, arena), target, project)
                         : arena_printf(arena, "\"covey delete %s%s\"", advice_word(name, arena), project);
 }
 
-static bool is_in_service(uint64_t id)
+struct move_question {
+    const Covey__V1__PoolUser *user;
+    struct placement_query query;
+    struct arena *arena;
+};
+
+static int decide_move(struct sql *sql, void *ud, struct error *err)
 {
-    const struct view *view = view_get();
-    const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, id);
-    const bool in_service = member != NULL && member->state == MEMBER_CREATED;
-    view_unref(view);
-    return in_service;
+    struct move_question *in = ud;
+    struct instance *instance = NULL;
+    if (instance_load(sql, in->user->project, in->user->name, in->arena, &instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->query = (struct placement_query){.reason = REASON_RELOCATION,
+                                         .project = instance->project_id,
+                                         .instance = instance->id,
+                                         .leaves = instance->member,
+                                         .moves_from = instance->member,
+                                         .group = settings_get(&instance->own.config, "volatile.cluster.group"),
+                                         .type = instance->type,
+                                         .architecture = architecture_name((int)instance->architecture),
+                                         .config = &instance->expanded.config,
+                                         .devices = &instance->expanded.devices,
+                                         .online = in->query.online};
+    if (placement_load(sql, &in->query, in->arena, err) != STATUS_OK ||
+        instance_avoid_namesakes(sql, instance, &in->query, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    placement_decide(&in->query);
+    return STATUS_OK;
 }
 
-/* Returns the first other member on which the pool stays below the threshold with `bytes` more, or NULL. The member
- * with the most space would change too often. */
-static const char *find_space(const struct survey *survey, const struct pool_usage *full, int64_t bytes)
+/* Returns the first member that placement accepts without a reservation, and on which the pool stays below the
+ * threshold with the instance; or NULL. The member that placement prefers would change too often. */
+static const char *find_space(const struct survey *survey, const struct pool_usage *full, const struct owner *owner,
+                              struct arena *arena)
 {
-    for (size_t i = 0; i < survey->pool_count && !full->shared; i++) {
+    struct move_question question = {.user = owner->user, .arena = arena};
+    if (full->shared || !str_eq(owner->user->type, "instance")) {
+        return NULL;
+    }
+    online_members(&question.query.online, arena);
+    if (daemon_read(the_daemon, DB_LOCAL, decide_move, &question, NULL, ERROR_IGNORED) != STATUS_OK) {
+        return NULL; /* the general advice remains */
+    }
+    for (size_t i = 0; i < survey->pool_count; i++) {
         const struct pool_usage *pool = &survey->pools[i];
-        if (pool != full && pool->failure == NULL && str_eq(pool->pool, full->pool) &&
-            bytes <= pool_fill_space_for_copy(pool->used, pool->total) &&
-            pool_fill_percent(pool->used + (uint64_t)bytes, pool->total) < POOL_FULL_PERCENT &&
-            is_in_service(pool->member_id)) {
+        const struct placement_member *member = placement_member_of(&question.query, pool->member_id);
+        if (member != NULL && member->verdict < VERDICT_REFUSED && fit_rank(&member->fit) == 0 &&
+            pool->failure == NULL && str_eq(pool->pool, full->pool) &&
+            owner->bytes <= pool_fill_space_for_copy(pool->used, pool->total) &&
+            pool_fill_percent(pool->used + (uint64_t)owner->bytes, pool->total) < POOL_FULL_PERCENT) {
             return pool->member;
         }
     }
@@ -205,7 +240,7 @@ static const char *find_space(const struct survey *survey, const struct pool_usa
 static struct remedy choose_remedy(const struct survey *survey, const struct pool_usage *pool,
                                    const struct owner *owner, struct arena *arena)
 {
-    const char *other = find_space(survey, pool, owner->bytes);
+    const char *other = find_space(survey, pool, owner, arena);
     const Covey__V1__PoolUser *user = owner->user;
     const bool is_clustered = daemon_clustered(the_daemon);
     const char *target = is_clustered && !pool->shared ? arena_printf(arena, " --target %s", pool->member) : "";
@@ -213,7 +248,7 @@ static struct remedy choose_remedy(const struct survey *survey, const struct poo
     struct remedy remedy = {"", ""};
     if (str_eq(user->type, "lost-copy")) {
         remedy.destructive = arena_printf(arena, "If you need nothing more from %s, run %s. ", user->name,
-                                          deletion_of(pool, user, target, arena));
+                                          space_deletion_command(pool->pool, user, target, arena));
     } else if (str_eq(user->type, "replica")) {
         remedy.destructive =
             user->custom ? ""
@@ -222,9 +257,10 @@ static struct remedy choose_remedy(const struct survey *survey, const struct poo
                                         "which then cannot fail over. ",
                                         name, project, user->name);
     } else if (owner->largest_snapshot != NULL && owner->bytes > 2 * owner->own_bytes) {
-        remedy.destructive = arena_printf(arena, "Snapshots hold most of the data of %s, and %s deletes the largest. ",
-                                          user->name, deletion_of(pool, owner->largest_snapshot, target, arena));
-    } else if (str_eq(user->type, "instance") && other != NULL) {
+        remedy.destructive =
+            arena_printf(arena, "Snapshots hold most of the data of %s, and %s deletes the largest. ", user->name,
+                         space_deletion_command(pool->pool, owner->largest_snapshot, target, arena));
+    } else if (other != NULL) {
         remedy.harmless = arena_printf(arena,
                                        "%s has space for %s: \"covey move %s --target %s --stateless%s\" moves it "
                                        "there, and restarts it if it is running. ",

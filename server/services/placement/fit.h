@@ -31,6 +31,7 @@ enum fit_cause {
     FIT_POOL_DAMAGED,     /* its disks have lost data */
     FIT_POOL_FULL,        /* no space or no inodes are left */
     FIT_POOL_ALMOST_FULL, /* comes with FIT_YES */
+    FIT_DISK_FAULT,       /* the member has a failing disk; comes with FIT_YES */
 };
 
 /* A member's state for one need, from the database. */

@@ -78,6 +78,23 @@ static int load_faults(const struct loading *in, struct need *need, const struct
     return STATUS_OK;
 }
 
+/* The condition of a disk names only one of the pools on it, so it counts for all local pools of its member. */
+static int load_disk_faults(const struct loading *in, const struct need *need, struct error *err)
+{
+    struct sql_stmt *rows = sql_query(in->sql,
+                                      "SELECT node_id FROM warnings WHERE type_code = ?1 AND status <> ?2"
+                                      " AND node_id IS NOT NULL AND NOT EXISTS (SELECT 1 FROM storage_pools o"
+                                      " WHERE o.name = ?3 AND o." POOL_REMOTE ")",
+                                      "iis", (int64_t)WARNING_DISK_FAULT, (int64_t)WARNING_RESOLVED, need->name);
+    while (sql_next(rows)) {
+        struct need_state *state = state_of(in, sql_int(rows, 0), need);
+        if (state != NULL && state->fault == FIT_NO_CAUSE) {
+            state->fault = FIT_DISK_FAULT;
+        }
+    }
+    return sql_done(rows, err);
+}
+
 /* A member that cannot reach an NFS server certainly cannot start its users, so only Ceph counts as managed. */
 static int load_pool(const struct loading *in, struct need *need, struct error *err)
 {
@@ -89,7 +106,10 @@ static int load_pool(const struct loading *in, struct need *need, struct error *
     }
     need->managed = shared > 0;
     need->writes = need->writes || in->query->reason != REASON_NEW; /* its volumes may come along */
-    return load_faults(in, need, &(struct condition){.object = CONDITION_POOL, .name = need->name}, err);
+    if (load_faults(in, need, &(struct condition){.object = CONDITION_POOL, .name = need->name}, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return load_disk_faults(in, need, err);
 }
 
 /* ---- networks ---- */

@@ -112,6 +112,7 @@ static void pools_and_networks(void **state)
     const struct needs volume = needs_of("type=disk path=/x pool=p source=v", &arena);
     assert_int_equal(answer(root, (struct need_state){.fault = FIT_POOL_FULL}, NULL), FIT_NO);
     assert_int_equal(answer(root, (struct need_state){.fault = FIT_POOL_ALMOST_FULL}, NULL), FIT_YES);
+    assert_int_equal(answer(root, (struct need_state){.fault = FIT_DISK_FAULT}, NULL), FIT_YES);
     assert_int_equal(answer(volume, (struct need_state){.fault = FIT_POOL_FULL}, NULL), FIT_YES);
     assert_int_equal(answer(volume, (struct need_state){.fault = FIT_POOL_BROKEN}, NULL), FIT_NO);
     assert_int_equal(answer(root, (struct need_state){.fault = FIT_POOL_DAMAGED}, NULL), FIT_NO);
