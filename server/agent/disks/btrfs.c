@@ -3,7 +3,9 @@
 #include "inspection.h"
 
 #include "scrub.h"
+#include "server/agent/storage/drivers/mirrors.h"
 #include "server/agent/system/sysfs.h"
+#include "server/model/storage/pool_fill.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -14,12 +16,19 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 enum {
     SPACES_MAX = 32,    /* three types of chunks, in nine profiles */
     REPLACEMENT_ID = 0, /* of the new device while `btrfs replace` runs */
     UUID_DIGITS_SIZE = 33,
+    /* A chunk has at most 1 GiB, or a fifth of a disk. These shares apply to small disks. */
+    CHUNK_BYTES_MAX = 1 << 30,
+    WORKSPACE_CHUNKS = 2, /* the unallocated space that a replacement and its balance need */
+    WORKSPACE_DIVISOR = 8,
+    FREE_CHUNKS = 4, /* the free space with which a short balance makes that much */
+    FREE_DIVISOR = 3,
 };
 
 static const struct profile {
@@ -94,6 +103,10 @@ static void read_profiles(struct file_system *fs, struct arena *arena)
 
 /* ---- advice ---- */
 
+struct workspace_advice {
+    const char *before, *after; /* "", or sentences around the commands of a replacement */
+};
+
 static const char *balance_command(const struct file_system *fs, struct arena *arena)
 {
     return arena_printf(arena, "\"btrfs balance start -dconvert=%s,soft -mconvert=%s,soft %s\"", fs->data->name,
@@ -105,17 +118,42 @@ static const char *reset_commands(const struct file_system *fs, struct arena *ar
     return arena_printf(arena, "\"btrfs scrub start -B %s\" and \"btrfs device stats -z %s\"", fs->word, fs->word);
 }
 
+/* A replacement fails unless it can allocate chunks, and a mirror without a disk allocates them fast. The balance
+ * empties the newest chunks. It leaves the oldest, which shows that the file system is meant to be a mirror. */
+static struct workspace_advice advise_on_workspace(const struct file_system *fs, struct arena *arena)
+{
+    struct workspace_advice advice = {"", ""};
+    struct btrfs_mirror_space space;
+    if (!btrfs_mirror_read_space(fs->fd, &space)) {
+        return advice;
+    }
+    const int64_t workspace = MIN((int64_t)WORKSPACE_CHUNKS * CHUNK_BYTES_MAX, space.disk_bytes / WORKSPACE_DIVISOR);
+    const char *needed =
+        pool_fill_size_text(MIN((int64_t)FREE_CHUNKS * CHUNK_BYTES_MAX, space.disk_bytes / FREE_DIVISOR), arena);
+    if (space.unallocated_bytes < workspace) {
+        advice.before = arena_printf(arena,
+                                     "btrfs has allocated all its space, so it cannot replace a disk yet. Move or "
+                                     "delete data until %s are free, and run \"btrfs balance start -dlimit=3 %s\". ",
+                                     needed, fs->word);
+    } else if (space.is_degraded) {
+        advice.after = arena_printf(
+            arena, " Do it soon: if more data is written, you may have to make %s free before it works.", needed);
+    }
+    return advice;
+}
+
 static const char *advise_replacement(const struct file_system *fs, uint64_t id, struct arena *arena)
 {
     if (fs->is_replacing) {
         return arena_printf(arena, "Wait for the end of the copy; \"btrfs replace status -1 %s\" shows its progress.",
                             fs->word);
     }
+    const struct workspace_advice workspace = advise_on_workspace(fs, arena);
     return arena_printf(arena,
-                        "Connect a new disk; if it was used before, erase it with \"wipefs --all NEW-DISK\". Run "
-                        "\"btrfs replace start -B -r %" PRIu64 " NEW-DISK %s\", and then %s%s%s.",
-                        id, fs->word, fs->data->tolerance > 0 ? balance_command(fs, arena) : "",
-                        fs->data->tolerance > 0 ? ", " : "", reset_commands(fs, arena));
+                        "%sConnect a new disk; if it was used before, erase it with \"wipefs --all NEW-DISK\". Run "
+                        "\"btrfs replace start -B -r %" PRIu64 " NEW-DISK %s\", and then %s%s%s.%s",
+                        workspace.before, id, fs->word, fs->data->tolerance > 0 ? balance_command(fs, arena) : "",
+                        fs->data->tolerance > 0 ? ", " : "", reset_commands(fs, arena), workspace.after);
 }
 
 /* ---- devices ---- */
@@ -242,9 +280,14 @@ static void judge_data(struct inspection *in, const struct file_system *fs)
         inspection_add_damage(
             in, arena_printf(in->arena, "%s the btrfs file system %s.", evidence, fs->mount_point),
             arena_printf(in->arena,
-                         "After a scrub, \"dmesg | grep 'BTRFS.*path'\" names damaged files. When they are deleted or "
-                         "restored, also in snapshots, run %s.",
-                         reset_commands(fs, in->arena)));
+                         "After a scrub, \"covey doctor\" names the damaged files of volumes, and \"dmesg | grep "
+                         "'BTRFS.*path'\" also others. When they are deleted or restored, also in snapshots, wait a "
+                         "minute. Then have btrfs drop the deleted data with \"btrfs subvolume sync %s\" and \"btrfs "
+                         "filesystem sync %s\", and run %s.",
+                         fs->word, fs->word, reset_commands(fs, in->arena)));
+        if (in->depth == 0) {
+            btrfs_find_damaged_files(in, fs->fd, fs->blocks);
+        }
     }
     if (fs->is_partly_mirrored && fs->absent == 0) {
         device_set_state(inspection_add(in, "btrfs", fs->mount_point, fs->mount_point), DEVICE_REBUILDING,
@@ -268,8 +311,8 @@ static void inspect_file_system(struct inspection *in, struct file_system *fs, u
             inspect_device(in, fs, &info);
         }
     }
-    json_decref(fs->blocks);
     judge_data(in, fs);
+    json_decref(fs->blocks);
 }
 
 void btrfs_inspect(struct inspection *in, const char *directory, const char *mount_point)

@@ -7,6 +7,8 @@
 #include "covey/internal/v1/disks.pb-c.h"
 #include "server/model/storage/disk_states.h"
 
+#include <jansson.h>
+
 typedef Covey__V1__StorageDevice StorageDevice;
 typedef Covey__Internal__V1__DiskReport DiskReport;
 
@@ -72,6 +74,8 @@ void block_recall(const struct inspection *in, const char *place, StorageDevice 
 /* ---- the layers ---- */
 
 void btrfs_inspect(struct inspection *in, const char *directory, const char *mount_point);
+/* Adds the unreadable files in the volumes of the open pool directory. `blocks` has the names of its block devices. */
+void btrfs_find_damaged_files(struct inspection *in, int pool, const json_t *blocks);
 void md_inspect(struct inspection *in, const char *name, const char *replacement);
 
 void zfs_inspect(struct inspection *in, const char *dataset);

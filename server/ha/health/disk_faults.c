@@ -1,6 +1,7 @@
 /* See disk_faults.h. The texts have no counters, because every change of a condition is a write. */
 #include "disk_faults.h"
 
+#include "damage_owners.h"
 #include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 #include "server/ha/incidents/incidents.h"
@@ -242,8 +243,12 @@ static int report_fault(struct sql *sql, const struct member_disks *member, cons
 
 /* ---- lost data ---- */
 
-static const char *advise_recovery(const struct member_disks *member, const struct risks *risks, struct arena *arena)
+static const char *advise_recovery(const struct member_disks *member, const struct risks *risks,
+                                   const struct damage_owners *owners, struct arena *arena)
 {
+    if (!str_empty(owners->cause) && !owners->has_originals) {
+        return arena_printf(arena, " " CONDITION_LAST_RESORT "%s", owners->deletions + 1);
+    }
     const char *by_replica = arena_printf(
         arena,
         " To continue a damaged instance from its replica, run \"covey config set NAME replica.schedule=@never\", then "
@@ -252,8 +257,8 @@ static const char *advise_recovery(const struct member_disks *member, const stru
     return arena_printf(arena,
                         "%s " CONDITION_LAST_RESORT
                         "Bring damaged instances and volumes back with \"covey backup restore TARGET NAME "
-                        "--in-place\", or delete them. Their present data is then gone.",
-                        risks->replicated.count > 0 ? by_replica : "");
+                        "--in-place\", or delete them. Their present data is then gone.%s",
+                        risks->replicated.count > 0 ? by_replica : "", owners->deletions);
 }
 
 static int report_damage(struct sql *sql, const struct member_disks *member, size_t index, struct findings *findings,
@@ -270,11 +275,15 @@ static int report_damage(struct sql *sql, const struct member_disks *member, siz
     }
     condition.fix = advise_on(member, health->damage_fix, arena);
     if (index < member->request.n_pools) {
+        struct damage_owners owners;
+        if (damage_owners_find(sql, member, index, &owners, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
         condition.object = CONDITION_POOL;
         condition.name = member->request.pools[index]->name;
         condition.cause = arena_printf(arena, "The storage pool %s has lost data. %s%s", condition.name, health->damage,
-                                       describe_risks(&risks, arena));
-        condition.fix = arena_printf(arena, "%s%s", condition.fix, advise_recovery(member, &risks, arena));
+                                       str_empty(owners.cause) ? describe_risks(&risks, arena) : owners.cause);
+        condition.fix = arena_printf(arena, "%s%s", condition.fix, advise_recovery(member, &risks, &owners, arena));
     } else {
         condition.cause = arena_printf(arena, "The disks of the state directory have lost data. %s", health->damage);
     }

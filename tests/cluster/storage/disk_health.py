@@ -2,6 +2,8 @@
 import glob
 import os
 import pathlib
+import re
+import shlex
 import struct
 import subprocess
 import time
@@ -156,6 +158,86 @@ def disk_health_lost_data_closes_the_pool_and_spares_the_replica():
     wait_until(lambda: not disk_incidents(first), SECONDS, "the end of the incident", every=0.5)
     first.covey("cluster", "restore", home.name, "--force", check=False)
     first.covey("init", "busybox", "new", "--storage", "fast", "--target", home.name)
+
+
+def follow_last_resort(member, incident):
+    commands = [one for step in incident["steps"] if step["destructive"]
+                for one in re.findall(r'"covey ([^"]+)"', step["text"])]
+    assert commands, incident
+    for command in commands:
+        member.covey(*shlex.split(command), stdin="yes\n", seconds=SECONDS)
+
+
+@test(400, cost="long")
+@private_scrub_results()
+def disk_health_damaged_files_are_named_with_their_owners():
+    needs_covey("LXD does not check disks")
+    cluster = Cluster(2)
+    cluster.import_image()
+    first, holder = cluster
+    create_pool(cluster, "fast", "btrfs", "512MiB")
+    image, pool = f"{holder.dir}/disks/fast.img", f"{holder.dir}/storage-pools/fast"
+    create(first, "web", "--storage", "fast", count=1)
+    for name in "sound", "db":
+        first.covey("init", "busybox", name, "--storage", "fast", "--target", holder.name)
+    (orders, orders_mark), (table, table_mark) = marked_data(), marked_data()
+    (root_of(first, "web") / "orders").write_bytes(orders)
+    first.covey("replica", "update", "web")
+    (root_of(holder, "db") / 'a "table"').write_bytes(table)
+    first.covey("snapshot", "db", "monday")
+    for mark in orders_mark, table_mark:
+        corrupt(image, mark, pool)
+    subprocess.run(["btrfs", "scrub", "start", "-B", pool], check=False)
+
+    def damage():
+        incident = only_disk_incident(first, "Known to be damaged")
+        return incident, next(one["description"] for one in incident["problems"] if one["check"] == "pool-damage")
+    _, cause = damage()
+    print(first.covey("doctor", check=False).stdout)
+    for words in ("/orders in the replica of instance web", "/a ?table? in instance db",
+                  "in snapshot monday of instance db"):
+        assert words in cause and "sound" not in cause, cause
+
+    (root_of(holder, "db") / 'a "table"').unlink()
+    wait_until(lambda: "in instance db" not in damage()[1], SECONDS, "the end of the deleted file", every=0.5)
+    incident, _ = damage()
+    follow_last_resort(first, incident)
+    wait_until(lambda: not list(pathlib.Path(pool).glob("*/*/rootfs/[oa][r ]*")), SECONDS, "the deletions", every=0.5)
+    run_advice(health(first, "fast", holder)["damage_fix"], "btrfs")
+    wait_until(lambda: not disk_incidents(first), SECONDS, "the end of the incident", every=0.5)
+    first.covey("config", "set", "web", "replica.members=1")
+    first.covey("replica", "update", "web")
+    assert copies(pool, "orders") == {orders}
+
+
+@test(400, cost="long")
+@private_scrub_results()
+def disk_health_failing_members_are_chosen_last():
+    needs_covey("LXD does not check disks")
+    cluster = Cluster(3)
+    cluster.import_image()
+    full, failing, sound = cluster
+    good, bad = (Disk(name, 1024, formatted=False) for name in ("good", "bad"))
+    add_pool(cluster, "safe", "btrfs", "size=256MiB", f"source=mirror={good.path},{bad.path}", "size=1GiB")
+    full.covey("init", "busybox", "db", "--storage", "safe", "--target", full.name)
+    data, mark = marked_data()
+    pool = pathlib.Path(failing.dir, "storage-pools/safe")
+    (pool / "file").write_bytes(data)
+    corrupt(bad.image, mark, pool)
+    subprocess.run(["btrfs", "scrub", "start", "-B", pool], check=False)
+    only_disk_incident(full, "checksum errors")
+    wait_until(lambda: "Disk needs attention" in full.covey("warning", "list").stdout, SECONDS, "the warning")
+    full.covey("init", "--empty", "new", "--storage", "safe")
+    full.covey("init", "--empty", "newer", "--storage", "safe")
+    assert failing.name not in full.covey("list", "-f", "csv", "-c", "L").stdout
+
+    (root_of(full, "db") / "table").write_bytes(os.urandom(10 << 20))
+    subprocess.run(["dd", "if=/dev/zero", f"of={full.dir}/storage-pools/safe/filler", "bs=1M", "conv=fsync"],
+                   check=False)
+    advised = wait_until(lambda: re.search(r'"covey move db --target (\S+)',
+                                           " ".join(full.covey("doctor", check=False).stdout.split())),
+                         SECONDS, "the advice to move", every=1)
+    assert advised[1] == sound.name, advised
 
 
 @test(200)

@@ -1,8 +1,11 @@
 """A btrfs pool on two mirrored disks: its creation, and boots with a missing or an outdated disk."""
+import contextlib
 import os
+import pathlib
 import re
 import subprocess
 
+from failing_disks import disk_incidents, health, only_disk_incident, private_scrub_results, run_advice
 from harness import Cluster, main, needs_covey, test, wait_until
 from replicated import SECONDS, fails
 from spare_disks import Disk
@@ -77,6 +80,70 @@ def mirror_boots_with_its_newest_disk():
     reboot(member, one.disconnect, two.connect)
     os.unlink(re.search(r"remove (\S+) to accept", read(check=False).stderr)[1])
     assert read().stdout == "on the second"
+
+
+@test(120)
+def mirror_refuses_the_disks_of_another_pool():
+    needs_covey("LXD cannot mirror disks")
+    former, member = Cluster(2, formed=False)
+    old = [Disk(name, formatted=False) for name in ("one", "two")]
+    new = [Disk(name, formatted=False) for name in ("three", "four")]
+    mirror = f"source=mirror={old[0].path},{old[1].path}"
+    former.covey("storage", "create", "old", "btrfs", mirror)
+    former.expected_down = True
+    former.admin("shutdown", seconds=SECONDS)
+    wait_until(lambda: not former.alive(), SECONDS, "the end of the daemon")
+
+    def fingerprint():
+        return subprocess.check_output(["btrfs", "inspect-internal", "dump-super", old[0].path, old[1].path])
+    before = fingerprint()
+    for source in mirror, f"source=mirror={new[0].path},{old[0].path}", f"source={old[0].path}":
+        fails(member, "existing filesystem", "storage", "create", "safe", "btrfs", source)
+        assert "safe" not in member.covey("storage", "list").stdout, source
+        assert not os.path.ismount(f"{member.dir}/storage-pools/safe"), source
+    member.covey("storage", "create", "safe", "btrfs", f"source=mirror={new[0].path},{new[1].path}")
+
+    reboot(member, new[0].disconnect, new[1].disconnect)
+    fails(member, "existing filesystem", "storage", "create", "safe", "btrfs", mirror, "--recreate")
+    assert not os.path.ismount(f"{member.dir}/storage-pools/safe") and fingerprint() == before
+
+
+@test(300, cost="long")
+@private_scrub_results()
+def mirror_that_filled_up_on_one_disk_is_repaired():
+    needs_covey("LXD cannot mirror disks")
+    (member,) = Cluster(1, formed=False)
+    one, two, new = (Disk(name, 1024, formatted=False) for name in ("one", "two", "new"))
+    member.covey("storage", "create", "safe", "btrfs", f"source=mirror={one.path},{two.path}")
+    reboot(member, one.disconnect)
+
+    def space():
+        return member.rest.get("/1.0/storage-pools/safe/resources")["space"]
+
+    def advice(words):
+        return " ".join(step["text"] for step in only_disk_incident(member, words)["steps"])
+    assert 800 << 20 < space()["total"] < 1024 << 20, space()
+    assert "-dlimit" not in advice("Do it soon")
+
+    files = [pathlib.Path(member.dir, f"storage-pools/safe/file{i}") for i in range(110)]
+    with contextlib.suppress(OSError):
+        for path in files:
+            with path.open("wb") as file:
+                os.posix_fallocate(file.fileno(), 0, 10 << 20)
+    btrfs(member, "filesystem", "sync")
+    files = [path for path in files if path.exists()]
+    written = sum(path.stat().st_blocks * 512 for path in files)
+    assert 800 << 20 < written <= space()["used"] <= space()["total"] < written + (30 << 20), (written, space())
+
+    text = advice("cannot replace a disk yet")
+    needed = int(re.search(r"until (\d+) MiB are free", text)[1]) << 20
+    for path in files[::2] + files[1::2]:
+        if space()["total"] - space()["used"] < needed:
+            path.unlink()
+            btrfs(member, "filesystem", "sync")
+    run_advice(text, "wipefs|btrfs", new.path)
+    wait_until(lambda: not disk_incidents(member), SECONDS, "the end of the incident", every=0.5)
+    assert health(member, "safe")["state"] == "healthy" and "Data, single" not in btrfs(member, "filesystem", "df")
 
 
 main()

@@ -1,6 +1,7 @@
 /* The `btrfs` driver: each volume is a subvolume. Snapshots and clones include nested subvolumes, share their data and
  * take constant time. Any thread. */
 #include "btrfs.h"
+#include "mirrors.h"
 
 #include "btrfs_locks.h"
 #include "layout.h"
@@ -157,6 +158,7 @@ const struct storage_driver driver_btrfs = {
     .mount = btrfs__mount,
     .remove = btrfs__remove,
     .update = btrfs__update,
+    .space = btrfs_measure_space,
     .reclaim = reclaim_space,
     .tick = btrfs__watch_quotas,
     .volume_make = create_volume,

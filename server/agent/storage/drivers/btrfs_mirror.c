@@ -1,4 +1,4 @@
-/* Creates btrfs mirrors, and mounts a pool's disks; see mirrors.h.
+/* Creates and measures btrfs mirrors, and mounts a pool's disks; see mirrors.h.
  *
  * A mirror that lacks a disk is mounted without it, so that its instances start. btrfs would later take that disk back
  * without copying what it has missed, and then return old blocks of files without checksums, such as the disks of
@@ -15,9 +15,14 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <linux/btrfs.h>
+#include <linux/btrfs_tree.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
+#include <sys/param.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -29,6 +34,7 @@ enum {
     BOOT_S = 120,  /* until then, a missing disk may only be slow */
     SLOW_DISK_WAIT_S = 20,
     RECORD_BYTES_MAX = 32,
+    SPACES_MAX = 32, /* three types of chunks, in nine profiles */
 };
 
 struct btrfs_disks {
@@ -53,11 +59,17 @@ static bool is_own_mirror(const char *pool, const struct mirror_source *mirror)
     return str_eq(type, "btrfs") && str_eq(label, pool) && str_eq(uuid, other_uuid);
 }
 
-/* mkfs.btrfs changes neither disk if one of them has a file system. */
 int btrfs_mirror_format(const char *pool, const struct mirror_source *mirror, struct error *err)
 {
     if (is_own_mirror(pool, mirror)) {
         return STATUS_OK;
+    }
+    for (size_t i = 0; i < MIRROR_DISKS; i++) {
+        AUTO(free_memory) char *type = disks__property(mirror->disks[i], "TYPE");
+        if (!str_empty(type)) {
+            return error_set(err, STATUS_FAILED_PRECONDITION, "Source \"%.200s\" has an existing filesystem or use: %s",
+                             mirror->disks[i], type);
+        }
     }
     return RUN(NULL, err, "mkfs.btrfs", "-q", "-L", pool, "--data", "raid1", "--metadata", "raid1", mirror->disks[0],
                mirror->disks[1]);
@@ -205,14 +217,33 @@ static int mount_disk(const struct pool *pool, const char *disk, const char *opt
     return STATUS_OK;
 }
 
+/* Until its creation has ended, a pool's source names devices. Those may have been refused for what they hold. */
+static bool is_own_file_system(const struct pool *pool, const char *uuid)
+{
+    const char *source = pools__key(pool->spec, "source");
+    struct mirror_source mirror;
+    if (source_is_mirror(source)) {
+        return mirror_source_parse(source, &mirror, ERROR_IGNORED) == STATUS_OK &&
+               is_own_mirror(pool->spec->name, &mirror);
+    }
+    if (str_eq(source, uuid)) {
+        return true;
+    }
+    AUTO(free_memory) char *label = disks__property(source, "LABEL");
+    return str_eq(label, pool->spec->name);
+}
+
 int btrfs_mount_disks(const struct pool *pool, const char *uuid, const char *options, struct error *err)
 {
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
+    if (!is_own_file_system(pool, uuid)) {
+        return disks__missing(pool, "file system on", pools__key(pool->spec, "source"), err);
+    }
     const struct btrfs_disks disks = await_disks(uuid, &arena);
     const char *record = record_path(pool, uuid, &arena);
     int64_t used = 0;
-    if (disks.count == 0) {
+    if (disks.newest == NULL) {
         return disks__missing(pool, "device", uuid, err);
     }
     if (disks.wanted == 1) {
@@ -227,5 +258,74 @@ int btrfs_mount_disks(const struct pool *pool, const char *uuid, const char *opt
         return (int)err->code;
     }
     record_mount(pool, &disks, record, &arena);
+    return STATUS_OK;
+}
+
+/* ---- space ---- */
+
+/* Returns whether there are chunks of mirrored data. */
+static bool add_chunks(int directory, struct btrfs_mirror_space *out)
+{
+    AUTO(free_memory)
+    struct btrfs_ioctl_space_args *args = xcalloc(1, sizeof *args + SPACES_MAX * sizeof *args->spaces);
+    bool is_mirror = false;
+    args->space_slots = SPACES_MAX;
+    const uint64_t count = ioctl(directory, BTRFS_IOC_SPACE_INFO, args) == 0 ? args->total_spaces : 0;
+    for (uint64_t i = 0; i < count && i < SPACES_MAX; i++) {
+        const struct btrfs_ioctl_space_info *space = &args->spaces[i];
+        out->used_bytes += (int64_t)space->used_bytes;
+        if ((space->flags & BTRFS_BLOCK_GROUP_DATA) != 0) {
+            const bool is_mirrored = (space->flags & BTRFS_BLOCK_GROUP_RAID1) != 0;
+            out->available_bytes += (int64_t)(space->total_bytes - space->used_bytes);
+            out->is_degraded = out->is_degraded || (!is_mirrored && space->total_bytes > 0);
+            is_mirror = is_mirror || is_mirrored;
+        }
+    }
+    return is_mirror;
+}
+
+bool btrfs_mirror_read_space(int directory, struct btrfs_mirror_space *out)
+{
+    struct btrfs_ioctl_fs_info_args fs = {0};
+    size_t disks = 0;
+    *out = (struct btrfs_mirror_space){.disk_bytes = INT64_MAX, .unallocated_bytes = INT64_MAX};
+    if (ioctl(directory, BTRFS_IOC_FS_INFO, &fs) != 0 || !add_chunks(directory, out)) {
+        return false;
+    }
+    for (uint64_t id = 1; id <= fs.max_id; id++) {
+        struct btrfs_ioctl_dev_info_args disk = {.devid = id};
+        if (ioctl(directory, BTRFS_IOC_DEV_INFO, &disk) != 0) {
+            continue; /* removed devices leave gaps */
+        }
+        disks++;
+        if (disk.path[0] != '/') {
+            out->is_degraded = true;
+            continue;
+        }
+        out->disk_bytes = MIN(out->disk_bytes, (int64_t)disk.total_bytes);
+        out->unallocated_bytes = MIN(out->unallocated_bytes, (int64_t)(disk.total_bytes - disk.bytes_used));
+    }
+    if (disks != MIRROR_DISKS || out->disk_bytes == INT64_MAX) {
+        return false;
+    }
+    out->available_bytes += out->unallocated_bytes;
+    return true;
+}
+
+/* statfs(2) halves all figures of a mirror, also those of the chunks that have one copy. */
+int btrfs_measure_space(const struct pool *pool, int64_t *used, int64_t *total, struct error *err)
+{
+    AUTO(close_descriptor) const int fd = open(pool->folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    struct btrfs_mirror_space mirror;
+    struct statvfs fs;
+    if (fd < 0 || fstatvfs(fd, &fs) != 0) {
+        return error_errno(err, errno, "Failed to inspect storage pool \"%s\"", pool->spec->name);
+    }
+    *used = (int64_t)((fs.f_blocks - fs.f_bfree) * fs.f_frsize);
+    *total = *used + (int64_t)(fs.f_bavail * fs.f_frsize);
+    if (btrfs_mirror_read_space(fd, &mirror) && mirror.is_degraded) {
+        *used = mirror.used_bytes;
+        *total = *used + (fs.f_bavail > 0 ? mirror.available_bytes : 0); /* 0 also if metadata has no space */
+    }
     return STATUS_OK;
 }

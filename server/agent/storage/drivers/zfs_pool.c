@@ -152,11 +152,14 @@ static int ensure_zpool(const struct pool *pool, const char *root, const char *p
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "\"zfs.pool_name\" can name a dataset only if \"source\" names the same one: \"%.200s\"",
                          root);
-    if (!dataset_exists(root) && create_zpool(pool, root, path, err))
+    const bool existed = dataset_exists(root);
+    if (!existed && create_zpool(pool, root, path, err))
         return (int)err->code;
-    if (!is_ours(pool, root))
-        return error_set(err, STATUS_ALREADY_EXISTS, "ZFS pool \"%.200s\" already exists", root);
-    return STATUS_OK;
+    if (is_ours(pool, root))
+        return STATUS_OK;
+    if (!existed && RUN(NULL, err, "zpool", "export", root)) /* it was imported only to see whose it is */
+        return (int)err->code;
+    return error_set(err, STATUS_ALREADY_EXISTS, "ZFS pool \"%.200s\" already exists", root);
 }
 
 /* Checks that the dataset has no children except covey's. */
@@ -261,6 +264,18 @@ static bool is_importable(const char *zpool)
     return found;
 }
 
+/* Until its creation has ended, a pool's source names devices. Those may have been refused for what they hold. */
+static int import_from_disks(const struct pool *pool, const char *zpool, struct error *err)
+{
+    if (source_kind_of(pool->host, pool->spec) != DEVICE)
+        return RUN(NULL, err, "zpool", "import", zpool);
+    if (RUN(NULL, err, "zpool", "import", "-N", zpool))
+        return (int)err->code;
+    if (is_ours(pool, zpool))
+        return STATUS_OK;
+    return RUN(NULL, err, "zpool", "export", zpool) ? (int)err->code : disks__missing(pool, "ZFS pool", zpool, err);
+}
+
 /* Imports the ZFS pool after a reboot, unless the host has already done so. */
 static int import_zpool(const struct pool *pool, struct error *err)
 {
@@ -275,7 +290,7 @@ static int import_zpool(const struct pool *pool, struct error *err)
     else if (loop)
         status = RUN(NULL, err, "zpool", "import", "-N", "-f", "-d", path, zpool);
     else if (is_importable(zpool))
-        status = RUN(NULL, err, "zpool", "import", zpool);
+        status = import_from_disks(pool, zpool, err);
     else
         status = disks__missing(pool, "ZFS pool", zpool, err);
     free(path);
