@@ -5,7 +5,9 @@
 #include "covey/internal/v1/probes.call.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/advice.h"
 #include "server/ha/evacuation/readiness.h"
+#include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/instance.h"
 #include "server/services/networks/addresses/backends.h"
@@ -74,13 +76,62 @@ static void run_probe(void *ud, size_t index, struct arena *unused)
 
 /* ---- pools and volumes ---- */
 
+#define FAILURE_ADVICE                                                                                                 \
+    "If the pool is full, free some space in it first; otherwise \"dmesg\" on the member has the cause. "
+
+static const char *command_for(const char *verb, const char *project, const char *name, struct arena *arena)
+{
+    return arena_printf(arena, "\"covey %s %s%s\"", verb, advice_word(name, arena), project_option(project, arena));
+}
+
+static const char *advise_on_root(const struct instance *instance, struct arena *arena)
+{
+    const bool runs =
+        code_alive(instance_status(the_daemon, instance->member, instance->project, instance->name, NULL));
+    return arena_printf(arena, FAILURE_ADVICE "Then run %s, which mounts the volume again.",
+                        command_for(runs ? "restart --force" : "start", instance->project, instance->name, arena));
+}
+
+/* The kernel keeps the failed file system until the last instance has let go of it. */
+static int advise_on_custom(struct sql *sql, const struct volume *volume, uint64_t member, const char **out,
+                            struct arena *arena, struct error *err)
+{
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    const char *stops = "", *starts = "";
+    if (volume_users(sql, volume, arena, &users, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct instance *user = NULL;
+        if (users[i].instance == 0 || users[i].member != member) {
+            continue;
+        }
+        if (instance_load_id(sql, users[i].instance, arena, &user, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (code_alive(instance_status(the_daemon, member, user->project, user->name, NULL))) {
+            stops = arena_printf(arena, "%s%s, ", stops, command_for("stop --force", user->project, user->name, arena));
+            starts = arena_printf(arena, "%s%s%s", starts, str_empty(starts) ? "" : ", ",
+                                  command_for("start", user->project, user->name, arena));
+        }
+    }
+    *out = str_empty(stops) ? FAILURE_ADVICE "The next use of the volume then mounts it again."
+                            : arena_printf(arena,
+                                           FAILURE_ADVICE "covey mounts the volume again when no instance has it, so "
+                                                          "then run %sand after that %s.",
+                                           stops, starts);
+    return STATUS_OK;
+}
+
 static void add_volume(const struct round *round, struct condition volume, bool is_disk,
                        Covey__Internal__V1__VolumeShortage shortage)
 {
     static const char *const states[] = {[SHORTAGE(ALMOST_FULL)] = "is at least 95% full",
                                          [SHORTAGE(FULL)] = "is full",
                                          [SHORTAGE(NO_INODES)] = "is full: it has no inodes left",
-                                         [SHORTAGE(READ_ONLY)] = "has become read-only"};
+                                         [SHORTAGE(READ_ONLY)] =
+                                             "takes no writes, because its file system has had errors"};
     const bool is_root = volume.object == CONDITION_INSTANCE;
     /* A disk that its guest has written once fills most of its volume. */
     if (shortage < SHORTAGE(ALMOST_FULL) || shortage > SHORTAGE(READ_ONLY) ||
@@ -94,9 +145,6 @@ static void add_volume(const struct round *round, struct condition volume, bool 
     volume.kind = WARNING_VOLUME_FULL;
     volume.cause =
         arena_printf(round->findings->arena, "The %s %s.", is_root ? "root volume" : "volume", states[shortage]);
-    if (shortage == SHORTAGE(READ_ONLY)) {
-        volume.fix = "Look for the cause with \"dmesg\" on its member, and repair the volume's file system.";
-    }
     findings_add(round->findings, volume);
 }
 
@@ -108,9 +156,9 @@ static int check_volumes(struct sql *sql, const struct round *round, const struc
         sql_query(sql,
                   "SELECT id, coalesce(nullif(volume, ''), (SELECT value FROM instances_config"
                   " WHERE instance_id = i.id AND key = 'volatile.uuid')), 1 FROM instances i WHERE node_id = ?1"
-                  " UNION ALL SELECT id, volume, 0 FROM storage_volumes WHERE node_id = ?1 AND storage_pool_id = ?2"
-                  " AND type = " SQL_VOLUME_CUSTOM " AND term = 0",
-                  "ii", (int64_t)probe->member, probe->pool_id);
+                  " UNION ALL SELECT id, volume, 0 FROM storage_volumes WHERE (node_id = ?1 OR ?3)"
+                  " AND storage_pool_id = ?2 AND type = " SQL_VOLUME_CUSTOM " AND term = 0",
+                  "iii", (int64_t)probe->member, probe->pool_id, (int64_t)str_eq(probe->pool->driver, "ceph"));
     int status = STATUS_OK;
     while (status == STATUS_OK && sql_next(rows)) {
         const Covey__Internal__V1__VolumeFault *fault = NULL;
@@ -122,20 +170,25 @@ static int check_volumes(struct sql *sql, const struct round *round, const struc
         if (fault == NULL) {
             continue;
         }
+        const bool has_failed = fault->shortage == SHORTAGE(READ_ONLY);
         status = sql_int(rows, 2) != 0 ? instance_load_id(sql, sql_int(rows, 0), arena, &instance, err)
                                        : volume_load(sql, sql_int(rows, 0), arena, &volume, err);
         if (status == STATUS_OK && instance != NULL) {
             const struct condition root = {.object = CONDITION_INSTANCE,
                                            .project = instance->project,
                                            .name = instance->name,
-                                           .member = probe->member};
+                                           .member = probe->member,
+                                           .fix = has_failed ? advise_on_root(instance, arena) : NULL};
             add_volume(round, root, instance->type == INSTANCE_TYPE_MACHINE, fault->shortage);
         } else if (status == STATUS_OK && volume != NULL && !volume->iso) {
-            const struct condition custom = {.object = CONDITION_VOLUME,
-                                             .project = volume->project,
-                                             .pool = volume->pool,
-                                             .name = volume->name,
-                                             .member = probe->member};
+            struct condition custom = {.object = CONDITION_VOLUME,
+                                       .project = volume->project,
+                                       .pool = volume->pool,
+                                       .name = volume->name,
+                                       .member = probe->member};
+            if (has_failed) {
+                status = advise_on_custom(sql, volume, probe->member, &custom.fix, arena, err);
+            }
             add_volume(round, custom, volume->block, fault->shortage);
         }
     }

@@ -4,6 +4,7 @@
 #include "ceph.h"
 
 #include "layout.h"
+#include "own_failure.h"
 #include "path_lock.h"
 #include "sizes.h"
 #include <dirent.h>
@@ -288,6 +289,9 @@ static int find_volume_locked(const struct pool *pool, const char *path, struct 
     const struct ceph_image at = ceph__locate(pool->spec);
     if (ceph__is_mounted(path) && is_stale(pool->host, path) && drop_stale(pool->host, path, err))
         return (int)err->code;
+    struct error busy = ERROR_INIT;
+    if (own_failure__can_end(path) && drop_stale(pool->host, path, &busy)) /* it stays readable */
+        log_warn("volume.remount", "path=%s text=\"%s\"", path, busy.text);
     if (ceph__is_mounted(path)) /* another thread has attached it */
         return STATUS_OK;
     json_t *entries = ceph__directory(&at, err);
@@ -306,8 +310,8 @@ static int find_volume(const struct pool *pool, const char *path, struct error *
     struct error why = ERROR_INIT;
     struct path_lock own; /* keeps a volume that is briefly unmounted from being attached twice */
     const bool unreachable = ceph__present(pool, &why) != STATUS_OK;
-    if (ceph__is_mounted(path) &&
-        (unreachable || !is_stale(pool->host, path))) /* a mounted volume stays usable without Ceph */
+    if (ceph__is_mounted(path) && (unreachable || /* a mounted volume stays usable without Ceph */
+                                   (!is_stale(pool->host, path) && !own_failure__can_end(path))))
         return STATUS_OK;
     if (unreachable) {
         *err = why;

@@ -3,6 +3,7 @@
  */
 #include "lvm.h"
 
+#include "own_failure.h"
 #include "path_lock.h"
 #include "proto/core/cleanup.h"
 #include "server/agent/system/kernel_modules.h"
@@ -12,8 +13,11 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
+
+enum { THIN_FULL_PERCENT = 99 }; /* as for lvm__check_space() */
 
 static int check_usable(char **version, struct error *err)
 {
@@ -122,8 +126,42 @@ static int activate_and_mount(const char *path, const struct own_mount *mount, s
     return own_mount__begin(path, mount, err);
 }
 
+/* A new mount replays the journal. That can fail in a full thin pool, and the files would then not even be readable. */
+static bool can_replay_journal(const char *path)
+{
+    AUTO(own_mount__free) struct own_mount mount = {0};
+    if (own_mount__read(path, &mount, ERROR_IGNORED) != STATUS_OK) {
+        return false;
+    }
+    AUTO(free_memory) char *thin = lvm__report("lvs", "pool_lv", mount.device);
+    AUTO(free_memory) char *group = lvm__report("lvs", "vg_name", mount.device);
+    if (str_empty(thin)) {
+        return !str_empty(group);
+    }
+    AUTO(free_memory) char *name = xasprintf("%s/%s", group, thin);
+    AUTO(free_memory) char *percent = lvm__report("lvs", "data_percent", name);
+    return !str_empty(percent) && strtod(percent, NULL) < THIN_FULL_PERCENT;
+}
+
+/* A volume with open files stays as it is, so the unmount is tried only once. */
+static void unmount_if_failed(const char *path)
+{
+    if (!own_failure__can_end(path) || !can_replay_journal(path)) {
+        return;
+    }
+    AUTO(free_memory) char *root = xasprintf("%s/rootfs", path);
+    struct path_lock lock;
+    path_lock__take(&lock, path);
+    if (own_failure__exists(path) && umount2(root, UMOUNT_NOFOLLOW) == 0) {
+        log_warn("volume.remount", "path=%s text=\"its file system has failed\"", path);
+        (void)rmdir(root); /* detaches copies of the mount, and a late user gets no empty directory */
+    }
+    path_lock__release(&lock);
+}
+
 static int ensure_mounted(const char *path, struct error *err)
 {
+    unmount_if_failed(path);
     return own_mount__ensure(path, activate_and_mount, err);
 }
 
