@@ -7,6 +7,7 @@
 
 #include "proto/core/cleanup.h"
 #include "served_mount.h"
+#include "server/helpers/common/writeback.h"
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
@@ -16,6 +17,7 @@ enum {
     FILE_TIME_S = 946684800, /* of all files, so that only stamps and sizes tell them apart */
     CACHE_S = 3600,
     BLOCK_BYTES = 64 << 10, /* the unit in which a restore keeps holes and shared data */
+    WRITEBACK_BYTES = 256 << 20,
     NAME_SIZE = 32,
     KIND_BITS = 4,
     NUMBER_BITS = 32,
@@ -348,6 +350,16 @@ static int write_range(const struct segmented_disk *disk, size_t index, const ch
                                                                   : EIO;
 }
 
+/* The disk writes while restic goes on, so that the final sync has little left. */
+static void count_written(int fd, size_t length)
+{
+    static _Atomic uint64_t written_bytes;
+    const uint64_t total = written_bytes += length;
+    if (total % WRITEBACK_BYTES < length) {
+        helper__start_writeback(dup(fd));
+    }
+}
+
 static void on_write(fuse_req_t request, fuse_ino_t id, const char *data, size_t size, off_t offset,
                      struct fuse_file_info *info)
 {
@@ -357,6 +369,7 @@ static void on_write(fuse_req_t request, fuse_ino_t id, const char *data, size_t
     if (failure != 0) {
         fuse_reply_err(request, failure);
     } else {
+        count_written(disk_of(request, node)->fd, size);
         fuse_reply_write(request, size);
     }
 }
