@@ -70,6 +70,7 @@ static void on_read(fuse_req_t request, fuse_ino_t id, size_t size, off_t offset
         const off_t at = offset + (off_t)done;
         step = MIN(length - done, (size_t)(SEGMENT_BYTES - at % SEGMENT_BYTES));
         if (!read_range(in, data + done, step, at)) {
+            (void)raise(SIGSTOP); /* see check_server() */
             fuse_reply_err(request, EIO);
             return;
         }
@@ -146,6 +147,19 @@ static int report_end(const struct serving *in, struct error *err)
     return (int)err->code;
 }
 
+/* The reader would take a failed read for damage in the guest's file system. The server therefore stops instead. */
+static int check_server(const struct serving *in, struct error *err)
+{
+    siginfo_t info = {0};
+    if (waitid(P_PID, (id_t)in->joined.server, &info, WEXITED | WSTOPPED | WNOHANG | WNOWAIT) == 0 &&
+        info.si_pid == 0) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_UNAVAILABLE,
+                     "A part of the disk cannot be read from the target; \"covey backup verify\" shows whether it is "
+                     "damaged");
+}
+
 static int follow_reader(struct serving *in, pid_t restic, struct error *err)
 {
     if (restic__check_wanted(&in->session, err) != STATUS_OK) {
@@ -155,7 +169,7 @@ static int follow_reader(struct serving *in, pid_t restic, struct error *err)
         return start_serving(in, restic, err);
     }
     if (waitpid(in->reader, NULL, WNOHANG) == 0) {
-        return STATUS_OK;
+        return check_server(in, err);
     }
     in->reader = 0;
     return report_end(in, err);
