@@ -21,8 +21,11 @@ enum {
 
 void disk_changes__mark(struct disk_changes *changes, uint64_t offset, uint64_t length)
 {
+    if (length == 0 || offset >= changes->bytes) {
+        return;
+    }
     const uint64_t last = (length > UINT64_MAX - offset ? UINT64_MAX : offset + length - 1) / SEGMENT_BYTES;
-    for (uint64_t index = offset / SEGMENT_BYTES; length > 0 && index <= last && index < changes->count; index++) {
+    for (uint64_t index = offset / SEGMENT_BYTES; index <= last && index < changes->count; index++) {
         changes->differs[index] = true;
     }
 }

@@ -8,6 +8,7 @@
 struct disk_changes {
     bool *differs; /* for each segment */
     size_t count;
+    uint64_t bytes; /* ZFS also reports all that follows the end of a file */
 };
 
 /* Marks the segments that have one of these bytes. */

@@ -86,13 +86,14 @@ static bool has_data(const struct segmented_disk *disk, size_t index, int64_t *n
 static struct disk_changes no_changes(const struct segment_plan *plan, int64_t bytes)
 {
     const size_t count = segments__count(bytes);
-    return (struct disk_changes){arena_alloc(&plan->session->arena, count + 1), count};
+    return (struct disk_changes){arena_alloc(&plan->session->arena, count + 1), count, (uint64_t)bytes};
 }
 
+/* The segment in which the smaller disk ends has two lengths. */
 static void mark_resized(struct disk_changes *changes, int64_t bytes, int64_t other_bytes)
 {
     if (bytes != other_bytes) {
-        disk_changes__mark(changes, (uint64_t)MIN(bytes, other_bytes), UINT64_MAX);
+        disk_changes__mark(changes, (uint64_t)MIN(bytes, other_bytes) / SEGMENT_BYTES * SEGMENT_BYTES, UINT64_MAX);
     }
 }
 

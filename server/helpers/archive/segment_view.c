@@ -9,6 +9,7 @@
 #include "served_mount.h"
 #include "server/helpers/common/writeback.h"
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
@@ -354,7 +355,7 @@ static int write_range(const struct segmented_disk *disk, size_t index, const ch
 static void count_written(int fd, size_t length)
 {
     static _Atomic uint64_t written_bytes;
-    const uint64_t total = written_bytes += length;
+    const uint64_t total = atomic_fetch_add(&written_bytes, length) + length;
     if (total % WRITEBACK_BYTES < length) {
         helper__start_writeback(dup(fd));
     }
