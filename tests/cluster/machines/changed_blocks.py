@@ -6,6 +6,7 @@ import subprocess
 
 import disks
 import harness
+import machines
 import pool_usage
 from api_level import announcing
 from disk_backups import (SEGMENT, StoppedMachine, check_changed_segments, check_restored_snapshot, content, readings,
@@ -68,6 +69,24 @@ def disk_backups_read_the_changes_on_btrfs() -> None:
 @test(600, cost="long")
 def disk_backups_read_the_changes_on_xfs() -> None:
     check_pool(start_member("dir", "--xfs", "size=1GiB"))
+
+
+@test(1200, cost="long")
+def disk_backups_follow_the_writes_of_a_guest() -> None:
+    """A change that one backup has missed would also be missing in the last."""
+    member, url = start_member("btrfs", "size=2GiB"), "/1.0/instances/m"
+    machines.allow_emulation(member)
+    machines.import_image(member)
+    machines.launch(member, "m", "--storage", "own")
+    machines.shell(member, "m", "dd if=/dev/urandom of=/root/file bs=1M count=16 conv=fsync")
+    back_up(member, url)
+    for offset in (3, 11):
+        machines.shell(member, "m", f"dd if=/dev/urandom of=/root/file bs=1M count=1 seek={offset} conv=notrunc")
+        back_up(member, url)
+        assert SEGMENT <= readings(member)[-1].read_bytes < readings(member)[0].read_bytes / 2, readings(member)
+    member.covey("stop", "m", "--force")
+    restore(member, back_up(member, url), "copy")
+    assert content(disks.root_of(member, "copy") / "root.img") == content(disks.root_of(member, "m") / "root.img")
 
 
 @test(600, cost="long")
