@@ -119,7 +119,8 @@ static const char *reset_commands(const struct file_system *fs, struct arena *ar
 }
 
 /* A replacement fails unless it can allocate chunks, and a mirror without a disk allocates them fast. The balance
- * empties the newest chunks. It leaves the oldest, which shows that the file system is meant to be a mirror. */
+ * empties the newest chunks. It leaves the oldest, which shows that the file system is meant to be a mirror. It cannot
+ * split an extent, so no amount of free space is certain to suffice. Adding the new disk first fails more often. */
 static struct workspace_advice advise_on_workspace(const struct file_system *fs, struct arena *arena)
 {
     struct workspace_advice advice = {"", ""};
@@ -133,7 +134,8 @@ static struct workspace_advice advise_on_workspace(const struct file_system *fs,
     if (space.unallocated_bytes < workspace) {
         advice.before = arena_printf(arena,
                                      "btrfs has allocated all its space, so it cannot replace a disk yet. Move or "
-                                     "delete data until %s are free, and run \"btrfs balance start -dlimit=3 %s\". ",
+                                     "delete data until %s are free, and run \"btrfs balance start -dlimit=3 %s\". "
+                                     "If that fails for lack of space, move or delete more, and repeat it. ",
                                      needed, fs->word);
     } else if (space.is_degraded) {
         advice.after = arena_printf(
