@@ -186,6 +186,16 @@ def disk_health_lvm():
     in_machine(USER_MODE, script("disk-health"), "lvm")
 
 
+@scenario(HOUR, needs="kernel-storage")
+def disk_health_thin():
+    in_machine(USER_MODE, script("disk-health"), "thin")
+
+
+@scenario(HOUR, needs="kernel-ceph")
+def disk_health_ceph():
+    beside_ceph(USER_MODE, script("disk-health"), "ceph")
+
+
 @scenario(2 * HOUR, needs="kernel-storage")
 def disk_health_zfs():
     run(script("add-zfs"))

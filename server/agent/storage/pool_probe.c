@@ -4,6 +4,7 @@
 
 #include "covey/internal/v1/probes.rpc.h"
 #include "server/agent/storage/drivers/disks.h"
+#include "server/agent/storage/drivers/own_failure.h"
 #include "server/agent/system/threads.h"
 #include "volumes.h"
 
@@ -76,6 +77,11 @@ static Shortage measure_volume(const struct storage_driver *driver, const char *
     }
     const char *root = arena_printf(arena, "%s/rootfs", path);
     struct statvfs fs;
+    /* The driver mounts a failed file system again if nothing uses it. */
+    if (driver->volume_mount != NULL && own_failure__exists(path) &&
+        (driver->volume_mount(path, ERROR_IGNORED) != STATUS_OK || own_failure__exists(path))) {
+        return SHORTAGE(READ_ONLY);
+    }
     if (!disks__mounted(root) || statvfs(root, &fs) != 0) {
         return SHORTAGE(NONE); /* it is not in use here */
     }

@@ -67,8 +67,9 @@ bool disks__is_device(const char *path)
 bool disks__mounted(const char *folder)
 {
     struct statx info;
-    return statx(AT_FDCWD, folder, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &info) == 0 &&
-           (info.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+    if (statx(AT_FDCWD, folder, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &info) != 0)
+        return errno == EIO && mounts_is_mount_point(folder); /* an XFS that has shut down */
+    return (info.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
 }
 
 /* Reads the mount table, because the server of a network file system may hang. */
