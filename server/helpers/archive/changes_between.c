@@ -86,23 +86,40 @@ static int send_data(struct tree_comparison *in, int fd, off_t at, off_t end, st
     return STATUS_OK;
 }
 
-/* The copy has nothing but zeros beyond `former_size`. */
-static int send_range(struct tree_comparison *in, int fd, struct differing_range range, off_t former_size,
+struct sent_file {
+    int fd;
+    off_t size;
+    off_t former_size; /* the copy has nothing but zeros beyond it */
+    off_t data, hole;  /* the stretch of data that was found last */
+};
+
+/* The search for a hole passes every extent before it, so it must not be repeated for each range. */
+static bool find_data(struct sent_file *file, off_t at)
+{
+    if (at < file->hole) {
+        return true;
+    }
+    file->data = lseek(file->fd, at, SEEK_DATA);
+    if (file->data < 0 && errno == ENXIO) {
+        file->data = file->hole = file->size;
+        return true;
+    }
+    file->hole = file->data >= 0 ? lseek(file->fd, file->data, SEEK_HOLE) : -1;
+    return file->hole >= 0;
+}
+
+static int send_range(struct tree_comparison *in, struct sent_file *file, struct differing_range range,
                       struct error *err)
 {
     const off_t end = (off_t)(range.offset + range.length);
     for (off_t at = (off_t)range.offset; at < end;) {
-        const off_t found = lseek(fd, at, SEEK_DATA);
-        if (found < 0 && errno != ENXIO) {
+        if (!find_data(file, at)) {
             return changes__read_failed(in->path, errno, err);
         }
-        const off_t data = found < 0 ? end : smaller(found, end), hole = data < end ? lseek(fd, data, SEEK_HOLE) : end;
-        if (hole < 0) {
-            return changes__read_failed(in->path, errno, err);
-        }
-        send_hole(stream_of(in), at, smaller(data, former_size));
-        at = smaller(hole, end);
-        if (send_data(in, fd, data, at, err) != STATUS_OK) {
+        const off_t data = file->data > at ? smaller(file->data, end) : at;
+        send_hole(stream_of(in), at, smaller(data, file->former_size));
+        at = smaller(file->hole, end);
+        if (send_data(in, file->fd, data, at, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -113,15 +130,17 @@ static int send_regular(struct tree_comparison *in, const struct tree_node *node
                         struct error *err)
 {
     const struct extent_diff whole = {&(struct differing_range){0, (uint64_t)node->st.st_size}, 1};
-    const off_t former_size = diff != NULL ? lseek(node->before, 0, SEEK_END) : 0;
-    if (former_size < 0) {
+    struct sent_file file = {.fd = node->after,
+                             .size = node->st.st_size,
+                             .former_size = diff != NULL ? lseek(node->before, 0, SEEK_END) : 0};
+    if (file.former_size < 0) {
         return changes__read_failed(in->path, errno, err);
     }
     FILE *out = put_change(in, CHANGE_OPEN, node);
     changes__put_number(out, diff == NULL);
     diff = diff != NULL ? diff : &whole;
     for (size_t i = 0; i < diff->count; i++) {
-        if (send_range(in, node->after, diff->ranges[i], former_size, err) != STATUS_OK) {
+        if (send_range(in, &file, diff->ranges[i], err) != STATUS_OK) {
             return (int)err->code;
         }
     }
