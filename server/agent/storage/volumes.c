@@ -155,7 +155,9 @@ static int create_as_clone(const struct volume_plan *plan, const char *original,
 {
     const struct pool *pool = plan->pool;
     const struct unchanged_baseline *since = plan->content->first_pass;
-    spares__take(pool->host, original, folder);
+    if (!plan->content->reads_clone) {
+        spares__take(pool->host, original, folder);
+    }
     if ((since != NULL ? pool->driver->volume_clone_pass(pool, original, folder, TREE_FIRST_PASS, *since, err)
                        : pool->driver->volume_clone(pool, original, folder, err)) != STATUS_OK) {
         return (int)err->code;

@@ -28,6 +28,7 @@ struct volume_content {
     int (*measure)(void *ud, int64_t *disk_bytes, struct error *err);
     /* Optional, if the pool clones files: the clone is only the first pass, with this baseline. */
     const struct unchanged_baseline *first_pass;
+    bool reads_clone; /* `fill` compares its contents, which must not come from the page cache of a spare (spares.h) */
     const char *snapshot_of; /* optional: the new volume is the driver's read-only snapshot of this one */
     const char *delta_of; /* optional: the new volume is a delta of this one (deltas.h), and `fill` records changes */
     enum copy_scope delta_scope;

@@ -337,9 +337,9 @@ static int describe_replica(void *ud, const char *folder, struct error *err)
 static int create_from_base(void *ud, const char *base, struct error *err)
 {
     struct pass *pass = ud;
-    struct volume_content content = {
-        offer_base,          fill_from_base,           pass, .is_volume = true, .fills_clone = true,
-        .locks_inner = true, .measure = measure_source};
+    struct volume_content content = {offer_base,          fill_from_base,           pass,
+                                     .is_volume = true,   .fills_clone = true,      .locks_inner = true,
+                                     .reads_clone = true, .measure = measure_source};
     pass->base = base;
     pass->cloned = false;
     if (!pass->request->last && deltas__are_needed(pass->host, pass->request->target->pool, base)) {

@@ -207,6 +207,7 @@ struct pull {
     const char *address;      /* of the source */
     const VolumeSpec *source;
     bool cloned;              /* from `like` */
+    bool asks_difference;     /* to the snapshot that `like` is a mirror of */
     bool is_unreadable;       /* the source has answered that it cannot read its data */
 };
 
@@ -362,7 +363,7 @@ static int make_like(struct pull *in, struct error *err)
 {
     const bool is_delta = in->streamed.keep_base && deltas__are_needed(in->host, in->streamed.like->pool, in->like);
     const struct volume_content content = {clone_like, fill_like, in, .is_volume = true, .fills_clone = true, .locks_inner = true, .measure = measure_source,
-                                           .delta_of = is_delta ? in->like : NULL, .delta_scope = COPY_MIRROR};
+                                           .reads_clone = !in->asks_difference, .delta_of = is_delta ? in->like : NULL, .delta_scope = COPY_MIRROR};
     const int status = in->spec ? instances__make_beside(in->host, in->spec, &content, err)
                                 : volumes__receive(in->host, in->volume, &content, err);
     if (status != STATUS_OK || !in->streamed.keep_base) /* an interrupted request may have left a delta */
@@ -479,6 +480,7 @@ static int pull_like(void *ud, const char *path, struct error *err)
     struct pull in = *pulling->in;
     in.like = path;
     in.make = make_like;
+    in.asks_difference = !str_eq(first.about, SYNC_MIRROR_REQUEST);
     const int rc = pull_from(&in, pulling->address, "SyncVolume", &first.base, pulling->call, err);
     free(first.about);
     pulling->in->is_unreadable = in.is_unreadable;

@@ -274,7 +274,11 @@ def xfs_replicas_are_compared_on_any_doubt() -> None:
     update(cluster)
 
     for repair in lambda: fails(home, "differ", "replica", "verify", "db"), lambda: update(cluster, "--read-all"):
+        change_table(top / "table", dice)
+        update(cluster)
         note = files_in(cluster[3], "custom") / "note"
+        wait_until(lambda: [path.read_text() for path in pool_of(cluster[3]).glob("custom/.tmp-spare-*/rootfs/note")],
+                   SECONDS, "a spare, whose page cache then hides the damage")
         alter_image(pathlib.Path(cluster[3].dir, "disks", "fast.img"), note, b"the only copy", b"a broken copy")
         assert note.read_text().startswith("a broken copy")
         repair()
