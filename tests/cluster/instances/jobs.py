@@ -32,7 +32,7 @@ class Request(NamedTuple):
     body: object = None
     also: str = ""  # another kind that it claims on the same object
     needs: str = ""  # "running" or "stopped"
-    is_last: bool = False  # it affects how other requests are refused
+    turn: int = 0  # a later one if the waiting request affects how others are refused
 
 
 def power(action, needs="running", **fields):
@@ -55,10 +55,11 @@ ON_INSTANCES = {
     "copy": Request("POST", INSTANCES, {"name": "copy-of-{}", "source": COPY | {"source": "{}"}}),
     "refresh": Request("POST", INSTANCES, {"name": "{}", "source": REFRESH | {"source": "origin"}}, needs="stopped"),
     "rebuild": Request("POST", INSTANCES + "/{}/rebuild", {"source": IMAGE}, needs="stopped"),
-    "publish": Request("POST", "/1.0/images", {"source": {"type": "instance", "name": "{}"}}, needs="stopped"),
+    "publish": Request("POST", "/1.0/images", {"source": {"type": "instance", "name": "{}"}}, needs="stopped",
+                       turn=1),
     "rename": Request("POST", INSTANCES + "/{}", {"name": "renamed-{}"}, needs="stopped"),
     "migrate": Request("POST", INSTANCES + "/{}", {"name": "{}", "migration": True, "pool": "other"}),
-    "delete": Request("DELETE", INSTANCES + "/{}", needs="stopped", is_last=True),
+    "delete": Request("DELETE", INSTANCES + "/{}", needs="stopped", turn=2),
 }
 ON_VOLUMES = {
     "update": Request("PATCH", VOLUMES + "/{}", {"config": {"user.note": "changed"}}),
@@ -69,8 +70,8 @@ ON_VOLUMES = {
     "restore": Request("PUT", VOLUMES + "/{}", {"restore": "first"}),
     "refresh": Request("POST", VOLUMES, {"name": "{}", "source": REFRESH | {"pool": "default", "name": "origin"}}),
     "attach": Request("POST", INSTANCES, {"name": "user-of-{}", "source": IMAGE, "start": True, "devices": {
-        "data": {"type": "disk", "pool": "default", "source": "{}", "path": "/mnt"}}}, is_last=True),
-    "move": Request("POST", VOLUMES + "/{}", {"name": "{}", "pool": "other"}, is_last=True),
+        "data": {"type": "disk", "pool": "default", "source": "{}", "path": "/mnt"}}}, turn=2),
+    "move": Request("POST", VOLUMES + "/{}", {"name": "{}", "pool": "other"}, turn=2),
 }
 # These need another server, Ceph or a backup target, or cannot be requested. unit/server/jobs has all pairs.
 NOT_ON_INSTANCES = {"create", "force-stop-ephemeral", "recover", "send", "replicate", "backup", "check", "inspect",
@@ -140,9 +141,9 @@ def request_all(member, pool, requests, title, is_possible):
     for pair in pairs:
         if pair not in waiting and (error := request(*pair)):
             wrong[pair] = error
-    for is_last in (False, True):
+    for turn in sorted({one.turn for one in requests.values()}):
         results = {pair: pool.submit(request, *pair) for pair in waiting
-                   if requests[pair[1]].is_last == is_last and not pair[1].startswith("force-")}
+                   if requests[pair[1]].turn == turn and not pair[1].startswith("force-")}
         for (held, kind), result in results.items():
             # Updates of a volume may also wait for each other.
             words = {actions[one] for one in claims[held] | claims[kind] & {"update"}}
