@@ -76,7 +76,7 @@ static void end_job(struct sized_pool *pool, struct sized_volume *volume)
 {
     struct size_job *job = volume->job;
     if (job != NULL) {
-        DL_DELETE(pool->jobs, job);
+        DL_DELETE(pool->jobs, job); // NOLINT(clang-analyzer-core.NullDereference): it misreads utlist
         tree_size__destroy(job->tree);
         free(job->path);
         free(job);
