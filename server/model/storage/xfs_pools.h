@@ -6,7 +6,9 @@
 #include "proto/core/core.h"
 
 #define POOL_FILE_SYSTEM "dir.filesystem"
-#define POOL_SIZE_NEEDS_XFS "A dir pool has a size only with " POOL_FILE_SYSTEM "=xfs, which creates a loop file"
+/* It begins with LXD's text. */
+#define POOL_SIZE_NEEDS_XFS                                                                                            \
+    "Invalid option \"size\"; a dir pool has a size only with " POOL_FILE_SYSTEM "=xfs, which creates a loop file"
 
 static inline bool pool_is_xfs(const Covey__Internal__V1__PoolSpec *pool)
 {

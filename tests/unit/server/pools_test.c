@@ -84,7 +84,7 @@ static void keys(void **state)
     assert_false(pool_key_member("rsync.bwlimit"));
     assert_int_equal(pool_key_check("dir", "source", "/srv", &err), STATUS_OK);
     assert_int_equal(pool_key_check("dir", "user.a", "x", &err), STATUS_OK);
-    assert_int_equal(pool_key_check("dir", "size", "5GiB", &err), STATUS_INVALID_ARGUMENT);
+    assert_int_equal(pool_key_check("ceph", "size", "5GiB", &err), STATUS_INVALID_ARGUMENT);
     assert_error_text(err.text, "Invalid option \"size\"");
     assert_int_equal(pool_key_check("btrfs", "size", "5GiB", &err), STATUS_OK);
     assert_int_equal(pool_key_check("btrfs", "size", "5 apples", &err), STATUS_INVALID_ARGUMENT);
