@@ -306,7 +306,8 @@ POOL = {
                    "zfs.export ceph.cluster_name ceph.osd.pool_name ceph.osd.data_pool_name ceph.osd.pg_num "
                    "ceph.user.name ceph.rbd.clone_copy ceph.rbd.du ceph.rbd.features volatile.ceph.id cephfs.path "
                    "cephfs.cluster_name cephfs.user.name cephfs.fscache cephfs.create_missing cephfs.data_pool "
-                   "cephfs.meta_pool cephfs.osd_pg_num volatile.pool.pristine nfs.host nfs.path nfs.mount_options"),
+                   "cephfs.meta_pool cephfs.osd_pg_num volatile.pool.pristine nfs.host nfs.path nfs.mount_options "
+                   "btrfs.scrub.schedule dir.filesystem"),
 }
 
 MEMBER = {"scheduler.instance": ("manual", "never", "all", "group"), "user.note": TEXT, "nonesuch": ("1",),
