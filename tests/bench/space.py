@@ -35,7 +35,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--usage-instances", type=number, default=200, help="of the part usage-display")
     parser.add_argument("--usage-files", type=number, default=200_000, help="beside the database of usage-database")
     parser.add_argument("--usage-pairs", type=number, default=24, help="of slices in the part usage-database")
-    parser.add_argument("--usage-minutes", type=number, default=5, help="of each window of the part usage-idle")
+    parser.add_argument("--usage-minutes", type=number, default=15, help="of each window of the part usage-idle")
 
 
 def start_cluster(count: int, driver: str) -> harness.Cluster:
