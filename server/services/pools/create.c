@@ -155,17 +155,30 @@ static int prepare_nfs(struct phased_request *in, struct arena *arena, struct er
                : error_invalid(err, "config", "An nfs pool needs source=HOST:/PATH, or nfs.host and nfs.path");
 }
 
-/* The members' sizes are stored before the request that names the file system. */
-static int check_sizes(struct sql *sql, int64_t pool, struct arena *arena, struct error *err)
+struct size_check {
+    const char *pool;
+    int64_t is_ignored;
+};
+
+static int read_ignored_size(struct sql *sql, void *ud, struct error *err)
 {
-    int64_t refused = 0;
-    if (sql_get_int(sql, &refused, err,
-                    "SELECT coalesce(max(key = 'size') > max(key = ?2), 0) FROM storage_pools_config"
-                    " WHERE storage_pool_id = ?1 AND value <> ''",
-                    "is", pool, POOL_FILE_SYSTEM) != STATUS_OK) {
-        return (int)err->code;
+    struct size_check *check = ud;
+    return sql_get_int(sql, &check->is_ignored, err,
+                       "SELECT coalesce(max(key = 'size') > max(key = ?2), 0) FROM storage_pools_config"
+                       " WHERE storage_pool_id = (SELECT id FROM storage_pools WHERE name = ?1) AND value <> ''",
+                       "ss", check->pool, POOL_FILE_SYSTEM);
+}
+
+/* The members' sizes are stored before the request that names the file system. They cannot be refused then, because
+ * earlier versions have stored sizes for plain dir pools too. */
+static void warn_of_ignored_size(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest *request)
+{
+    struct size_check check = {.pool = request->name};
+    if (str_eq(request->driver, "dir") &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_ignored_size, &check, NULL, ERROR_IGNORED) == STATUS_OK &&
+        check.is_ignored != 0) {
+        rpc_warn(call, "The key size has no effect, because a dir pool has a size only with " POOL_FILE_SYSTEM "=xfs.");
     }
-    return refused == 0 ? STATUS_OK : error_invalid(err, "config.size", POOL_SIZE_NEEDS_XFS);
 }
 
 int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest *request, Covey__V1__Empty **response,
@@ -194,15 +207,22 @@ int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest
         return (int)err->code;
     }
     if (str_eq(request->driver, "dir")) {
-        in.defined = check_sizes;
         in.needs_no_first_phase = !str_empty(settings_get(&in.shared, POOL_FILE_SYSTEM));
+        const bool is_complete = !request->recreate && (in.target == 0 || !daemon_clustered(the_daemon));
+        if (is_complete && !in.needs_no_first_phase && !str_empty(settings_get(&in.local, "size"))) {
+            return error_invalid(err, "config.size", POOL_SIZE_NEEDS_XFS);
+        }
     }
     const char *source = settings_get(&in.local, "source");
     if (source != NULL) {
         settings_set(&in.local, "volatile.initial_source", source, arena);
     }
     if (request->recreate) {
-        return pool_recreate(call, &in, err);
+        if (pool_recreate(call, &in, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        warn_of_ignored_size(call, request);
+        return STATUS_OK;
     }
     if (pool_driver_remote(request->driver) && in.target == 0 && add_ceph_id(&in, arena, err) != STATUS_OK) {
         return err->code;
@@ -210,6 +230,7 @@ int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest
     int status = phased_create(call, &in, err);
     if (status == STATUS_OK && in.target == 0) {
         view_propagate(the_daemon); /* joining servers must now give its member keys */
+        warn_of_ignored_size(call, request);
     }
     return status;
 }

@@ -6,6 +6,7 @@
 #include "proto/core/url.h"
 #include "server/core/events/events.h"
 #include "server/model/storage/nfs_rules.h"
+#include "server/model/storage/xfs_pools.h"
 #include "remote.h"
 #include "rules.h"
 #include <string.h>
@@ -137,7 +138,8 @@ static int plan_pool(struct join_objects *objects, const PoolSpec *pool, const C
             log_warn("join.member_config", "pool=%s key=%s text=\"not a member-specific key: ignored\"", pool->name, given->key);
             continue;
         }
-        if (pool_key_check(pool->driver, given->key, given->value, err) != STATUS_OK) {
+        const bool has_stray_size = str_eq(pool->driver, "dir") && !pool_is_xfs(pool) && str_eq(given->key, "size") && !str_empty(given->value);
+        if ((has_stray_size ? error_invalid(err, "config.size", POOL_SIZE_NEEDS_XFS) : pool_key_check(pool->driver, given->key, given->value, err)) != STATUS_OK) {
             json_decref(config);
             return error_prefix(err, POOLS_PREFIX ": Failed to create storage pool \"%s\"", pool->name);
         }

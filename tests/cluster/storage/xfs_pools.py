@@ -329,9 +329,12 @@ def xfs_pool_is_on_disks_and_is_recreated() -> None:
     fails(first, "existing filesystem", "storage", "create", "fast", "dir", XFS)
     first.covey("storage", "delete", "fast")
     assert used.content() == "ext4"
+    for member in (first, second):
+        first.covey("storage", "create", "plain", "dir", "size=400MiB", "--target", member.name)
+    assert "size has no effect" in first.covey("storage", "create", "plain", "dir").stderr
+    first.covey("storage", "delete", "plain")
     first.covey("storage", "create", "fast", "dir", "size=400MiB", "--target", first.name)
     first.covey("storage", "create", "fast", "dir", f"source={disk.path}", "--target", second.name)
-    fails(first, f"a size only with {XFS}", "storage", "create", "fast", "dir")
     first.covey("storage", "create", "fast", "dir", XFS)
     assert first.rest.get(f"/1.0/storage-pools/fast?target={second.name}")["config"]["source"] == disk.content("UUID")
 

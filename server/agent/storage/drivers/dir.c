@@ -2,7 +2,6 @@
  * system has project quotas. dir_xfs.c has the variant with a file system of its own. Any thread. */
 #include "drivers.h"
 #include "project_quota.h"
-#include "server/model/storage/xfs_pools.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -16,8 +15,6 @@ static int check_usable(char **version, struct error *err)
 
 static int create_pool(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err)
 {
-    if (pools__key(pool->spec, "size") != NULL)
-        return error_invalid(err, "config.size", POOL_SIZE_NEEDS_XFS);
     char *own = pool_dir__default(pool->host, pool->spec->name);
     int status =
         str_eq(own, pool->folder) ? dir_make(own, 0711, err) : pool_dir__check_source(pool->host, pool->folder, err);
