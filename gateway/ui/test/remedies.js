@@ -45,9 +45,9 @@ async function repairBackup(page, path, text, report) {
 }
 
 async function restart(page) {
-  await host("ip", "link", "set", "db0", "nomaster");
-  await act(page, incident(page, "bridge lan0"), "Restart");
-  await incident(page, "bridge lan0").waitFor({ state: "detached" });
+  await host("ip", "link", "delete", "db0");
+  await act(page, incident(page, "interface db0"), "Restart");
+  await incident(page, "interface db0").waitFor({ state: "detached" });
   assert.match(await host("ip", "link", "show", "db0"), /master lan0/);
 
   // The same advice for a stopped instance, which cannot be restarted.

@@ -119,7 +119,7 @@ def launch_mishaps_with_options():
 
 
 def check_interrupted_launch(member):
-    """The client ends during the download, and the server completes the instance."""
+    """Ctrl+C during the download cancels the creation. The same command then fills the volume that has remained."""
     requested, released = threading.Event(), threading.Event()
 
     def hold(*_):
@@ -136,7 +136,9 @@ def check_interrupted_launch(member):
             wait_until(lambda: launch.send_signal(signal.SIGINT) or launch.poll() is not None, SECONDS, "the exit")
             assert 'volumes remain: "data"' in launch.stderr.read()
         released.set()
-        wait_until(lambda: member.covey("start", "s", check=False).returncode == 0, SECONDS, "the instance")
+        wait_until(lambda: not member.rest.get("/1.0/operations").get("running"), SECONDS, "the end of the creation")
+        assert "/1.0/instances/s" not in member.rest.get("/1.0/instances")
+        member.covey("launch", "slow:slow:1", "s", "--volume", "data:/data")
     wait_for_log(member, "s", "image")
     assert member.covey("storage", "volume", "file", "pull", "default", "data/file", "-").stdout == "image\n"
 

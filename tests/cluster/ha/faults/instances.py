@@ -117,9 +117,9 @@ def missing_and_lost_devices(cluster):
     finally:
         member.resume()
     with taken:
-        member.shell("ip", "link", "set", "app0", "nomaster")
+        member.shell("ip", "link", "delete", "app0")
         problems = yield (Finding("device", "http", "process has exited", member=member),
-                          Finding("device", "eth0", "bridge plain0", member=member))
+                          Finding("device", "eth0", "interface app0", member=member))
     wait_until(lambda: listens(member) and table in member.tables(), SECONDS, "the restored proxies")
     run_fix(member, problems[1], "--force", ends="device")
     yield
