@@ -14,6 +14,7 @@ import {
   row,
   screenshot,
   sees,
+  volumeRow,
 } from "./support.js";
 
 await inBrowser(async (open) => {
@@ -39,5 +40,5 @@ await inBrowser(async (open) => {
   await screenshot(page, "cephfs-volume");
   await fillDialog(page, { Name: "data" });
   await closed(page);
-  await sees(row(page, "data"), "all");
+  await sees(volumeRow(page, "data"), "all");
 });

@@ -19,6 +19,7 @@ import {
   screenshot,
   sees,
   tab,
+  volumeRow,
 } from "./support.js";
 
 /** Submits the open dialog, and expects the error at the field with this label in `scope`. */
@@ -146,7 +147,7 @@ async function smallForms(page) {
   const image = { name: "Setup disc.iso", mimeType: "application/octet-stream", buffer: Buffer.alloc(65536) };
   await field(page, "File").setInputFiles(image);
   await fillDialog(page);
-  await row(page, "Setup-disc").getByText("iso", { exact: true }).waitFor();
+  await volumeRow(page, "Setup-disc").getByText("iso", { exact: true }).waitFor();
 
   await covey("config", "set", "backups.target.off.site.url=https://127.0.0.1:1");
   acceptFailedRequests(/\/backup-targets\/off\.site\//); // the target is incomplete

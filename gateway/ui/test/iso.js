@@ -19,6 +19,7 @@ import {
   screenshot,
   showInstance,
   until,
+  volumeRow,
 } from "./support.js";
 
 const hasBooted = async () => (await covey("console", "v1", "--show-log")).includes("ready");
@@ -39,7 +40,7 @@ await inBrowser(async (open) => {
   await follow(page, "default");
   await upload(page, iso, { Name: "setup", Contents: "iso", Member: "node2" });
   await upload(page, disk, { Name: "imported", Member: "node2" });
-  await act(page, row(page, "setup"), "Copy", { "New name": "spare", Member: "node1" });
+  await act(page, volumeRow(page, "setup"), "Copy", { "New name": "spare", Member: "node1" });
   const volumes = await api("/storage-pools/default/volumes/custom?recursion=1");
   assert.deepEqual(volumes.map(({ name, content_type: type, location }) => `${name} ${type} ${location}`).sort(), [
     "imported block node2",
@@ -49,10 +50,10 @@ await inBrowser(async (open) => {
   await screenshot(page, "volumes");
 
   // A new row above must not give the focused button to another volume.
-  await button(row(page, "setup"), "Delete").focus();
+  await button(volumeRow(page, "setup"), "Delete").focus();
   await covey("storage", "volume", "create", "default", "archive", "--target", "node1");
-  await row(page, "archive").waitFor();
-  assert.equal(await row(page, "setup").locator("button:focus").textContent(), "Delete");
+  await volumeRow(page, "archive").waitFor();
+  assert.equal(await volumeRow(page, "setup").locator("button:focus").textContent(), "Delete");
 
   await follow(page, "Instances");
   await follow(page, "Launch");

@@ -123,6 +123,8 @@ export const row = (page, text) => page.getByRole("row").filter({ hasText: text 
 export const follow = (page, name) => page.getByRole("link", { name, exact: true }).first().click();
 export const tab = (page, name) => follow(page.getByRole("navigation", { name: "Sections" }), name);
 export const card = (page, name) => page.getByRole("region", { name, exact: true });
+/** A pool's page also lists each volume among the users of its space. */
+export const volumeRow = (page, text) => row(card(page, "Custom volumes of project default"), text);
 /** The incidents on the overview that contain this text. */
 export const incident = (page, text) => card(page, "Health").getByRole("article").filter({ hasText: text });
 export const closed = (page) => page.locator("dialog").waitFor({ state: "detached" });

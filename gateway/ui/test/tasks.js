@@ -23,6 +23,7 @@ import {
   showInstance,
   tab,
   until,
+  volumeRow,
 } from "./support.js";
 
 const inside = async (name, script) => (await covey("exec", name, "--", "sh", "-c", script)).trim();
@@ -169,8 +170,8 @@ async function copiesFromSnapshots(page) {
 
   await follow(page, "Storage");
   await follow(page, "default");
-  await row(page, "old-data").waitFor();
-  assert.equal(await row(page, "web1-data").count(), 0);
+  await volumeRow(page, "old-data").waitFor();
+  assert.equal(await volumeRow(page, "web1-data").count(), 0);
   await follow(page, "data");
   await act(page, card(page, "Snapshots"), "Copy", { "New name": "kept" });
   assert.equal(await inVolume("kept"), "volume-monday");
