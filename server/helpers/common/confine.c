@@ -7,7 +7,6 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <linux/capability.h>
-#include <linux/magic.h>
 #include <linux/openat2.h>
 #include <linux/securebits.h>
 #include <sched.h>
@@ -21,7 +20,6 @@
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/statfs.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -217,12 +215,6 @@ int helper__limit(int64_t memory_bytes, int namespaces, struct error *err)
     if (unshare(CLONE_NEWNET | CLONE_NEWIPC | namespaces) < 0)
         return error_errno(err, errno, "Failed to create a namespace");
     return STATUS_OK;
-}
-
-bool helper__is_nfs(int fd)
-{
-    struct statfs fs;
-    return fd >= 0 && fstatfs(fd, &fs) == 0 && fs.f_type == NFS_SUPER_MAGIC;
 }
 
 /* An NFS server knows no capabilities: only the host's root may read all files and give them away. The child

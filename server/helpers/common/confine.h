@@ -6,6 +6,9 @@
 #include "command.h"
 #include "server/model/instances/id_ranges.h"
 
+#include <linux/magic.h>
+#include <sys/statfs.h>
+
 struct confined {
     int64_t uid, gid;     /* of the container's root; uid < 0 if the container is privileged or there is none */
     struct id_ranges ids; /* the container's UID/GID map */
@@ -59,7 +62,11 @@ int helper__keep_admin_rights(bool devices, struct error *err);
 bool helper__own_files_as(uint32_t uid, uint32_t gid);
 /* Whether the descriptor, which may be -1, is on NFS. There, a confined child's new files belong to the host's root
  * until it sets their owner. */
-bool helper__is_nfs(int fd);
+static inline bool helper__is_nfs(int fd)
+{
+    struct statfs fs;
+    return fd >= 0 && fstatfs(fd, &fs) == 0 && fs.f_type == NFS_SUPER_MAGIC;
+}
 /* Returns a descriptor of a new user namespace with this map (id_ranges_json), or -1. */
 int helper__open_users(const json_t *ids, struct error *err);
 

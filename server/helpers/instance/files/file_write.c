@@ -10,14 +10,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <linux/magic.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/socket.h>
-#include <sys/statfs.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -256,12 +254,6 @@ static bool cannot_create_in_directory(int reason)
 
 /* ---- owners and attributes ---- */
 
-static bool is_on_nfs(int folder)
-{
-    struct statfs info;
-    return fstatfs(folder, &info) == 0 && info.f_type == NFS_SUPER_MAGIC;
-}
-
 /* Returns 0 or an errno value. nfs-ganesha reports success if it maps all users to one, but keeps that owner. */
 static int change_owner(int folder, const char *name, int64_t uid, int64_t gid)
 {
@@ -270,7 +262,7 @@ static int change_owner(int folder, const char *name, int64_t uid, int64_t gid)
     if (fchownat(folder, name, (uid_t)uid, (gid_t)gid, flags) < 0) {
         return errno;
     }
-    if ((uid <= 0 && gid <= 0) || !is_on_nfs(folder)) {
+    if ((uid <= 0 && gid <= 0) || !helper__is_nfs(folder)) {
         return 0;
     }
     if (fstatat(folder, name, &now, flags) < 0) {
@@ -282,7 +274,7 @@ static int change_owner(int folder, const char *name, int64_t uid, int64_t gid)
 /* An NFS server that maps root to another user has chosen the owner of root's file itself. */
 static int judge_refused_owner(int folder, int64_t uid, int64_t gid, int reason, struct error *err)
 {
-    if ((reason != EPERM && reason != EINVAL) || !is_on_nfs(folder)) {
+    if ((reason != EPERM && reason != EINVAL) || !helper__is_nfs(folder)) {
         return error_errno(err, reason, "Failed to set the owner");
     }
     if (uid <= 0 && gid <= 0) {
