@@ -28,12 +28,19 @@ import nfs_walk  # noqa: E402
 import pool_usage  # noqa: E402
 from guide_blocks import blocks  # noqa: E402
 from harness import refused, wait_until  # noqa: E402
+from hidden_files import hidden  # noqa: E402
 from nfs_servers import ADDRESS, ADDRESS6, NAME, OTHER_ADDRESS, OWNER  # noqa: E402
 
 SECONDS = 300
 PROMPT_SECONDS = 90  # for a command that must not wait for the server
 WALK_STEPS = 50
 BASE = 1000000  # the host's ID of a container's root
+# Holds a measurement back until the file `waits` is deleted, so that it cannot end before the server hangs.
+WAITING_DU = """#!/bin/sh
+touch {0}/waits
+while [ -e {0}/waits ]; do sleep 0.2; done
+exec /usr/bin/du "$@"
+"""
 
 
 def covey(member, line, seconds=SECONDS):
@@ -453,18 +460,25 @@ def sizes(cluster, nas):
     covey(first, "storage volume create nas films nfs.directory=films")
     users = pool_usage.await_sizes(first, "nas", "", {"volume data": (5, 6), "snapshot data/s0": (5, 6)})
     assert users["volume films"]["bytes"] == -1, users
-    nfs_servers.shell(f"cd {files}; seq 5000 | xargs touch")
+    programs = pathlib.Path(f"{first.dir}.programs")
+    programs.mkdir()
+    (programs / "du").write_text(WAITING_DU.format(programs), encoding="utf-8")
+    (programs / "du").chmod(0o755)
 
     def measurements():
         return subprocess.run(["pgrep", "-x", "du"], capture_output=True, check=False).stdout
-    wait_until(lambda: pool_usage.usage_on(first, "nas", "") and measurements(), SECONDS, "a measurement")
+    with hidden(first, "/usr/local/sbin", source=programs):
+        covey(first, "storage volume create nas unmeasured")
+        wait_until(lambda: pool_usage.usage_on(first, "nas", "") and (programs / "waits").exists(), SECONDS,
+                   "a measurement")
     nas.hang()
+    (programs / "waits").unlink()
     wait_until(lambda: pool_usage.usage_on(first, "nas", "")["error"], PROMPT_SECONDS, "an answer without the space")
     assert measurements()
     cluster.leader().restart()
     wait_until(lambda: not measurements(), PROMPT_SECONDS, "the end of the measurement")
     nas.resume()
-    nfs_servers.shell(f"cd {files}; seq 5000 | xargs rm; rmdir {nas.root}/open/films")
+    (nas.root / "open/films").rmdir()
     pool_usage.await_sizes(first, "nas", "", {"volume data": (5, 6)})
 
 
