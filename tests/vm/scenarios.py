@@ -222,7 +222,7 @@ def zfs_suite():
     driver_suite(in_machine, QEMU, "zfs")
 
 
-@scenario(2 * HOUR, needs="kernel-storage")
+@scenario(2 * HOUR, needs="kernel-zfs-moves")
 def zfs_cluster_moves():
     run(script("add-zfs"))
     in_machine(QEMU, script("cluster_moves.py"), "zfs")
@@ -243,19 +243,19 @@ def lvm_later_replicas():
     in_machine(USER_MODE, script("cluster_moves.py"), "lvm", "recovery")
 
 
-@scenario(HOUR, needs="kernel-storage")
+@scenario(HOUR, needs="kernel-zfs-moves")
 def zfs_later_replicas():
     run(script("add-zfs"))
     in_machine(QEMU, script("cluster_moves.py"), "zfs", "recovery")
 
 
-@scenario(2 * HOUR, needs="kernel-storage")
+@scenario(2 * HOUR, needs="kernel-zfs-moves")
 def zfs_exact_copies():
     run(script("add-zfs"))
     in_machine(QEMU, script("cluster_moves.py"), "zfs", "exact", "copies")
 
 
-@scenario(2 * HOUR, needs="kernel-storage")
+@scenario(2 * HOUR, needs="kernel-zfs-moves")
 def zfs_exact_replicas():
     run(script("add-zfs"))
     in_machine(QEMU, script("cluster_moves.py"), "zfs", "exact", "replicas")
