@@ -270,7 +270,8 @@ def live_move_takes_detached_volumes():
     for name in ("never", "later"):
         assert one.rest.get(f"/1.0/storage-pools/default/volumes/custom/{name}")["location"] == two.name
         one.covey("config", "device", "set", "v1", name, "attached=true")
-        read = "for disk in /dev/sd[b-z]; do dd if=$disk bs=512 skip=2048 count=1 2>/dev/null | head -c 5; done"
+        read = ("for disk in /dev/sd?; do "  # Linux may give the root disk, which has partitions, any name
+                "[ -e ${disk}1 ] || dd if=$disk bs=512 skip=2048 count=1 2>/dev/null | head -c 5; done")
         wait_until(lambda text=name, script=read: text in shell(machine, script), SECONDS, f"the data of {name}")
     assert len(one.rest.get("/1.0/storage-pools/default/volumes/custom/never/snapshots")) == 1
     machine.expect_nothing_left()
