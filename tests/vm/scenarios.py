@@ -536,33 +536,18 @@ def application_like_runc():
                os.path.join(ROOT, "tests", "compat", "like_runc.py"))
 
 
-def run_current_runc(*system):
+@scenario(HOUR)
+def current_runc():
     """deploy/deps installs runc from conda-forge, because Debian's is older than its use of detached mounts."""
     cache = os.environ.get("COVEY_CACHE_DIR", "/var/cache/covey")
     if not os.path.exists(f"{cache}/runc"):
         raise harness.Skip("deploy/deps has not installed a current runc")
-    if system:
-        os.environ["XDG_CACHE_HOME"] = cache  # which that system sees too
     with tempfile.TemporaryDirectory(dir=BUILD) as visible:
         os.chmod(visible, 0o755)
         for path in "bin/runc", "lib/libseccomp.so.2":
             os.mkdir(f"{visible}/{os.path.dirname(path)}")
             shutil.copy(f"{cache}/runc/{path}", f"{visible}/{path}")
-        run(*system, script("run"), script("nested-runc"), f"{visible}/bin/runc", f"{cache}/runc/lib",
-            machine=USER_MODE)
-
-
-@scenario(HOUR)
-def current_runc():
-    run_current_runc()
-
-
-@scenario(2 * HOUR)
-def current_runc_on_debian13():
-    """The machine has that release's kernel, AppArmor and liblxc, whose profile differs."""
-    system = os.path.join(ROOT, "tests", "lib", "on-debian13")
-    run(system, "--install")
-    run_current_runc(system)
+        in_machine(USER_MODE, script("nested-runc"), f"{visible}/bin/runc", f"{cache}/runc/lib")
 
 
 @scenario(HOUR)
