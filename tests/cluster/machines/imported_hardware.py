@@ -284,8 +284,10 @@ def check_tpm_verdicts(member):
 def import_reads_firmware_state():
     member = start()
     keys = uefi.template()
+    small = pathlib.Path("/usr/share/OVMF/OVMF_VARS.ms.fd")  # of the firmware with 2 MiB, which Debian 13 has dropped
     for name, store, secure_boot, is_lost in (
-            ("on", keys, "true", False), ("small", uefi.template("OVMF_VARS.ms.fd") + BLANK, "true", False),
+            ("on", keys, "true", False),
+            *([("small", small.read_bytes() + BLANK, "true", False)] if small.exists() else []),
             ("off", uefi.with_variable(keys, "SecureBootEnable", b"\0", uefi.SWITCH), "false", False),
             ("cleared", uefi.template("OVMF_VARS_4M.fd"), "false", False),
             ("damaged", keys[:4096], "true", True), ("absent", None, "true", True)):
