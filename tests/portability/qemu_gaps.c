@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/aio_abi.h>
+#include <linux/fs.h>
 #include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -13,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -126,6 +128,21 @@ int getsockopt(int fd, int level, int name, void *value, socklen_t *size)
         return -1;
     }
     *(uint64_t *)value = status.st_ino;
+    return 0;
+}
+
+/* ---- FS_IOC_FSGETXATTR: no file has attributes, because QEMU cannot set them either ---- */
+
+int ioctl(int fd, unsigned long request, ...)
+{
+    va_list list;
+    va_start(list, request);
+    void *argument = va_arg(list, void *);
+    va_end(list);
+    if (request != FS_IOC_FSGETXATTR) {
+        return (int)syscall(SYS_ioctl, fd, request, argument);
+    }
+    *(struct fsxattr *)argument = (struct fsxattr){0};
     return 0;
 }
 
