@@ -62,10 +62,12 @@ def _kvm_works():
 
 def uses_kvm():
     """CI emulates, so that its result does not depend on the machine that it is given."""
-    if os.environ.get("CI") or os.environ.get("COVEY_TEST_EMULATE"):
-        return False
     scenario = harness.TESTS.get(harness.CURRENT.name) if harness.CURRENT else None
-    return _kvm_works() and not (scenario and scenario.emulated)
+    if scenario and scenario.emulated:
+        return False
+    assert not (scenario and scenario.traits.cost == "quick"), \
+        "a quick scenario needs emulated=True, because plain tests/run does not build the kernel that probes KVM"
+    return not (os.environ.get("CI") or os.environ.get("COVEY_TEST_EMULATE")) and _kvm_works()
 
 
 def allow_emulation(*members):
