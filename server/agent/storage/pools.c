@@ -10,6 +10,7 @@
 #include "server/agent/storage/drivers/disks.h"
 #include "server/agent/storage/drivers/nfs.h"
 #include "server/agent/storage/drivers/path_lock.h"
+#include "server/agent/system/files.h"
 #include "server/agent/system/host_context.h"
 #include "shared_uses.h"
 #include "volumes.h"
@@ -193,6 +194,8 @@ static int set_link(const struct pool *pool, const char *path, struct error *err
         status = error_errno(err, errno, "Failed to replace %s", link);
     else if (path && symlink(path, link) < 0)
         status = error_errno(err, errno, "Failed to create %s", link);
+    if (status == STATUS_OK && path != NULL)
+        status = file_sync_parent(link, err);
     free(link);
     return status;
 }
@@ -215,7 +218,8 @@ static int check_claimable(const struct pool *pool, struct error *err)
                  : error_set(err, STATUS_FAILED_PRECONDITION, "Source path \"%.200s\" isn't empty", pool->folder);
 }
 
-/* Marks the driver's directory as this pool's. It must be empty, or be the pool's own from an earlier attempt. */
+/* Marks the driver's directory as this pool's. It must be empty, or be the pool's own from an earlier attempt.
+ * The directories for volumes are flushed, because a pool with only its marker would count as lost after a crash. */
 static int claim_directory(const struct pool *pool, struct error *err)
 {
     const char *path = pool->folder;
@@ -231,7 +235,8 @@ static int claim_directory(const struct pool *pool, struct error *err)
     char *mark = xasprintf("%s/" POOL_MARK, path);
     const int status = file_write_atomic(mark, pool->spec->name, strlen(pool->spec->name), 0600, err);
     free(mark);
-    if (status != STATUS_OK || mark_mount(pool, err) != STATUS_OK || volumes__make_folders(path, err) != STATUS_OK) {
+    if (status != STATUS_OK || mark_mount(pool, err) != STATUS_OK || volumes__make_folders(path, err) != STATUS_OK ||
+        host__sync_dir(path, err) != STATUS_OK) {
         return (int)err->code;
     }
     return set_link(pool, path, err);

@@ -1,11 +1,12 @@
-"""A member's part of a pool is created again after the loss of its disk."""
+"""A member's part of a pool is created again after the loss of its disk, and counts as lost only then."""
 import os
 import re
 import shutil
+import sys
 
 import leftovers
 from faults import advised_commands, is_about_the_test_host
-from harness import Cluster, main, needs_covey, test, wait_until
+from harness import ROOT, Cluster, main, needs_covey, test, wait_until
 from moving import create_pool
 from replicated import SECONDS, create, fails, problems, replicas, shell, wait_for_updates
 
@@ -139,6 +140,26 @@ def emptied_pool_is_reported_as_lost():
     first.covey(*advised_commands(problem, ends="disk-lost")[-1])
     wait_until(lambda: all(is_about_the_test_host(one) or one["check"] == "quorum"
                            for one in first.rest.get("/1.0/cluster/problems")), SECONDS, "a healthy cluster", every=1)
+
+
+@test(240, cost="long")
+def new_pools_survive_a_power_loss():
+    """Nothing has flushed the pools since their creation. A pool without its directories would count as emptied."""
+    sys.path.insert(0, os.path.join(ROOT, "tests", "soak"))
+    from data_walk.hosts import Hosts
+    cluster = Hosts(3)
+    cluster.create_pools(512)
+    cluster.create_xfs_pool(512)
+    leader = cluster.leader()
+    victim = next(one for one in cluster if one is not leader)
+    cluster.power_off(victim)
+    cluster.boot(victim)
+    victim.wait_ready()
+    cluster.wait_online(60)
+    results = {pool: leader.covey("storage", "volume", "create", pool, "data", "--target", victim.name, check=False)
+               for pool in victim.pool_paths}
+    failures = {pool: result.stderr for pool, result in results.items() if result.returncode}
+    assert not failures, failures
 
 
 @test(300, cost="long")
