@@ -288,4 +288,9 @@ def restore_without_host(walk, instance):
 
 @step(0.1, ceph=False)
 def give_up_and_restore(walk, instance):
+    """The restored instance is a new one, so a rehearsal does not accept the backups of its predecessor."""
     replace_by_backup(walk, instance, gives_up=True)
+    instance.generation += 1
+    walk.refused("of this very instance", f"backup rehearse {walk.model.sets[-1].target} {instance}")
+    walk.take("back_up_to_target", instance)  # the doctor's advice for that failed rehearsal
+    walk.take("rehearse", instance)

@@ -71,6 +71,7 @@ class Instance(Disk):
     running: bool = False
     attached: tuple | None = None  # the key of its volume
     port: int = 0  # on the published address, once it has run
+    generation: int = 0  # grows when a new instance replaces this one under its name
 
     @property
     def location(self):

@@ -102,6 +102,7 @@ def comparison(saved):
 def rehearse(walk, instance):
     """The check after each step finds whatever the rehearsal leaves or changes."""
     newest = sets_of(walk, instance)[-1]
+    require(newest.instance.generation == instance.generation)
     output = walk.covey(f"backup rehearse {newest.target} {instance} --command",
                         shlex.join(["sh", "-exc", comparison(newest)]))
     assert newest.key in output or walk.failures, f"another backup than {newest.key} was rehearsed: {output}"
