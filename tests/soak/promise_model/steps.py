@@ -312,11 +312,9 @@ def missing_backups(world, instance, first_number):
 
 @step(10)
 def night(world, _=None, days=None):
-    """A scheduler that has seen the clock go back needs some seconds before the time of the schedules."""
     clock, first_number = world.clock, len(world.backups)
     to_next_month = next(one for one in range(1, 32) if clock.shows_first_of_month(after_days=one))
-    clock.go_to(days or world.dice.choice([1, 1, 2, 5, to_next_month]), 3 * 3600 - 20 * clock.went_back)
-    clock.went_back = False
+    clock.go_to_night(days or world.dice.choice([1, 1, 2, 5, to_next_month]))
 
     def missing():
         world.observe_backups()

@@ -1,6 +1,7 @@
 """One seed's cluster, targets, clock and model; and the table of steps."""
 import contextlib
 import datetime
+import math
 import os
 import pathlib
 import re
@@ -21,6 +22,7 @@ DAY = 86400
 NIGHT = "0 3 * * *"
 MONTH = "0 3 1 * *"
 SPEEDUP = 5
+REQUEST_ID_SECONDS = 900  # the cluster remembers a request for ten minutes of real time, and forgets it somewhat later
 OFFLINE_SECONDS, HEALING_SECONDS = 20, 30
 PROJECTS = ("default", "second")
 STEPS = {}
@@ -41,6 +43,7 @@ class Clock:
         self.path, self.offset, self.error = pathlib.Path(harness.CURRENT.dir, "clock"), 0, 0
         self.went_back = False  # since the last night
         self.last_error = 0
+        self.nights = {}  # when the hosts last saw each night, in real time, by the number of its day
         self.path.write_bytes(bytes(8))
         # Ahead of the real time, so that no error leads to a time before the certificates; and far from any night.
         self.go_to(40, 12 * 3600)
@@ -62,6 +65,17 @@ class Clock:
     def go_to(self, days, second_of_day):
         self.offset += (int(self.now()) // DAY + days) * DAY + second_of_day - int(self.now())
         self.set_error(self.error)
+
+    def go_to_night(self, days):
+        """Passes over a night that the hosts have just seen under another error. The scheduler would rightly take its
+        requests for repetitions, because only minutes have really passed. A scheduler that has seen the clock go back
+        needs some seconds before the time of the schedules."""
+        today = int(self.now()) // DAY + self.error // DAY
+        while self.nights.get(today + days, -math.inf) > time.monotonic() - REQUEST_ID_SECONDS:
+            days += 1
+        self.nights[today + days] = time.monotonic()
+        self.go_to(days, 3 * 3600 - 20 * self.went_back)
+        self.went_back = False
 
     def shows_first_of_month(self, after_days=0):
         return time.gmtime(self.now() + self.error + after_days * DAY).tm_mday == 1
