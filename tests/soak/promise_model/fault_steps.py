@@ -1,6 +1,5 @@
 """Wrong clocks, leader changes, broken targets, and the loss of one host or of all."""
 import contextlib
-import shutil
 
 import harness
 from harness import Member
@@ -111,7 +110,7 @@ def lose_repository(world, instance):
     require(lost)
     repository, = target.files.glob(f"restic/*/{instance.project}")
     world.note(f"  {repository.relative_to(target.files)} is lost")
-    shutil.rmtree(repository)
+    target.remove_tree(repository)
     for key in lost:
         world.harm(world.backups[key])
     world.damaged.add(target.name)

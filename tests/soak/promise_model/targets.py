@@ -1,6 +1,7 @@
 """Two backup targets, a directory and a bucket, with the faults that each can have."""
 import contextlib
 import pathlib
+import shutil
 import subprocess
 
 import harness
@@ -29,6 +30,9 @@ class Directory:
     def config(self):
         keys = {"directory": str(self.files), "format": self.format, "encryption_key": ENCRYPTION_KEY}
         return {f"backups.target.{self.name}.{key}": value for key, value in (keys | MANUAL_MAINTENANCE).items()}
+
+    def remove_tree(self, path):
+        shutil.rmtree(path)
 
     def remount(self, options):
         """This changes the file system itself, and so all its mounts."""
@@ -67,6 +71,12 @@ class Bucket:
 
     def config(self):
         return self.s3.config(self.name, url=self.relay.url, format=self.format, **MANUAL_MAINTENANCE)
+
+    def remove_tree(self, path):
+        """A running server would list the objects from its cache for minutes."""
+        self.s3.stop()
+        shutil.rmtree(path)
+        self.s3.start()
 
     def is_bulk_data(self, key):
         return "/data/" in key or "/index/" in key if self.format == "restic" else "/instance/" in key
