@@ -1,7 +1,8 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(covey VERSION 0.5.0 LANGUAGES C)
+include(deploy/compiler.cmake)
 
-set(CMAKE_C_STANDARD 11)
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS ON) # GNU C: attribute cleanup, _GNU_SOURCE interfaces
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)

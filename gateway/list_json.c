@@ -13,7 +13,7 @@ enum {
     PIECE_BYTES_MIN = 64 << 10,
 };
 
-_Static_assert((int)PARALLEL_THREADS_MAX <= (int)RPC_LIST_BUFFERS_MAX, "each thread writes into its own buffer");
+static_assert((int)PARALLEL_THREADS_MAX <= (int)RPC_LIST_BUFFERS_MAX, "each thread writes into its own buffer");
 
 struct conversion {
     const struct field_info *field;

@@ -2,8 +2,6 @@
 #ifndef COVEY_GATEWAY_ORIGIN_H
 #define COVEY_GATEWAY_ORIGIN_H
 
-#include <stdbool.h>
-
 /* Values of the headers Origin, Sec-Fetch-Site and Host; NULL where a header is absent. */
 struct origin_headers {
     const char *origin, *fetch_site, *host;

@@ -18,8 +18,8 @@ enum { USER_NAME_BYTES = 4096, PROCESS_NAME_BYTES = 64, NAMESPACES_DEEP_MAX = 33
 
 static void peer_user(struct peer *peer, const struct ucred *cred)
 {
-    static _Thread_local uid_t last_uid; /* one cached name is enough, because the user is nearly always the same */
-    static _Thread_local char last_name[FINGERPRINT_SIZE];
+    static thread_local uid_t last_uid; /* one cached name is enough, because the user is nearly always the same */
+    static thread_local char last_name[FINGERPRINT_SIZE];
     if (last_name[0] == '\0' || last_uid != cred->uid) {
         struct passwd entry, *found = NULL;
         char text[USER_NAME_BYTES];

@@ -12,7 +12,7 @@
 
 enum { RECORD_BYTES_MAX = 16 << 10 }; /* the limit of TLS; a client can negotiate a lower one */
 
-static _Thread_local bool on_server_thread;
+static thread_local bool on_server_thread;
 
 void records_start(struct MHD_Connection *connection, struct peer *peer)
 {

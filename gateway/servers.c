@@ -79,7 +79,7 @@ static void on_log(void *cls, const char *fmt, va_list args)
     log_debug("gateway.http", "text=\"%s\"", text);
 }
 
-_Noreturn static void on_panic(void *cls, const char *file, unsigned line, const char *reason)
+[[noreturn]] static void on_panic(void *cls, const char *file, unsigned line, const char *reason)
 {
     (void)cls;
     core_panic(file, (int)line, "libmicrohttpd: %s", reason != NULL ? reason : "?");

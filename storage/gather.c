@@ -1,8 +1,6 @@
 /* See gather.h. */
 #include "gather.h"
 
-#include <stdbool.h>
-
 size_t gather_goal(const struct gather *gather, size_t max)
 {
     if (gather->writers < GATHER_MANY) {

@@ -8,7 +8,7 @@
 #include <string.h>
 
 /* Exits because the log or the metadata cannot be written; libraft would continue with a wrong state. */
-_Noreturn void shim__disk_failed(struct raft_shim *shim, const char *file, int line, const char *what, int rv)
+[[noreturn]] void shim__disk_failed(struct raft_shim *shim, const char *file, int line, const char *what, int rv)
 {
     struct error err = ERROR_INIT;
     error_set(&err, STATUS_DATA_LOSS, "%s: %s: %s", what, raft_strerror(rv), shim->io->errmsg);

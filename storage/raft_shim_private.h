@@ -9,7 +9,7 @@ struct raft_shim *shim__of(struct raft_io *io);
 uint64_t shim__now(void *ud);
 
 /* raft_shim_disk.c: the functions of a raft_io, and what a snapshot changes in the log */
-_Noreturn void shim__disk_failed(struct raft_shim *shim, const char *file, int line, const char *what, int rv);
+[[noreturn]] void shim__disk_failed(struct raft_shim *shim, const char *file, int line, const char *what, int rv);
 void shim__stored(struct raft_shim *shim, struct raft_end end);
 int shim__append(struct raft_io *io, struct raft_io_append *request, const struct raft_entry entries[], unsigned n,
                  raft_io_append_cb done);

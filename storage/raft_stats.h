@@ -4,8 +4,6 @@
 
 #include "proto/core/histogram.h"
 
-#include <stdbool.h>
-
 extern struct histogram raft_commit_duration; /* from proposing an entry until it is committed */
 extern struct histogram raft_fsync_duration;  /* from appending entries until they are on disk */
 

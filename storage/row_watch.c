@@ -1,7 +1,7 @@
 /* See row_watch.h. executor.c has db_committed_state(). */
 #include "row_watch.h"
 
-static _Thread_local struct row_watch current;
+static thread_local struct row_watch current;
 
 struct row_watch row_watch_replace(struct row_watch watch)
 {

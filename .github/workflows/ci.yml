@@ -41,17 +41,18 @@ jobs:
         with:
           fetch-depth: 0 # the tests build earlier releases
           persist-credentials: false
+      - name: Set up micromamba, which installs the programs that Debian lacks
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - name: Install GCC, CMake and Node.js
+        run: tests/lib/toolchain >>"$GITHUB_PATH"
       - name: Run the CI job
         if: ${{ !inputs.shard }}
         env:
           COVEY_CI_RUN: ${{ github.run_number }} # selects the share of the long scenarios
         run: .ci/run
-      - name: Set up micromamba, with which the shards install programs that Debian lacks
-        if: ${{ inputs.shard }}
-        uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
       - name: Run a shard
         if: ${{ inputs.shard }}
         env:

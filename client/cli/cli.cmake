@@ -1,17 +1,4 @@
 # The program `covey` and its drop-in links; included by client/CMakeLists.txt.
-# The files of deploy/completion are texts of the program, too: `covey completion SHELL` prints them.
-set(completion_scripts "#include \"client/cli/core/complete.h\"\n\nconst struct completion_script completion_scripts[] = {\n")
-foreach(shell bash fish zsh)
-  set(script "${PROJECT_SOURCE_DIR}/deploy/completion/covey.${shell}")
-  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS "${script}")
-  file(READ "${script}" text)
-  string(REPLACE "\\" "\\\\" text "${text}")
-  string(REPLACE "\"" "\\\"" text "${text}")
-  string(REPLACE "\n" "\\n\"\n     \"" text "${text}")
-  string(APPEND completion_scripts "    {\"${shell}\",\n     \"${text}\"},\n")
-endforeach()
-string(APPEND completion_scripts "};\nconst size_t completion_script_count = 3;\n")
-file(GENERATE OUTPUT "${CMAKE_CURRENT_BINARY_DIR}/completion_scripts.c" CONTENT "${completion_scripts}")
 
 set(commit_source "${CMAKE_CURRENT_BINARY_DIR}/commit.c")
 add_custom_target(covey_commit BYPRODUCTS "${commit_source}"
@@ -19,7 +6,7 @@ add_custom_target(covey_commit BYPRODUCTS "${commit_source}"
 
 file(GLOB_RECURSE cli_sources CONFIGURE_DEPENDS cli/*.c)
 list(FILTER cli_sources EXCLUDE REGEX "/main\\.c$")
-add_library(covey_cli STATIC ${cli_sources} "${CMAKE_CURRENT_BINARY_DIR}/completion_scripts.c" "${commit_source}")
+add_library(covey_cli STATIC ${cli_sources} "${commit_source}")
 add_dependencies(covey_cli covey_commit)
 target_link_libraries(covey_cli PUBLIC covey_client covey_downloader covey_model PkgConfig::YAML PkgConfig::SMARTCOLS PkgConfig::SQLITE PkgConfig::CURL)
 

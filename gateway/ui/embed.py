@@ -5,20 +5,13 @@ from pathlib import Path
 
 CONTENT_TYPES = {".html": "text/html; charset=utf-8", ".js": "text/javascript; charset=utf-8",
                  ".css": "text/css; charset=utf-8", ".svg": "image/svg+xml"}
-BYTES_PER_LINE = 1024
-
-
-def string_literal(data: bytes) -> str:
-    escapes = [f"\\{byte:03o}" for byte in range(256)]
-    return "\n".join('"' + "".join(escapes[byte] for byte in data[start:start + BYTES_PER_LINE]) + '"'
-                     for start in range(0, len(data), BYTES_PER_LINE))
 
 
 def table_row(path: Path) -> str:
     data = path.read_bytes()
     etag = hashlib.sha256(data).hexdigest()[:32]
     return (f'{{"{path.name}", "{CONTENT_TYPES[path.suffix]}", "\\"{etag}\\"",\n'
-            f"(const unsigned char *){string_literal(data)}, {len(data)}}},\n")
+            f'(const unsigned char[]){{\n#embed "{path}"\n}}, {len(data)}}},\n')
 
 
 def main() -> None:

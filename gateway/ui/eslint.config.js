@@ -1,4 +1,5 @@
 import js from "@eslint/js";
+import { defineConfig } from "eslint/config";
 import hooks from "eslint-plugin-react-hooks";
 import typescript from "typescript-eslint";
 
@@ -42,10 +43,10 @@ const withTypes = {
   },
 };
 
-export default typescript.config(
+export default defineConfig(
   { ignores: ["build"] },
   js.configs.recommended,
-  ...typescript.configs.recommended,
+  typescript.configs.recommended,
   everywhere,
   withTypes,
 );

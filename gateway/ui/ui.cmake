@@ -6,7 +6,7 @@ set(ui_files "")
 if(COVEY_UI)
   find_program(NPM npm)
   if(NOT NPM)
-    message(FATAL_ERROR "The web UI needs npm. Run deploy/deps, or configure with -DCOVEY_UI=OFF.")
+    message(FATAL_ERROR "The web UI needs Node.js 26 with npm. Install it, or configure with -DCOVEY_UI=OFF.")
   endif()
   set(manifests "${CMAKE_CURRENT_LIST_DIR}/package.json" "${CMAKE_CURRENT_LIST_DIR}/package-lock.json")
   add_custom_command(OUTPUT "${ui_tree}/installed"

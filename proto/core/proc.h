@@ -3,7 +3,6 @@
 #ifndef COVEY_CORE_PROC_H
 #define COVEY_CORE_PROC_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct proc_stat {

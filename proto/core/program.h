@@ -3,7 +3,6 @@
 #define COVEY_PROTO_CORE_PROGRAM_H
 
 #include "error.h"
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 

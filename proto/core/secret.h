@@ -2,8 +2,6 @@
 #ifndef COVEY_CORE_SECRET_H
 #define COVEY_CORE_SECRET_H
 
-#include <stdbool.h>
-
 /* Whether `given` is the secret. The time depends only on the lengths. A NULL `secret` matches nothing. */
 bool secret_equal(const char *secret, const char *given);
 

@@ -3,7 +3,7 @@
 #include "rpc_private.h"
 #include <string.h>
 
-static _Thread_local struct {
+static thread_local struct {
     bool gathers;
     unsigned events;
     size_t count;

@@ -3,8 +3,6 @@
 #ifndef COVEY_RPC_DEFER_H
 #define COVEY_RPC_DEFER_H
 
-#include <stdbool.h>
-
 enum {
     RPC_DEFER_EVENTS_MAX = 64, /* deferred work runs after this many events even if more are pending */
     RPC_DEFER_WORKS_MAX = 8,   /* distinct deferred functions per thread; further ones get RPC_DEFER_NOT */

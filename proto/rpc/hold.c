@@ -8,7 +8,7 @@
 
 enum { CONNECTIONS_HELD_MAX = 16 }; /* responses on further connections are sent immediately */
 
-static _Thread_local struct {
+static thread_local struct {
     bool on;
     size_t count;
     struct {

@@ -27,8 +27,8 @@ enum {
     EVENTS_MAX = 64,
     UNREAD_MS_MAX = 20 * 1000, /* a client that takes no data for this long is disconnected */
     NAME_RANDOM_BYTES = 8,
-    EVENTS = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET,
 };
+static constexpr uint32_t EVENTS = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET;
 
 struct direction {
     int from, to;

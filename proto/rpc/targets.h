@@ -2,8 +2,6 @@
 #ifndef COVEY_RPC_TARGETS_H
 #define COVEY_RPC_TARGETS_H
 
-#include <stdbool.h>
-
 struct rpc_channel;
 
 /* Returns a gRPC target for "host:port", which the caller frees, or NULL to leave the name to gRPC. Must not block. */

@@ -19,7 +19,7 @@ struct emitted_event {
     bool has_old_name, has_old_location;
 };
 
-static _Thread_local struct observed_write {
+static thread_local struct observed_write {
     struct arena arena;
     struct write_origin origin;
     struct list_changes changes;

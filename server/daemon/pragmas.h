@@ -2,8 +2,6 @@
 #ifndef COVEY_SERVER_DAEMON_PRAGMAS_H
 #define COVEY_SERVER_DAEMON_PRAGMAS_H
 
-#include <stdbool.h>
-
 /* Skips blanks, semicolons and comments, and returns the start of the statement. */
 const char *sql_skip_comments(const char *text);
 /* Returns whether the statement is a PRAGMA query, which returns rows. */

@@ -4,7 +4,6 @@
 #define COVEY_SERVER_MODEL_KNOWN_HOSTS_H
 
 #include <netdb.h>
-#include <stdbool.h>
 
 /* `ips` has numeric addresses, separated by spaces. NULL forgets the name. Returns whether that is a change; another
  * order of the same addresses is none. */

@@ -3,7 +3,6 @@
 #define COVEY_SERVER_MODEL_SCHEDULE_H
 
 #include "proto/core/error.h"
-#include <stdbool.h>
 #include <stdint.h>
 
 /* INVALID_ARGUMENT says which part is wrong. */

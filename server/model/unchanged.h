@@ -9,7 +9,6 @@
 #ifndef COVEY_SERVER_MODEL_UNCHANGED_H
 #define COVEY_SERVER_MODEL_UNCHANGED_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <time.h>
 

@@ -18,7 +18,6 @@
 #include <getopt.h>
 #include <openssl/err.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

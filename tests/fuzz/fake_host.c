@@ -79,7 +79,7 @@ int fake_host_run(fuzz_parser *const *parsers, size_t count, const uint8_t *data
     return 0;
 }
 
-__typeof__(file_read) __real_file_read, __wrap_file_read;
+typeof(file_read) __real_file_read, __wrap_file_read;
 int __wrap_file_read(const char *path, size_t max, struct buf *out, struct error *err)
 {
     if (current == NULL) {
@@ -96,7 +96,7 @@ int __wrap_file_read(const char *path, size_t max, struct buf *out, struct error
     return STATUS_OK;
 }
 
-__typeof__(access) __real_access, __wrap_access;
+typeof(access) __real_access, __wrap_access;
 int __wrap_access(const char *path, int mode)
 {
     if (current == NULL) {
@@ -105,7 +105,7 @@ int __wrap_access(const char *path, int mode)
     return content_of(path) != NULL ? 0 : -1;
 }
 
-__typeof__(open) __real_open, __wrap_open;
+typeof(open) __real_open, __wrap_open;
 int __wrap_open(const char *path, int flags, ...)
 {
     if (current != NULL) {
@@ -118,14 +118,14 @@ int __wrap_open(const char *path, int flags, ...)
     return __real_open(path, flags, mode);
 }
 
-__typeof__(glob) __real_glob, __wrap_glob;
+typeof(glob) __real_glob, __wrap_glob;
 int __wrap_glob(const char *pattern, int flags, int (*failed)(const char *, int), glob_t *out)
 {
     return current == NULL ? __real_glob(pattern, flags, failed, out) : GLOB_NOMATCH;
 }
 
 /* A tool prints the file with its name. */
-__typeof__(process_run) __wrap_process_run;
+typeof(process_run) __wrap_process_run;
 int __wrap_process_run(const char *const argv[], const char *const envp[], const char *input, size_t out_max,
                        int64_t timeout_ms, struct process_result *result, struct error *err)
 {

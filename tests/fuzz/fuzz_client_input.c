@@ -58,7 +58,7 @@ int LLVMFuzzerInitialize(int *argc, char ***argv)
 
 /* Defines a function that fails while a parser runs. The fuzzing engine may use the real one. */
 #define REFUSE(type, name, parameters, arguments, result)                                                              \
-    __typeof__(name) __real_##name, __wrap_##name;                                                                     \
+    typeof(name) __real_##name, __wrap_##name;                                                                         \
     type __wrap_##name parameters                                                                                      \
     {                                                                                                                  \
         if (!fake_host_is_active()) {                                                                                  \
@@ -114,12 +114,12 @@ REFUSE(struct rpc_call *, rpc_open, (struct rpc_channel *channel, const char *se
 
 /* ---- the server ---- */
 
-__typeof__(rpc_init) __wrap_rpc_init;
+typeof(rpc_init) __wrap_rpc_init;
 void __wrap_rpc_init(void)
 {
 }
 
-__typeof__(client_connect_local) __wrap_client_connect_local;
+typeof(client_connect_local) __wrap_client_connect_local;
 int __wrap_client_connect_local(const char *dir, struct covey_client **client, struct error *err)
 {
     *client = xcalloc(1, sizeof **client);
@@ -128,7 +128,7 @@ int __wrap_client_connect_local(const char *dir, struct covey_client **client, s
 }
 
 /* That client has no channel. */
-__typeof__(rpc_channel_ref) __wrap_rpc_channel_ref;
+typeof(rpc_channel_ref) __wrap_rpc_channel_ref;
 struct rpc_channel *__wrap_rpc_channel_ref(struct rpc_channel *channel)
 {
     return channel;
@@ -158,7 +158,7 @@ static json_t *fields_of(const ProtobufCMessageDescriptor *type, bool lists, str
 }
 
 /* A session would need a terminal, and is refused. The section "error" is the text of an error for every call. */
-__typeof__(rpc_unary) __wrap_rpc_unary;
+typeof(rpc_unary) __wrap_rpc_unary;
 int __wrap_rpc_unary(struct rpc_channel *channel, const char *service, const char *name,
                      const ProtobufCMessage *request, ProtobufCMessage **response, struct arena *arena,
                      const struct rpc_options *options, struct error *err)

@@ -60,18 +60,18 @@ static void fuzz_leases(const struct fuzz_input *input)
 static int dnsmasq_pid;
 static size_t rewrites;
 
-__typeof__(dns__pid) __wrap_dns__pid;
+typeof(dns__pid) __wrap_dns__pid;
 int __wrap_dns__pid(const struct network *network)
 {
     return dnsmasq_pid;
 }
 
-__typeof__(dns__await_idle) __wrap_dns__await_idle;
+typeof(dns__await_idle) __wrap_dns__await_idle;
 void __wrap_dns__await_idle(int pid)
 {
 }
 
-__typeof__(file_write_atomic) __wrap_file_write_atomic;
+typeof(file_write_atomic) __wrap_file_write_atomic;
 int __wrap_file_write_atomic(const char *path, const void *data, size_t len, mode_t mode, struct error *err)
 {
     rewrites++;
@@ -80,14 +80,14 @@ int __wrap_file_write_atomic(const char *path, const void *data, size_t len, mod
 }
 
 /* The messages are built, but there is no socket to send them on. */
-__typeof__(socket) __wrap_socket;
+typeof(socket) __wrap_socket;
 int __wrap_socket(int domain, int type, int protocol)
 {
     errno = EPERM;
     return -1;
 }
 
-__typeof__(if_nametoindex) __wrap_if_nametoindex;
+typeof(if_nametoindex) __wrap_if_nametoindex;
 unsigned __wrap_if_nametoindex(const char *name)
 {
     return 1;
@@ -111,7 +111,7 @@ static void fuzz_release(const struct fuzz_input *input)
 static InstanceStatus instance = {.project = "default", .name = "c1", .pid = 9, .init_pid = 9};
 static struct host lxc_host = {.runtimes = (const struct runtime *const[]){&runtime_lxc, NULL}};
 
-__typeof__(host_instances) __wrap_host_instances;
+typeof(host_instances) __wrap_host_instances;
 void __wrap_host_instances(struct host *host, struct arena *arena, InstanceStatus ***out, size_t *count)
 {
     static InstanceStatus *all[] = {&instance};
@@ -119,7 +119,7 @@ void __wrap_host_instances(struct host *host, struct arena *arena, InstanceStatu
     *count = 1;
 }
 
-__typeof__(container__file_systems) __wrap_container__file_systems;
+typeof(container__file_systems) __wrap_container__file_systems;
 void __wrap_container__file_systems(struct host *host, const char *project, const char *name, struct arena *arena,
                                     struct container_file_system **out, size_t *count)
 {
@@ -174,14 +174,14 @@ static void fuzz_os_release(const struct fuzz_input *input)
 /* ---- /sys and mountinfo ---- */
 
 /* Each directory has one entry. */
-__typeof__(sysfs_names) __wrap_sysfs_names;
+typeof(sysfs_names) __wrap_sysfs_names;
 json_t *__wrap_sysfs_names(const char *root, const char *folder, const char *prefix)
 {
     return json_pack("[s+]", prefix, "0");
 }
 
 /* Each link leads to the directory that the section "link" names. */
-__typeof__(realpath) __wrap_realpath;
+typeof(realpath) __wrap_realpath;
 char *__wrap_realpath(const char *path, char *out)
 {
     const char *target = fake_host_section("link");
@@ -216,7 +216,7 @@ static void fuzz_nodes(const struct fuzz_input *input)
 }
 
 /* Everything is on the mount with the ID 21. */
-__typeof__(statx) __wrap_statx;
+typeof(statx) __wrap_statx;
 int __wrap_statx(int directory, const char *path, int flags, unsigned mask, struct statx *out)
 {
     *out = (struct statx){.stx_mnt_id = 21};
@@ -224,7 +224,7 @@ int __wrap_statx(int directory, const char *path, int flags, unsigned mask, stru
 }
 
 /* Paths in /dev are block devices, and all others are on a file system without one. */
-__typeof__(stat) __real_stat, __wrap_stat;
+typeof(stat) __real_stat, __wrap_stat;
 int __wrap_stat(const char *path, struct stat *out)
 {
     if (!fake_host_is_active()) {

@@ -62,35 +62,35 @@ static void fuzz_cgroups(const struct fuzz_input *input)
 /* ---- intercepted system calls ---- */
 
 /* These fail, so that no call enters a namespace, starts a child, writes to memory or uses a privilege. */
-__typeof__(openat) __wrap_openat;
+typeof(openat) __wrap_openat;
 int __wrap_openat(int directory, const char *path, int flags, ...)
 {
     errno = EPERM;
     return -1;
 }
 
-__typeof__(socketpair) __wrap_socketpair;
+typeof(socketpair) __wrap_socketpair;
 int __wrap_socketpair(int domain, int type, int protocol, int fds[2])
 {
     errno = EPERM;
     return -1;
 }
 
-__typeof__(syscall) __wrap_syscall;
+typeof(syscall) __wrap_syscall;
 long __wrap_syscall(long number, ...)
 {
     errno = EPERM;
     return -1;
 }
 
-__typeof__(pidfd_open) __wrap_pidfd_open;
+typeof(pidfd_open) __wrap_pidfd_open;
 int __wrap_pidfd_open(pid_t pid, unsigned flags)
 {
     errno = EPERM;
     return -1;
 }
 
-__typeof__(seccomp_notify_id_valid) __wrap_seccomp_notify_id_valid;
+typeof(seccomp_notify_id_valid) __wrap_seccomp_notify_id_valid;
 int __wrap_seccomp_notify_id_valid(int fd, uint64_t id)
 {
     return 0;
@@ -129,7 +129,7 @@ static void fuzz_call(const struct fuzz_input *input)
     close(files.memory);
 }
 
-__typeof__(fsconfig) __wrap_fsconfig;
+typeof(fsconfig) __wrap_fsconfig;
 int __wrap_fsconfig(int context, unsigned command, const char *key, const void *value, int number)
 {
     must(strpbrk(key, ",=") == NULL && !str_eq(key, "source"));
@@ -176,7 +176,7 @@ static void fuzz_netlink(const struct fuzz_input *input)
 
 static struct buf acl;
 
-__typeof__(getxattr) __wrap_getxattr;
+typeof(getxattr) __wrap_getxattr;
 ssize_t __wrap_getxattr(const char *path, const char *name, void *value, size_t size)
 {
     must(acl.len <= size);
@@ -184,7 +184,7 @@ ssize_t __wrap_getxattr(const char *path, const char *name, void *value, size_t 
     return (ssize_t)acl.len;
 }
 
-__typeof__(setxattr) __wrap_setxattr;
+typeof(setxattr) __wrap_setxattr;
 int __wrap_setxattr(const char *path, const char *name, const void *value, size_t size, int flags)
 {
     must(size == acl.len);
@@ -224,14 +224,14 @@ static void fuzz_acl(const struct fuzz_input *input)
 static const char *link_target;
 
 /* Each section is a symbolic link. */
-__typeof__(helper__open_within) __wrap_helper__open_within;
+typeof(helper__open_within) __wrap_helper__open_within;
 int __wrap_helper__open_within(int folder, const char *path, int flags, int mode, uint64_t resolve)
 {
     link_target = fake_host_section(path);
     return link_target != NULL ? dup(own_process) : -1;
 }
 
-__typeof__(readlinkat) __wrap_readlinkat;
+typeof(readlinkat) __wrap_readlinkat;
 ssize_t __wrap_readlinkat(int directory, const char *path, char *out, size_t size)
 {
     const size_t length = strnlen(link_target, size);

@@ -19,13 +19,13 @@ int LLVMFuzzerInitialize(int *argc, char ***argv)
     return 0;
 }
 
-__typeof__(dir_make) __wrap_dir_make;
+typeof(dir_make) __wrap_dir_make;
 int __wrap_dir_make(const char *path, mode_t mode, struct error *err)
 {
     return STATUS_OK;
 }
 
-__typeof__(file_write_atomic) __wrap_file_write_atomic;
+typeof(file_write_atomic) __wrap_file_write_atomic;
 int __wrap_file_write_atomic(const char *path, const void *data, size_t len, mode_t mode, struct error *err)
 {
     return STATUS_OK;

@@ -109,7 +109,7 @@ void fuzz_watchdog_scan(const struct fuzz_input *input)
     free(text);
 }
 
-__typeof__(pidfd_open) __wrap_pidfd_open;
+typeof(pidfd_open) __wrap_pidfd_open;
 int __wrap_pidfd_open(pid_t pid, unsigned flags)
 {
     must(pid > 1);

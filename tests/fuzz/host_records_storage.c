@@ -31,7 +31,7 @@ static struct pool begin_pool(void)
 }
 
 /* A tool prints the section that is named after the last matching words of its command, such as "lock ls". */
-__typeof__(tool__run_for) __wrap_tool__run_for;
+typeof(tool__run_for) __wrap_tool__run_for;
 int __wrap_tool__run_for(const char *const argv[], const char *input, struct buf *out, int64_t ms, struct error *err)
 {
     struct buf command = {0};
@@ -52,20 +52,20 @@ int __wrap_tool__run_for(const char *const argv[], const char *input, struct buf
     return STATUS_OK;
 }
 
-__typeof__(ceph__remove_later) __wrap_ceph__remove_later;
+typeof(ceph__remove_later) __wrap_ceph__remove_later;
 int __wrap_ceph__remove_later(const struct pool *pool, const struct ceph_image *image, struct error *err)
 {
     must(str_prefix(image->name, CEPH_MADE)); /* other images of the OSD pool are not covey's */
     return STATUS_OK;
 }
 
-__typeof__(disks__mounted) __wrap_disks__mounted;
+typeof(disks__mounted) __wrap_disks__mounted;
 bool __wrap_disks__mounted(const char *folder)
 {
     return true;
 }
 
-__typeof__(pool_dir__remove_empty) __wrap_pool_dir__remove_empty;
+typeof(pool_dir__remove_empty) __wrap_pool_dir__remove_empty;
 int __wrap_pool_dir__remove_empty(const char *folder, struct error *err)
 {
     return STATUS_OK;
@@ -139,7 +139,7 @@ void fuzz_disks(const struct fuzz_input *input)
     check_space_of(lvm__space);
 }
 
-__typeof__(instances__keys) __wrap_instances__keys;
+typeof(instances__keys) __wrap_instances__keys;
 json_t *__wrap_instances__keys(struct host *host)
 {
     return json_pack("[s,s,s]", "a", "b", "new");
@@ -169,7 +169,7 @@ struct listing {
 };
 static const char *entries_text;
 
-__typeof__(opendir) __real_opendir, __wrap_opendir;
+typeof(opendir) __real_opendir, __wrap_opendir;
 DIR *__wrap_opendir(const char *path)
 {
     if (!fake_host_is_active()) {
@@ -180,7 +180,7 @@ DIR *__wrap_opendir(const char *path)
     return (DIR *)listing;
 }
 
-__typeof__(readdir) __real_readdir, __wrap_readdir;
+typeof(readdir) __real_readdir, __wrap_readdir;
 struct dirent *__wrap_readdir(DIR *directory)
 {
     if (!fake_host_is_active()) {
@@ -194,7 +194,7 @@ struct dirent *__wrap_readdir(DIR *directory)
     return length > 0 ? &listing->entry : NULL;
 }
 
-__typeof__(closedir) __real_closedir, __wrap_closedir;
+typeof(closedir) __real_closedir, __wrap_closedir;
 int __wrap_closedir(DIR *directory)
 {
     if (!fake_host_is_active()) {
@@ -204,14 +204,14 @@ int __wrap_closedir(DIR *directory)
     return 0;
 }
 
-__typeof__(dirfd) __real_dirfd, __wrap_dirfd;
+typeof(dirfd) __real_dirfd, __wrap_dirfd;
 int __wrap_dirfd(DIR *directory)
 {
     return fake_host_is_active() ? -1 : __real_dirfd(directory);
 }
 
 /* Only a closed segment is removed, and only if another one begins with the same entry. */
-__typeof__(unlinkat) __wrap_unlinkat;
+typeof(unlinkat) __wrap_unlinkat;
 int __wrap_unlinkat(int directory, const char *name, int flags)
 {
     char first[SEGMENT_DIGITS + 2];

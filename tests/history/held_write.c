@@ -8,7 +8,7 @@
 
 enum { TEXT_BYTES_MAX = 256, POLL_MS = 20 };
 
-__typeof__(raft_node_propose) __real_raft_node_propose, __wrap_raft_node_propose;
+typeof(raft_node_propose) __real_raft_node_propose, __wrap_raft_node_propose;
 
 struct held_entry {
     struct raft_node *node;

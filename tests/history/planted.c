@@ -8,10 +8,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-__typeof__(route_call) __real_route_call, __wrap_route_call;
-__typeof__(route_now) __real_route_now, __wrap_route_now;
-__typeof__(daemon_read) __real_daemon_read, __wrap_daemon_read;
-__typeof__(db_write_start) __real_db_write_start, __wrap_db_write_start;
+typeof(route_call) __real_route_call, __wrap_route_call;
+typeof(route_now) __real_route_now, __wrap_route_now;
+typeof(daemon_read) __real_daemon_read, __wrap_daemon_read;
+typeof(db_write_start) __real_db_write_start, __wrap_db_write_start;
 
 static bool planted(const char *defect)
 {
@@ -23,7 +23,7 @@ static bool reads_here(struct rpc_call *call)
     return planted("stale-read") && str_eq(rpc_call_method(call)->path, "/covey.v1.Profiles/GetProfile");
 }
 
-static _Thread_local bool next_read_is_local;
+static thread_local bool next_read_is_local;
 
 struct rpc_channel *__wrap_route_now(void *ud, struct rpc_call *call)
 {

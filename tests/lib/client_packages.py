@@ -82,11 +82,11 @@ def install_node(package, directory, examples):
 def check_node_types():
     """The package's types accept the example, and refuse a wrong field."""
     directory = pathlib.Path(harness.CURRENT.dir, "node")
-    run("npm", "install", "--prefer-offline", "--no-audit", "--no-fund", "typescript@5.9.3", "@types/node@20",
+    run("npm", "install", "--prefer-offline", "--no-audit", "--no-fund", "typescript@7.1.2", "@types/node@26",
         cwd=directory)
     (directory / "mistyped.mts").write_text(MISTYPED)
-    run("node_modules/.bin/tsc", "--noEmit", "--strict", "--checkJs", "--module", "nodenext", "--target", "es2022",
-        "launch.mjs", "mistyped.mts", cwd=directory)
+    run("node_modules/.bin/tsc", "--noEmit", "--strict", "--checkJs", "--module", "nodenext", "--target", "esnext",
+        "--types", "node", "launch.mjs", "mistyped.mts", cwd=directory)
 
 
 def install(packages_of=ROOT, examples_of=ROOT, into=""):

@@ -28,16 +28,16 @@ ERROR_TEXT = ('ignoringParenImpCasts(memberExpr(member(fieldDecl(hasName("text")
 COMPARISONS = ('"strcmp", "strncmp", "strcasecmp", "strncasecmp", "strstr", "strcasestr", "strchr", "memcmp", '
                '"str_prefix", "str_eq"')
 LINTERS = {
-    "tidy": ["clang-tidy", "--quiet"],
-    "errors": ["clang-query", "--extra-arg=-w", "-c", "set output diag",
+    "tidy": ["clang-tidy-22", "--quiet"],
+    "errors": ["clang-query-22", "--extra-arg=-w", "-c", "set output diag",
                "-c", 'match implicitCastExpr(hasCastKind("CK_NullToPointer"), '
                      f"hasImplicitDestinationType({ERROR_POINTER}))",
                "-c", f"match callExpr(callee(functionDecl(hasAnyName({COMPARISONS}))), hasAnyArgument({ERROR_TEXT}), "
                      'unless(isExpansionInFileMatching("/tests/")))'],
 }
-# clang-tidy 14 overlooks va_start() in every file after the first. Starting clang-query costs as much as one file.
+# Starting clang-query costs as much as checking one file.
 FILES_PER_PROCESS = {"tidy": 1, "errors": 16}
-PRECOMPILED = re.compile(r" -include \S+/cmake_pch\.h")  # clang cannot read GCC's precompiled headers
+ONLY_FOR_GCC = re.compile(r" -include \S+/cmake_pch\.h| -fzero-init-padding-bits=\w+")
 FINDING = re.compile(r"(error|note): |^Error", re.MULTILINE)
 
 
@@ -75,7 +75,7 @@ def main():
     commands = {}
     entries = json.loads(Path(build, "compile_commands.json").read_text())
     for entry in entries:
-        entry["command"] = PRECOMPILED.sub("", entry["command"])
+        entry["command"] = ONLY_FOR_GCC.sub("", entry["command"])
         commands.setdefault(entry["file"], []).append(entry["command"])
     database = tempfile.TemporaryDirectory()
     Path(database.name, "compile_commands.json").write_text(json.dumps(entries))

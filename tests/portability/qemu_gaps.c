@@ -8,7 +8,6 @@
 #include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -109,7 +108,7 @@ long syscall(long number, ...)
     default:
         break;
     }
-    static __typeof__(syscall) *_Atomic real;
+    static typeof(syscall) *_Atomic real;
     if (real == NULL) {
         real = dlsym(RTLD_NEXT, "syscall");
     }
@@ -209,7 +208,7 @@ int _cmocka_run_group_tests(const char *group, const struct CMUnitTest *const te
         changed[i] =
             is_listed(suffix, reason) ? (struct CMUnitTest){.name = tests[i].name, .test_func = skip_case} : tests[i];
     }
-    __typeof__(_cmocka_run_group_tests) *real = dlsym(RTLD_NEXT, "_cmocka_run_group_tests");
+    typeof(_cmocka_run_group_tests) *real = dlsym(RTLD_NEXT, "_cmocka_run_group_tests");
     const int failed = real(group, changed, count, setup, teardown);
     free(changed);
     return failed;

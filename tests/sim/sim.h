@@ -119,7 +119,7 @@ void member_wake(struct member *member);
 /* ---- check.c ---- */
 
 void sim_trace(const char *format, ...) __attribute__((format(printf, 1, 2)));
-_Noreturn void check_fail(const struct member *member, const char *rule, uint64_t index);
+[[noreturn]] void check_fail(const struct member *member, const char *rule, uint64_t index);
 void check_member(struct member *member);
 void check_state(struct member *member, uint64_t index); /* its state must be the one after this entry */
 void check_snapshot(struct member *member, const struct raft_snapshot *snapshot);

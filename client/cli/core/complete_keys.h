@@ -2,7 +2,6 @@
 #ifndef COVEY_CLI_COMPLETE_KEYS_H
 #define COVEY_CLI_COMPLETE_KEYS_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 /* Prints the keys of a command, such as "network set", that begin with `typed`. `server` selects the server's keys

@@ -15,7 +15,7 @@ void signals_handle(void (*fn)(int signal_number, void *ud), void *ud);
 /* Sets the line that is printed if a signal ends the program. The text is borrowed; NULL prints nothing. */
 void signals_set_farewell(const char *text);
 /* For the function of signals_handle(): ends the program as the signal does by default. */
-_Noreturn void signals_exit(int signal_number);
+[[noreturn]] void signals_exit(int signal_number);
 /* Records the terminal settings to restore if a signal ends the program. An fd of -1 clears them. */
 void signals_save_terminal(int fd, const struct termios *settings);
 /* Registers a file that is being written. It is deleted unless it is completed, also if a signal ends the program.

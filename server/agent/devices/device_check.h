@@ -2,8 +2,6 @@
 #ifndef COVEY_SERVER_AGENT_DEVICES_DEVICE_CHECK_H
 #define COVEY_SERVER_AGENT_DEVICES_DEVICE_CHECK_H
 
-#include <stdbool.h>
-
 struct host;
 
 /* Whether the instance may have a record of its devices, even one that cannot be read at the moment. */

@@ -3,8 +3,6 @@
 #ifndef COVEY_SERVER_AGENT_DEVICES_DEVICE_PROCESS_H
 #define COVEY_SERVER_AGENT_DEVICES_DEVICE_PROCESS_H
 
-#include <stdbool.h>
-
 /* Returns a pidfd of the process that holds the lock, or -1. The caller closes it. */
 int device_process_find(const char *lock_file);
 bool device_process_runs(const char *lock_file);

@@ -167,7 +167,7 @@ static enum relevance rate_events(const struct buf *events)
 
 bool host_sources__event(int fd)
 {
-    static _Alignas(struct nlmsghdr) char data[EVENT_BYTES]; /* only the watcher's thread uses it */
+    static alignas(struct nlmsghdr) char data[EVENT_BYTES]; /* only the watcher's thread uses it */
     enum relevance highest = IRRELEVANT;
     if (fd != link_events) {
         return false;

@@ -3,8 +3,6 @@
 #ifndef COVEY_SERVER_AGENT_DEVICES_NIC_RECONNECT_H
 #define COVEY_SERVER_AGENT_DEVICES_NIC_RECONNECT_H
 
-#include <stdbool.h>
-
 struct host;
 
 /* Returns false if it has to be repeated, because a container was busy or a step has failed. */

@@ -5,7 +5,6 @@
 
 #include "proto/core/core.h"
 #include "proto/core/error.h"
-#include <stdbool.h>
 
 struct virtual_function {
     unsigned id;      /* on its card */

@@ -32,8 +32,8 @@ struct advertisement {
     uint8_t padding[6];
     struct hwaddr_option target; /* only if it announces */
 };
-_Static_assert(8 * (offsetof(struct advertisement, advert) - sizeof(struct ip6_hdr)) == NEIGHBOR_SENDER_OFFSET_BITS,
-               "nftables reads the sender there");
+static_assert(8 * (offsetof(struct advertisement, advert) - sizeof(struct ip6_hdr)) == NEIGHBOR_SENDER_OFFSET_BITS,
+              "nftables reads the sender there");
 
 struct arp_advert {
     struct ether_arp arp;

@@ -2,8 +2,6 @@
 #ifndef COVEY_SERVER_AGENT_QEMU_DRIVE_IDS_H
 #define COVEY_SERVER_AGENT_QEMU_DRIVE_IDS_H
 
-#include <stdbool.h>
-
 /* In the order of MACHINE_DRIVE_ID_SCHEMES. */
 enum drive_id_scheme {
     DRIVE_IDS_HASHED,

@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_AGENT_QEMU_DRIVE_URING_H
 #define COVEY_SERVER_AGENT_QEMU_DRIVE_URING_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

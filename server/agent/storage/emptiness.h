@@ -3,7 +3,6 @@
 #define COVEY_SERVER_AGENT_STORAGE_EMPTINESS_H
 
 #include "server/model/storage/volume_contents.h"
-#include <stdbool.h>
 
 /* `folder` is the directory of a root, a custom volume or a snapshot. `has_disk` is true for machines and block volumes
  * (volume_disks.h). Stops at the first file or the first byte that is not zero, and changes no access time. A

@@ -5,7 +5,6 @@
 #define COVEY_SERVER_AGENT_STORAGE_FINGERPRINT_H
 
 #include <openssl/evp.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { FILES_FINGERPRINT_SIZE = 65 };

@@ -3,8 +3,6 @@
 #ifndef COVEY_SERVER_AGENT_STORAGE_LINK_INDEX_H
 #define COVEY_SERVER_AGENT_STORAGE_LINK_INDEX_H
 
-#include <stdbool.h>
-
 struct link_index;
 
 /* A directory of links. Each volume has at most one link in it. */

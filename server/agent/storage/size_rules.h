@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_AGENT_STORAGE_SIZE_RULES_H
 #define COVEY_SERVER_AGENT_STORAGE_SIZE_RULES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -160,7 +160,7 @@ static void add_entry(struct tree_size *tree, struct level *level, const struct 
 
 static void read_batch(struct tree_size *tree, struct level *level)
 {
-    _Alignas(struct dirent64) char batch[BATCH_BYTES];
+    alignas(struct dirent64) char batch[BATCH_BYTES];
     const ssize_t length =
         lseek(tree->fd, level->position, SEEK_SET) < 0 ? -1 : getdents64(tree->fd, batch, sizeof batch);
     level->children.len = level->next_child = 0;

@@ -3,7 +3,6 @@
 #ifndef COVEY_SERVER_AGENT_STORAGE_TREE_SIZE_H
 #define COVEY_SERVER_AGENT_STORAGE_TREE_SIZE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { TREE_DEPTH_MAX = 4096 }; /* bounds the memory; the size of a deeper tree is unknown */

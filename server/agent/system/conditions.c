@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-_Static_assert(WARNING_KIND_END <= 128, "a set of kinds is two uint64_t");
+static_assert(WARNING_KIND_END <= 128, "a set of kinds is two uint64_t");
 
 struct entry {
     struct condition condition; /* its texts point into `texts` */

@@ -3,7 +3,6 @@
 #ifndef COVEY_SERVER_AGENT_SYSTEM_DETACHED_H
 #define COVEY_SERVER_AGENT_SYSTEM_DETACHED_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Finds the server whose first argument is `option` followed by `pid_file`. If that file is missing or empty, it

@@ -94,7 +94,7 @@ static bool is_archive_command(const char *command)
     return str_prefix(command, "restic-") || str_prefix(command, "disk-");
 }
 
-static _Thread_local struct rpc_call *followed_call;
+static thread_local struct rpc_call *followed_call;
 
 struct rpc_call *helpers_follow(struct rpc_call *call)
 {

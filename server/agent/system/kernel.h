@@ -2,8 +2,6 @@
 #ifndef COVEY_SERVER_AGENT_SYSTEM_KERNEL_H
 #define COVEY_SERVER_AGENT_SYSTEM_KERNEL_H
 
-#include <stdbool.h>
-
 struct host_kernel {
     bool cgroup2;        /* the host has the unified cgroup hierarchy */
     bool devices;        /* cgroups can deny access to devices */

@@ -3,7 +3,6 @@
 #define COVEY_SERVER_AGENT_SYSTEM_KERNEL_MODULES_H
 
 #include "proto/core/error.h"
-#include <stdbool.h>
 
 /* `list` is a validated, comma-separated list, or NULL. Without `load`, only checks that the modules could be loaded.
  */

@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_AGENT_SYSTEM_LXCFS_H
 #define COVEY_SERVER_AGENT_SYSTEM_LXCFS_H
 
-#include <stdbool.h>
 #include <unistd.h>
 
 static inline bool lxcfs_is_installed(void)

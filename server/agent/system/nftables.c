@@ -97,7 +97,7 @@ static int send_batch(int fd, struct batch *batch, struct error *err)
 /* Lists the table's objects of one type. `name`, which may be NULL, selects those of one chain or set. */
 static int dump(int fd, const struct batch *batch, int type, const char *name, struct buf *answers, struct error *err)
 {
-    _Static_assert((int)NFTA_RULE_CHAIN == (int)NFTA_SET_ELEM_LIST_SET, "one attribute selects both");
+    static_assert((int)NFTA_RULE_CHAIN == (int)NFTA_SET_ELEM_LIST_SET, "one attribute selects both");
     struct buf request = {0};
     const size_t start = begin_object(batch, &request, type, NLM_F_DUMP);
     if (name != NULL) {

@@ -28,7 +28,7 @@ static struct {
     uint64_t releases;
 } updates = {.lock = PTHREAD_MUTEX_INITIALIZER, .released = PTHREAD_COND_INITIALIZER};
 
-static _Thread_local struct update own;
+static thread_local struct update own;
 
 /* This function and the next need the lock. */
 static bool others_are_working(void)

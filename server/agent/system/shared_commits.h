@@ -4,8 +4,6 @@
 #ifndef COVEY_SERVER_AGENT_SYSTEM_SHARED_COMMITS_H
 #define COVEY_SERVER_AGENT_SYSTEM_SHARED_COMMITS_H
 
-#include <stdbool.h>
-
 /* The calling thread receives a replica's stream between these two. */
 void shared_commits__enter(void);
 void shared_commits__leave(void);

@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_AGENT_SYSTEM_SUBIDS_H
 #define COVEY_SERVER_AGENT_SYSTEM_SUBIDS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { SUBID_FILE_BYTES_MAX = 1 << 20 };

@@ -3,7 +3,6 @@
 #ifndef COVEY_SERVER_AGENT_SYSTEM_TCP_PROBE_H
 #define COVEY_SERVER_AGENT_SYSTEM_TCP_PROBE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum { TCP_PROBE_MS = 3500 }; /* the kernel sends its request at least three times in this time */

@@ -3,7 +3,6 @@
 #ifndef COVEY_SERVER_AGENT_TRANSFER_DIRECT_IO_H
 #define COVEY_SERVER_AGENT_TRANSFER_DIRECT_IO_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

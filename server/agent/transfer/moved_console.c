@@ -105,7 +105,7 @@ void moved_console__expect(struct host *host, const InstanceSpec *spec)
 static int fetch_output(struct rpc_channel *channel, InstanceSpec *source, struct buf *output, struct arena *arena,
                         struct error *err)
 {
-    _Static_assert((int)KEPT_BYTES_MAX <= (int)LOG_READ_BYTES, "ReadLog returns a whole file");
+    static_assert((int)KEPT_BYTES_MAX <= (int)LOG_READ_BYTES, "ReadLog returns a whole file");
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         Covey__Internal__V1__LogRequest request = COVEY__INTERNAL__V1__LOG_REQUEST__INIT;
         ProtobufCMessage *answer = NULL;

@@ -25,7 +25,7 @@ static struct {
 
 void audit_time(int64_t unix_ns, char out[AUDIT_TIME_SIZE])
 {
-    static _Thread_local struct {
+    static thread_local struct {
         time_t seconds;
         size_t length;
         char text[AUDIT_TIME_SIZE];

@@ -2,8 +2,6 @@
 #ifndef COVEY_SERVER_CORE_BASE_LEADER_CONTACT_H
 #define COVEY_SERVER_CORE_BASE_LEADER_CONTACT_H
 
-#include <stdbool.h>
-
 enum { LEADER_CONTACT_GRACE_MS = 5000 }; /* several elections, so that an ordinary failover disturbs no client */
 
 /* Only the thread that keeps the Attach stream calls this. A leader and a standalone server have contact. */

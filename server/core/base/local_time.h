@@ -4,7 +4,6 @@
 #define COVEY_SERVER_BASE_LOCAL_TIME_H
 
 #include "server/model/timezone.h"
-#include <stdbool.h>
 #include <stdint.h>
 #include <time.h>
 

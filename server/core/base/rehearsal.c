@@ -5,7 +5,7 @@
 
 enum { REHEARSALS_MAX = 4 }; /* at a time; each holds a copy of the database */
 
-static _Thread_local struct sql *copy;
+static thread_local struct sql *copy;
 static atomic_int running;
 
 static int load_copy(struct sql *sql, void *ud, struct error *err)

@@ -6,10 +6,10 @@
 #include <stdatomic.h>
 
 static _Atomic(const struct reviewer *) registered;
-static _Thread_local struct review **thread_review;
+static thread_local struct review **thread_review;
 static _Atomic(const struct write_observer *) registered_observer;
-static _Thread_local struct write_origin thread_origin;
-static _Thread_local const struct write_observer *observing; /* the current write */
+static thread_local struct write_origin thread_origin;
+static thread_local const struct write_observer *observing; /* the current write */
 
 void write_observer_register(const struct write_observer *observer)
 {

@@ -23,7 +23,7 @@ static struct {
     bool runs;
     atomic_int watchers;
 } logging = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
-static _Thread_local bool published_elsewhere; /* the current line is published in another way */
+static thread_local bool published_elsewhere; /* the current line is published in another way */
 
 static void queue_line(enum log_level level, const char *event, const char *text)
 {

@@ -2,8 +2,6 @@
 #ifndef COVEY_SERVER_LISTENER_BIND_ADDRESS_H
 #define COVEY_SERVER_LISTENER_BIND_ADDRESS_H
 
-#include <stdbool.h>
-
 struct bind_failure {
     char reason[400];
     bool in_use; /* the address is in use, perhaps by our own socket that is being replaced */

@@ -3,8 +3,6 @@
 #ifndef COVEY_SERVER_LISTENER_GATEWAY_SOCKET_H
 #define COVEY_SERVER_LISTENER_GATEWAY_SOCKET_H
 
-#include <stdbool.h>
-
 /* Takes ownership of a gateway's connection, which replaces any earlier one. */
 void gateway_socket_attach(int fd);
 void gateway_socket_close(void);

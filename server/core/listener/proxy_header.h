@@ -3,7 +3,6 @@
 #ifndef COVEY_SERVER_LISTENER_PROXY_HEADER_H
 #define COVEY_SERVER_LISTENER_PROXY_HEADER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/socket.h>

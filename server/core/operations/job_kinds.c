@@ -62,7 +62,7 @@ static const struct job_kind_info kinds[JOB_KINDS] = {
     [JOB_VOLUME_PIN] = {"pin", "update", "writes the description of a volume in a shared pool"},
 };
 
-_Static_assert(JOB_KINDS < 64, "a set of kinds is one word");
+static_assert(JOB_KINDS < 64, "a set of kinds is one word");
 #define KIND(name) (UINT64_C(1) << JOB_##name)
 #define ANY UINT64_MAX
 

@@ -3,8 +3,6 @@
 #ifndef COVEY_SERVER_CORE_OPERATIONS_JOB_KINDS_H
 #define COVEY_SERVER_CORE_OPERATIONS_JOB_KINDS_H
 
-#include <stdbool.h>
-
 enum job_object { JOB_ON_INSTANCE, JOB_ON_VOLUME };
 
 /* job_kinds.c says what each kind is for. The numbers are neither stored nor sent. */

@@ -9,7 +9,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-static _Thread_local struct op *thread_op;
+static thread_local struct op *thread_op;
 
 void job_owner_set_operation(struct op *op)
 {

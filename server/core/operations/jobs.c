@@ -615,7 +615,7 @@ void job__cancel_waits(const char *operation)
 
 uint64_t job_note_awaited_member(uint64_t member)
 {
-    static _Thread_local uint64_t awaited;
+    static thread_local uint64_t awaited;
     const uint64_t former = awaited;
     awaited = member;
     pthread_mutex_lock(&table.lock);

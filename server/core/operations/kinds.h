@@ -3,8 +3,6 @@
 #ifndef COVEY_SERVER_OPERATIONS_KINDS_H
 #define COVEY_SERVER_OPERATIONS_KINDS_H
 
-#include <stdbool.h>
-
 #define OPERATION_KINDS(KIND)                                                                                          \
     KIND(KIND_BOOTSTRAP, 1)                                                                                            \
     KIND(KIND_JOIN, 2)                                                                                                 \

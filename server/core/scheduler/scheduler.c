@@ -25,7 +25,7 @@ struct job_state {
 static struct job_state jobs[SCHEDULER_JOBS_MAX];
 static size_t job_count;
 
-static _Thread_local struct error run_failure; /* the first one of the job that this thread runs */
+static thread_local struct error run_failure; /* the first one of the job that this thread runs */
 
 void scheduler_fail(const struct error *failure)
 {

@@ -6,7 +6,6 @@
 #include "proto/core/error.h"
 #include "storage/db.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -2,8 +2,6 @@
 #ifndef COVEY_SERVER_HA_ALERTS_OUTAGE_H
 #define COVEY_SERVER_HA_ALERTS_OUTAGE_H
 
-#include <stdbool.h>
-
 enum { OUTAGE_SPACE_BYTES = 24 << 20 }; /* two segments of Raft's log and a small database */
 
 /* Before the daemon restarts, after which it would wait for space in silence. Does nothing in a cluster, or if there is

@@ -88,7 +88,7 @@ static int volume_follows(struct sql *sql, int64_t volume, int64_t instance_id, 
     " JOIN instances i ON i.id = c.instance_id JOIN instances_replicas r ON r.instance_id = i.id"                      \
     " AND r.snapshot_id = 0 AND r.node_id = c.node_id AND r.taken_date = c.taken_date"                                 \
     " WHERE c.kind = 1 AND c.node_id <> ?1 AND i.node_id = ?1 GROUP BY c.storage_volume_id"
-_Static_assert(PART_VOLUME == 1, "the number in the query");
+static_assert(PART_VOLUME == 1, "the number in the query");
 
 /* A recovered database may list replicas that no longer exist. */
 static int has_replica(struct sql *sql, int64_t instance, uint64_t home, struct arena *arena, bool *has,

@@ -28,7 +28,7 @@ struct snapshot_parent {
 #define SNAPSHOTS                                                                                                      \
     "(SELECT 0 AS kind, instance_id AS parent, id, volume, name, operation FROM instances_snapshots"                   \
     " UNION ALL SELECT 1, storage_volume_id, id, volume, name, operation FROM storage_volumes_snapshots)"
-_Static_assert(VOLUME_ROOT == 0 && VOLUME_CUSTOM == 1, "numbers in PARENTS and SNAPSHOTS");
+static_assert(VOLUME_ROOT == 0 && VOLUME_CUSTOM == 1, "numbers in PARENTS and SNAPSHOTS");
 
 /* ---- reading ---- */
 

@@ -3,7 +3,6 @@
 #ifndef COVEY_SERVER_REPLICAS_QUEUE_H
 #define COVEY_SERVER_REPLICAS_QUEUE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { QUEUE_REPAIR = -1 }; /* instead of a minute */

@@ -3,7 +3,6 @@
 #ifndef COVEY_SERVER_REPLICAS_RULES_H
 #define COVEY_SERVER_REPLICAS_RULES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

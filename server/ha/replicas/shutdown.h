@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_REPLICAS_SHUTDOWN_H
 #define COVEY_SERVER_REPLICAS_SHUTDOWN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Call first: suspends the failover of this member's instances. */

@@ -166,7 +166,7 @@ struct zfs_record {
         uint8_t bytes[ZFS_RECORD_BYTES - 2 * sizeof(uint32_t)];
     };
 };
-_Static_assert(sizeof(struct zfs_record) == ZFS_RECORD_BYTES, "the size of a record in a ZFS stream");
+static_assert(sizeof(struct zfs_record) == ZFS_RECORD_BYTES, "the size of a record in a ZFS stream");
 
 /* Returns the size of the data after the record, or -1. The snapshot's GUID shows that the reader is in step. */
 static int64_t apply_record(const struct zfs_record *record, uint64_t guid, uint64_t object,

@@ -22,7 +22,7 @@ int guestfs_library__load(struct guestfs_library *out, struct error *err)
                      {FUNCTION(ls)},         {FUNCTION(lstatnslist)},
                      {FUNCTION(readlink)},   {FUNCTION(free_statns_list)},
                      {FUNCTION(pread)}};
-    _Static_assert(sizeof functions / sizeof *functions == sizeof *out / sizeof(void *), "each function has a row");
+    static_assert(sizeof functions / sizeof *functions == sizeof *out / sizeof(void *), "each function has a row");
     void *library = dlopen("libguestfs.so.0", RTLD_NOW);
     if (library == NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION,

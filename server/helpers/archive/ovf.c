@@ -6,6 +6,7 @@
 #include <ctype.h>
 #include <libxml/parser.h>
 #include <libxml/parserInternals.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -184,7 +185,7 @@ static int64_t parse_unit(const char *text)
             return 0;
         }
         while (exponent-- > 0) {
-            if (__builtin_mul_overflow(unit, base, &unit)) {
+            if (ckd_mul(&unit, unit, base)) {
                 return 0;
             }
         }
@@ -197,7 +198,7 @@ static int64_t parse_bytes(const char *number, const char *unit, int64_t default
 {
     int64_t count = 0, bytes = 0;
     return parse_i64(number, 1, INT64_MAX, &count) == 0 &&
-                   !__builtin_mul_overflow(count, *unit != '\0' ? parse_unit(unit) : default_unit, &bytes)
+                   !ckd_mul(&bytes, count, *unit != '\0' ? parse_unit(unit) : default_unit)
                ? bytes
                : 0;
 }

@@ -73,7 +73,7 @@ static int flush_last_volume(const struct restic_parent *parent, struct error *e
     return status;
 }
 
-static _Noreturn void run_scanner(struct restic_parent *parent, pid_t helper, int results)
+[[noreturn]] static void run_scanner(struct restic_parent *parent, pid_t helper, int results)
 {
     close(parent->session->stream);
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || getppid() != helper) {

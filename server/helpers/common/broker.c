@@ -32,7 +32,7 @@ union control {
     char bytes[CMSG_SPACE(sizeof(int))];
 };
 
-_Static_assert(XATTR_LIST_MAX <= XATTR_SIZE_MAX, "a list fits into an answer");
+static_assert(XATTR_LIST_MAX <= XATTR_SIZE_MAX, "a list fits into an answer");
 
 /* The helper programs have one thread. */
 static struct request request;

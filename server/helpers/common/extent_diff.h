@@ -4,7 +4,6 @@
 #ifndef COVEY_HELPERS_COMMON_EXTENT_DIFF_H
 #define COVEY_HELPERS_COMMON_EXTENT_DIFF_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #define COVEY_HELPERS_COMMON_LINK_PATH_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 /* Resolved paths have no leading, trailing or double slash; "" is the root. */
 struct link_path {

@@ -3,7 +3,6 @@
 #define COVEY_SERVER_HELPERS_COMMON_OWN_GROUPS_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Returns the cgroups of the container with this init process and of its monitor, as an object of path and inode. */

@@ -72,13 +72,13 @@ static int enter_root(const struct sandbox *sandbox, struct error *err)
     return helper__pivot_root(err);
 }
 
-static _Noreturn void exit_with(int messages, const struct error *err)
+[[noreturn]] static void exit_with(int messages, const struct error *err)
 {
     dprintf(messages, "%s\n", err->text);
     _exit(EXIT_NOT_STARTED);
 }
 
-static _Noreturn void run_child(const struct sandbox *sandbox, int messages)
+[[noreturn]] static void run_child(const struct sandbox *sandbox, int messages)
 {
     struct error err = ERROR_INIT;
     if (helper__limit(sandbox->memory_bytes, CLONE_NEWPID, &err) != STATUS_OK) {

@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_HELPERS_DOWNLOAD_RETRY_H
 #define COVEY_SERVER_HELPERS_DOWNLOAD_RETRY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -56,7 +56,7 @@ static bool keep_streams(int *streams, size_t count)
     return true;
 }
 
-static _Noreturn void run_child(const struct agent_service_entry *service, int *streams, pid_t parent)
+[[noreturn]] static void run_child(const struct agent_service_entry *service, int *streams, pid_t parent)
 {
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || getppid() != parent || !keep_streams(streams, service->stream_count) ||
         setrlimit(RLIMIT_NOFILE, &inherited_files) < 0) {

@@ -72,7 +72,7 @@ static void become_user(const char *user)
     }
 }
 
-static _Noreturn void execute(const struct plan *plan, char **arguments)
+[[noreturn]] static void execute(const struct plan *plan, char **arguments)
 {
     char *directory = plan_next(plan, "cwd", NULL);
     sigset_t none;

@@ -107,7 +107,7 @@ static bool place_descriptors(struct descriptors *theirs)
     return close_range((unsigned)theirs->count, ~0U, 0) == 0;
 }
 
-static _Noreturn void become_qemu(const json_t *description, struct descriptors *theirs, uid_t user)
+[[noreturn]] static void become_qemu(const json_t *description, struct descriptors *theirs, uid_t user)
 {
     static char *const environment[] = {"PATH=/usr/bin:/bin", "LC_ALL=C", NULL};
     const json_t *arguments = json_object_get(description, "arguments");

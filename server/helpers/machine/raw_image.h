@@ -5,7 +5,6 @@
 #ifndef COVEY_SERVER_HELPERS_MACHINE_RAW_IMAGE_H
 #define COVEY_SERVER_HELPERS_MACHINE_RAW_IMAGE_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* Opens the stand-in of the volume in this directory for reading and writing, or returns -1 with errno. */

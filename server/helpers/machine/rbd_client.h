@@ -4,7 +4,6 @@
 #ifndef COVEY_SERVER_HELPERS_MACHINE_RBD_CLIENT_H
 #define COVEY_SERVER_HELPERS_MACHINE_RBD_CLIENT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

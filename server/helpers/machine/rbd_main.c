@@ -14,7 +14,7 @@
 
 #define READ_AHEAD_KIB "8192" /* the default of 128 would leave one small request in flight */
 
-static _Noreturn void serve(const json_t *in, int device, int stand_in)
+[[noreturn]] static void serve(const json_t *in, int device, int stand_in)
 {
     const struct client_settings settings = {.cluster = helper__text(in, "cluster"),
                                              .user = helper__text(in, "user"),

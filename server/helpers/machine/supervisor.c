@@ -216,7 +216,7 @@ static int start_machine(struct error *err)
     return STATUS_OK;
 }
 
-static _Noreturn void supervise(const json_t *description, int report_fd)
+[[noreturn]] static void supervise(const json_t *description, int report_fd)
 {
     struct start_report report = {.err = ERROR_INIT};
     self.shared = (struct supervisor){.description = description,

@@ -253,7 +253,7 @@ static void send_log_line(enum scriptlet_level level, const char *text, size_t l
     send_message(&message);
 }
 
-static _Noreturn void send_end(enum scriptlet_end end, const struct starlark_error *error)
+[[noreturn]] static void send_end(enum scriptlet_end end, const struct starlark_error *error)
 {
     struct message message = {.len = 0};
     char text[sizeof(error->text) + sizeof(error->file) + 32];

@@ -3,6 +3,6 @@
 #define COVEY_SERVER_SCRIPTLET_CHILD_H
 
 /* Reads from and writes to the socket at descriptor 0, within the sandbox. */
-_Noreturn void child_serve(void);
+[[noreturn]] void child_serve(void);
 
 #endif

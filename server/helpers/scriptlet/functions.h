@@ -3,7 +3,6 @@
 #ifndef COVEY_SERVER_SCRIPTLET_FUNCTIONS_H
 #define COVEY_SERVER_SCRIPTLET_FUNCTIONS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define SCRIPTLET_ENTRY "instance_placement" /* the function's name, and the file name in error positions */

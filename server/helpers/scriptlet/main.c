@@ -121,7 +121,7 @@ static int check_file(const char *path, const char *text, size_t len)
     if (len > SCRIPTLET_SOURCE_BYTES_MAX) {
         return print_problem(path, "longer than the 65536 bytes that a cluster accepts");
     }
-    _Static_assert(SCRIPTLET_SOURCE_BYTES_MAX == 65536, "said in the text");
+    static_assert(SCRIPTLET_SOURCE_BYTES_MAX == 65536, "said in the text");
     program_open(&program, &host, path, text, len, 0);
     program_close(&program);
     return report_error(path, &program.error);

@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_SCRIPTLET_OUTPUT_H
 #define COVEY_SERVER_SCRIPTLET_OUTPUT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Returns false if the reader has gone or the disk is full. */

@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_SCRIPTLET_SANDBOX_H
 #define COVEY_SERVER_SCRIPTLET_SANDBOX_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Afterwards the process can write to its open descriptors (and read them, with `reads`), allocate `memory_bytes`,

@@ -2,8 +2,6 @@
 #ifndef COVEY_SERVER_WATCHDOG_KILL_H
 #define COVEY_SERVER_WATCHDOG_KILL_H
 
-#include <stdbool.h>
-
 /* Calls `seen` for each child of a supervisor whose instance is in the directory `path` and accepted by `watched`, and
  * returns their number. With `ends`, it kills each child. For a container that is its init. */
 struct kill_order {

@@ -7,7 +7,6 @@
 #define COVEY_SERVER_LIB_OVSDB_OVSDB_VALUES_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 /* ---- values ---- */
 

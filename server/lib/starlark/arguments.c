@@ -32,8 +32,8 @@ void arguments__options(struct starlark *run, const struct arguments *arguments,
     }
 }
 
-static _Noreturn void wrong_type(struct starlark *run, const struct arguments *arguments, size_t index,
-                                 const char *want)
+[[noreturn]] static void wrong_type(struct starlark *run, const struct arguments *arguments, size_t index,
+                                    const char *want)
 {
     run__fail(run, "for parameter %zu: got %s, want %s", index + 1, value__type(arguments->values[index]), want);
 }

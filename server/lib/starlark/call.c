@@ -6,8 +6,8 @@ static struct text *parameter_name(const struct definition *definition, uint32_t
     return definition->parameters[index].name;
 }
 
-static _Noreturn void fail_too_many_arguments(struct starlark *run, const struct definition *definition,
-                                              const struct arguments *arguments)
+[[noreturn]] static void fail_too_many_arguments(struct starlark *run, const struct definition *definition,
+                                                 const struct arguments *arguments)
 {
     if (definition__parameter_count(definition) == 0) {
         run__fail(run, "function %s accepts no arguments (%zu given)", definition->name,
@@ -18,8 +18,8 @@ static _Noreturn void fail_too_many_arguments(struct starlark *run, const struct
               definition->positional == 1 ? "" : "s", arguments->count);
 }
 
-static _Noreturn void fail_missing_arguments(struct starlark *run, const struct definition *definition,
-                                             const value_t *slots, uint32_t count)
+[[noreturn]] static void fail_missing_arguments(struct starlark *run, const struct definition *definition,
+                                                const value_t *slots, uint32_t count)
 {
     struct writer names = {.run = run};
     unsigned number = 0;

@@ -135,7 +135,7 @@ value_t universe__hash(struct starlark *run, value_t self, const struct argument
     return make_int(value.kind == KIND_BYTES ? (int64_t)hash : (int32_t)hash);
 }
 
-static _Noreturn void bad_literal(struct starlark *run, const struct text *text, int64_t base)
+[[noreturn]] static void bad_literal(struct starlark *run, const struct text *text, int64_t base)
 {
     run__fail(run, "invalid literal with base %lld: %.*s", (long long)base, (int)text->len, text->at);
 }

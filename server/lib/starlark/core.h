@@ -170,17 +170,18 @@ struct starlark_program {
     uint32_t global_count, definition_count;
 };
 
-/* memory.c: the arena, limits and failures. The _Noreturn functions jump to run->out. */
+/* memory.c: the arena, limits and failures. The noreturn functions jump to run->out. */
 void *run__allocate(struct starlark *run, size_t bytes);            /* not zeroed */
 void *run__block(struct starlark *run, size_t bytes);               /* for growing data; reuses released blocks */
 void run__release(struct starlark *run, void *block, size_t bytes); /* `bytes` as passed to run__block() */
 void run__tick(struct starlark *run, int64_t steps);
-_Noreturn void run__limit(struct starlark *run, enum starlark_status status);
-_Noreturn void run__refuse(struct starlark *run, struct place place, const char *format, ...)
+[[noreturn]] void run__limit(struct starlark *run, enum starlark_status status);
+[[noreturn]] void run__refuse(struct starlark *run, struct place place, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* Inside a built-in, the text is prefixed with its name: "len: …". */
-_Noreturn void run__fail(struct starlark *run, const char *format, ...) __attribute__((format(printf, 2, 3)));
-_Noreturn void run__fail_plainly(struct starlark *run, const char *format, ...) __attribute__((format(printf, 2, 3)));
+[[noreturn]] void run__fail(struct starlark *run, const char *format, ...) __attribute__((format(printf, 2, 3)));
+[[noreturn]] void run__fail_plainly(struct starlark *run, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
 void run__chunks_free(struct chunk *chunks);
 uint64_t run__now_ms(void);
 
@@ -383,7 +384,7 @@ value_t builtin__call(struct starlark *run, const struct builtin *builtin, value
                       const struct arguments *arguments);
 /* Gets a field or method. Returns false if there is none. */
 bool value__field(struct starlark *run, value_t of, const struct text *name, value_t *out);
-_Noreturn void value__no_field(struct starlark *run, value_t of, const struct text *name);
+[[noreturn]] void value__no_field(struct starlark *run, value_t of, const struct text *name);
 
 /* arguments.c: checks the arguments of built-ins. */
 void arguments__count(struct starlark *run, const struct arguments *arguments, size_t min,

@@ -1,6 +1,7 @@
 /* Evaluates the syntax tree. The fast paths (small integers, variables) are here, and the rest is in operate.c and
  * others. */
 #include "tree.h"
+#include <stdckdint.h>
 
 /* How a statement ended. */
 enum flow { FLOW_NEXT, FLOW_BREAK, FLOW_CONTINUE, FLOW_RETURN };
@@ -51,17 +52,17 @@ static value_t evaluate_binary(struct activation *act, const struct node *node)
         int64_t x = a.as.number, y = b.as.number, made;
         switch ((enum operation)node->operation) {
         case OPERATOR_ADD:
-            if (!__builtin_add_overflow(x, y, &made)) {
+            if (!ckd_add(&made, x, y)) {
                 return make_int(made);
             }
             break;
         case OPERATOR_SUBTRACT:
-            if (!__builtin_sub_overflow(x, y, &made)) {
+            if (!ckd_sub(&made, x, y)) {
                 return make_int(made);
             }
             break;
         case OPERATOR_MULTIPLY:
-            if (!__builtin_mul_overflow(x, y, &made)) {
+            if (!ckd_mul(&made, x, y)) {
                 return make_int(made);
             }
             break;
@@ -484,7 +485,7 @@ static void assign_operator(struct activation *act, const struct node *node)
     value_t operand = value_of(act, node->as.part.b), after;
     act->frame->place = node->place;
     if (before.kind != KIND_INT || operand.kind != KIND_INT || node->operation != OPERATOR_ADD ||
-        __builtin_add_overflow(before.as.number, operand.as.number, &after.as.number)) {
+        ckd_add(&after.as.number, before.as.number, operand.as.number)) {
         after = value__assign_binary(run, node->operation, before, operand);
     } else {
         after.kind = KIND_INT;

@@ -19,7 +19,7 @@ enum binding {
 
 static struct node *parse_binary(struct parser *parser, enum binding least);
 
-static _Noreturn void no_expression(struct parser *parser)
+[[noreturn]] static void no_expression(struct parser *parser)
 {
     char text[16];
     run__refuse(parser->run, parser->token->start, "got %s, want primary expression", parser__describe(parser, text));
@@ -27,7 +27,7 @@ static _Noreturn void no_expression(struct parser *parser)
 
 /* Functions. */
 
-static _Noreturn void bad_parameter(struct parser *parser, struct place place, const char *why)
+[[noreturn]] static void bad_parameter(struct parser *parser, struct place place, const char *why)
 {
     run__refuse(parser->run, place, "%s", why);
 }

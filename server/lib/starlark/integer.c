@@ -2,6 +2,7 @@
  * first. Results become machine integers again whenever they fit. */
 #include "core.h"
 #include <math.h>
+#include <stdckdint.h>
 
 /* Either kind of integer, as limbs. */
 struct number {
@@ -119,7 +120,7 @@ static value_t add_numbers(struct starlark *run, value_t a, value_t b, bool subt
 value_t integer__add(struct starlark *run, value_t a, value_t b)
 {
     int64_t sum;
-    if (a.kind == KIND_INT && b.kind == KIND_INT && !__builtin_add_overflow(a.as.number, b.as.number, &sum)) {
+    if (a.kind == KIND_INT && b.kind == KIND_INT && !ckd_add(&sum, a.as.number, b.as.number)) {
         return make_int(sum);
     }
     return add_numbers(run, a, b, false);
@@ -128,7 +129,7 @@ value_t integer__add(struct starlark *run, value_t a, value_t b)
 value_t integer__subtract(struct starlark *run, value_t a, value_t b)
 {
     int64_t rest;
-    if (a.kind == KIND_INT && b.kind == KIND_INT && !__builtin_sub_overflow(a.as.number, b.as.number, &rest)) {
+    if (a.kind == KIND_INT && b.kind == KIND_INT && !ckd_sub(&rest, a.as.number, b.as.number)) {
         return make_int(rest);
     }
     return add_numbers(run, a, b, true);
@@ -142,7 +143,7 @@ value_t integer__negate(struct starlark *run, value_t a)
 value_t integer__multiply(struct starlark *run, value_t a, value_t b)
 {
     int64_t product;
-    if (a.kind == KIND_INT && b.kind == KIND_INT && !__builtin_mul_overflow(a.as.number, b.as.number, &product)) {
+    if (a.kind == KIND_INT && b.kind == KIND_INT && !ckd_mul(&product, a.as.number, b.as.number)) {
         return make_int(product);
     }
     struct number left, right;

@@ -164,7 +164,7 @@ static void trim_text(char *text, size_t size)
     text[len] = '\0';
 }
 
-static _Noreturn void abort_evaluation(struct starlark *run, enum starlark_status status)
+[[noreturn]] static void abort_evaluation(struct starlark *run, enum starlark_status status)
 {
     struct starlark_error *error = &run->error;
     error->status = status;

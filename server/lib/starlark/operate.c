@@ -27,7 +27,7 @@ static const char *const operator_names[] = {
     [OPERATOR_NOT_IN] = "not in",
 };
 
-static _Noreturn void fail_unknown_operation(struct starlark *run, enum operation operation, value_t a, value_t b)
+[[noreturn]] static void fail_unknown_operation(struct starlark *run, enum operation operation, value_t a, value_t b)
 {
     run__fail(run, "unknown binary op: %s %s %s", value__type(a), operator_names[operation], value__type(b));
 }

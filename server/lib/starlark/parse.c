@@ -51,7 +51,7 @@ const char *parser__describe(const struct parser *parser, char text[16])
     return text;
 }
 
-_Noreturn void parser__unexpected(struct parser *parser, const char *want)
+[[noreturn]] void parser__unexpected(struct parser *parser, const char *want)
 {
     char text[16];
     run__refuse(parser->run, parser->token->end, "got %s, want %s", parser__describe(parser, text), want);

@@ -18,7 +18,7 @@ bool parser__is(const struct parser *parser, const char *symbol);
 bool parser__at_line_end(const struct parser *parser);
 bool parser__take(struct parser *parser, const char *symbol); /* consumes the token if it matches */
 void parser__expect(struct parser *parser, const char *symbol);
-_Noreturn void parser__unexpected(struct parser *parser, const char *want);
+[[noreturn]] void parser__unexpected(struct parser *parser, const char *want);
 /* Describes the current token for an error message. */
 const char *parser__describe(const struct parser *parser, char text[16]);
 struct text *parser__take_name(struct parser *parser);

@@ -88,7 +88,7 @@ static void bind_name(struct resolver *resolver, struct text *name, struct place
     table__set(resolver->run, resolver->scope->names, make(KIND_STRING, name), make(KIND_CELL, binding));
 }
 
-static _Noreturn void refuse_target(struct resolver *resolver, const struct node *target)
+[[noreturn]] static void refuse_target(struct resolver *resolver, const struct node *target)
 {
     static const char *const names[] = {
         [NODE_CONSTANT] = "literal",     [NODE_COMPREHENSION] = "comprehension",

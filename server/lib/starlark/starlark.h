@@ -9,7 +9,6 @@
 #ifndef COVEY_SERVER_STARLARK_STARLARK_H
 #define COVEY_SERVER_STARLARK_STARLARK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

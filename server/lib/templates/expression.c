@@ -1,6 +1,7 @@
 /* Tokens and expressions, which are evaluated as they are parsed. */
 #include "render_private.h"
 #include <ctype.h>
+#include <stdckdint.h>
 #include <string.h>
 
 /* ---- tokens ---- */
@@ -304,9 +305,7 @@ static json_t *calculate(struct render *r, char op, json_t *a, json_t *b)
     int64_t x = value__integer(a), y = value__integer(b), result = 0;
     json_decref(a);
     json_decref(b);
-    bool too_large = op == '*'   ? __builtin_mul_overflow(x, y, &result)
-                     : op == '+' ? __builtin_add_overflow(x, y, &result)
-                                 : __builtin_sub_overflow(x, y, &result);
+    bool too_large = op == '*' ? ckd_mul(&result, x, y) : op == '+' ? ckd_add(&result, x, y) : ckd_sub(&result, x, y);
     if (too_large) {
         render__fail(r, "a number is too large");
         return NULL;

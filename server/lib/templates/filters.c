@@ -1,6 +1,7 @@
 /* Filters: VALUE|NAME or VALUE|NAME:ARGUMENT. */
 #include "render_private.h"
 #include <ctype.h>
+#include <stdckdint.h>
 #include <string.h>
 
 /* Returns the buffer as a new string value. Its cost has already been checked. */
@@ -85,7 +86,7 @@ static json_t *add_values(struct render *r, const json_t *value, const json_t *a
     struct buf out = {0}, more = {0};
     if (json_is_integer(value) && json_is_integer(argument)) {
         int64_t sum = 0;
-        if (__builtin_add_overflow(value__integer(value), value__integer(argument), &sum)) {
+        if (ckd_add(&sum, value__integer(value), value__integer(argument))) {
             render__fail(r, "a number is too large");
             return NULL;
         }

@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_MODEL_COPY_AGE_H
 #define COVEY_SERVER_MODEL_COPY_AGE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Whether the time is further ahead than the clocks of two leaders may differ. */

@@ -3,7 +3,6 @@
 #ifndef COVEY_SERVER_MODEL_RETENTION_H
 #define COVEY_SERVER_MODEL_RETENTION_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

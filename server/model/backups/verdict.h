@@ -2,8 +2,6 @@
 #ifndef COVEY_SERVER_MODEL_VERDICT_H
 #define COVEY_SERVER_MODEL_VERDICT_H
 
-#include <stdbool.h>
-
 enum verdict_kind {
     VERDICT_NOT_CHECKED, /* says nothing about the backup, and permits neither a repair nor a deletion */
     VERDICT_GOOD,        /* all of it was read and found right */

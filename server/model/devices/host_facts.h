@@ -4,7 +4,6 @@
 #define COVEY_SERVER_MODEL_DEVICES_HOST_FACTS_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

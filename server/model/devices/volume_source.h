@@ -2,8 +2,6 @@
 #ifndef COVEY_SERVER_MODEL_VOLUME_SOURCE_H
 #define COVEY_SERVER_MODEL_VOLUME_SOURCE_H
 
-#include <stdbool.h>
-
 /* Whether `source`, which may be NULL, names this volume. */
 bool volume_source_names(const char *source, const char *volume);
 /* The same in SQL, for two expressions. */

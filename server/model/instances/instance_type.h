@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_MODEL_INSTANCE_TYPE_H
 #define COVEY_SERVER_MODEL_INSTANCE_TYPE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

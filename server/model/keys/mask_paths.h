@@ -4,7 +4,6 @@
 
 #include "google/protobuf/field_mask.pb-c.h"
 #include "proto/core/core.h"
-#include <stdbool.h>
 
 /* Whether `field` is to be changed. No mask (a PUT) changes every field; an empty one none. */
 bool mask_has(const Google__Protobuf__FieldMask *mask, const char *field);

@@ -6,6 +6,7 @@
 #include "server/model/device_rules.h"
 #include "server_keys.h"
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -38,8 +39,7 @@ const char *spelling_size(const char *text, struct arena *arena)
     /* The fraction is rounded up, because 0 often means "unlimited". */
     const int64_t fraction = strtoll(text + whole + 1, NULL, 10);
     const int64_t part = factor / scale * fraction + (factor % scale * fraction + scale - 1) / scale;
-    if (__builtin_mul_overflow(strtoll(text, NULL, 10), factor, &amount) ||
-        __builtin_add_overflow(amount, part, &amount)) {
+    if (ckd_mul(&amount, strtoll(text, NULL, 10), factor) || ckd_add(&amount, amount, part)) {
         return text;
     }
     const bool binary = unit[1] == 'i';

@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_MODEL_DISK_SIGNATURE_H
 #define COVEY_SERVER_MODEL_DISK_SIGNATURE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,8 +2,6 @@
 #ifndef COVEY_SERVER_MODEL_MACHINE_IDENTITY_H
 #define COVEY_SERVER_MODEL_MACHINE_IDENTITY_H
 
-#include <stdbool.h>
-
 /* With "generic", the board has neither the name nor the serial ports of LXD. */
 #define MACHINE_PLATFORM_KEY "hardware.platform"
 

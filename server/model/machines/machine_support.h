@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_MODEL_MACHINE_SUPPORT_H
 #define COVEY_SERVER_MODEL_MACHINE_SUPPORT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { MACHINE_PROBLEM_BYTES = 160 };

@@ -3,7 +3,6 @@
 #ifndef COVEY_SERVER_MODEL_MOVE_PACE_H
 #define COVEY_SERVER_MODEL_MOVE_PACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -3,8 +3,6 @@
 #ifndef COVEY_SERVER_MODEL_NETWORKS_MEMBER_KEYS_H
 #define COVEY_SERVER_MODEL_NETWORKS_MEMBER_KEYS_H
 
-#include <stdbool.h>
-
 bool network_key_overridable(const char *key);
 /* Whether a member can have its own value, for either reason. */
 bool network_key_per_member(const char *key);

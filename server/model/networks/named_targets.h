@@ -9,7 +9,6 @@
 #define COVEY_SERVER_MODEL_NAMED_TARGETS_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 /* Whether the text has the form INSTANCE or PROJECT/INSTANCE, which no address has. Takes NULL. */
 bool target_is_name(const char *text);

@@ -5,7 +5,6 @@
 
 #include <errno.h>
 #include <linux/fs.h>
-#include <stdbool.h>
 #include <sys/ioctl.h>
 
 enum {

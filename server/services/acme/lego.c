@@ -212,7 +212,7 @@ static int explain_failure(const struct process_result *result, struct arena *ar
     return (int)err->code;
 }
 
-static _Thread_local const char *ordered_digest; /* of the settings with which lego runs */
+static thread_local const char *ordered_digest; /* of the settings with which lego runs */
 
 /* A slow order does not delay one with corrected settings. */
 static bool may_continue(int64_t started_ms)

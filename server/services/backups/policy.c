@@ -21,11 +21,11 @@ bool backup_schedule_is_active(const char *schedule)
 static int64_t longest_gap_minutes(const char *schedule)
 {
     enum { REMEMBERED = 16, TEXT_BYTES = 64 };
-    static _Thread_local struct {
+    static thread_local struct {
         char schedule[TEXT_BYTES];
         int64_t minutes;
     } known[REMEMBERED];
-    static _Thread_local size_t next;
+    static thread_local size_t next;
     if (str_empty(schedule)) {
         return INT64_MAX;
     }

@@ -5,7 +5,6 @@
 
 #include <jansson.h>
 #include <protobuf-c/protobuf-c.h>
-#include <stdbool.h>
 
 struct config_change;
 

@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_SERVICES_OVN_STALL_H
 #define COVEY_SERVER_SERVICES_OVN_STALL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -11,8 +11,8 @@
 
 enum { PROGRESS_MS_MAX = 2000 }; /* for a member's response */
 
-static _Thread_local const struct agent_route *current; /* rpc_options.wanted has no argument */
-static _Thread_local struct restore_route *restoring;   /* the same; NULL for other calls */
+static thread_local const struct agent_route *current; /* rpc_options.wanted has no argument */
+static thread_local struct restore_route *restoring;   /* the same; NULL for other calls */
 
 static int check_wanted(const struct agent_route *route, struct error *err)
 {

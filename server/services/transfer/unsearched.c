@@ -4,7 +4,7 @@
 #include "copies.h"
 #include "server/services/phased/phased.h"
 
-_Static_assert(VOLUME_BACKUP == 8 && PHASED_CREATED == 1, "numbers in UNSEARCHED_MARK_ALL");
+static_assert(VOLUME_BACKUP == 8 && PHASED_CREATED == 1, "numbers in UNSEARCHED_MARK_ALL");
 
 static void (*search_marked)(void);
 

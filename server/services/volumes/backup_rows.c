@@ -73,7 +73,7 @@ int backups_abandon_files(struct sql *sql, const struct backup_filter *filter, s
         ") b LEFT JOIN instances i ON i.id = b.instance_id"
         " LEFT JOIN storage_volumes v ON v.id = b.storage_volume_id"
         " LEFT JOIN instances_config c ON c.instance_id = i.id AND c.key = 'volatile.uuid'";
-    _Static_assert(VOLUME_BACKUP == 8, "number in `note`");
+    static_assert(VOLUME_BACKUP == 8, "number in `note`");
     return sql_exec(sql, err, note, "iiiss", filter->id, filter->instance, filter->volume, filter->name,
                     filter->operation);
 }

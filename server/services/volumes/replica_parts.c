@@ -3,8 +3,8 @@
 
 #include "server/core/base/features.h"
 
-_Static_assert(PART_VOLUME == 1 && PART_SNAPSHOT == 2 && PART_SOURCE == 3, "numbers in the queries");
-_Static_assert(VOLUME_CUSTOM == 1 && VOLUME_SNAPSHOT == 2, "numbers in the queries");
+static_assert(PART_VOLUME == 1 && PART_SNAPSHOT == 2 && PART_SOURCE == 3, "numbers in the queries");
+static_assert(VOLUME_CUSTOM == 1 && VOLUME_SNAPSHOT == 2, "numbers in the queries");
 
 /* The condition that `part` was taken with a replica that still exists on its member. */
 #define HAS_REPLICA(part)                                                                                              \

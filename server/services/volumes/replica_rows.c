@@ -64,7 +64,7 @@ int replicas_load(struct sql *sql, const struct replica_filter *filter, struct a
     " '" REPLICA_NAME_PREFIX "' || r.volume, coalesce(c.value, ''), '', " COPIES_EPOCH " FROM instances_replicas r"    \
     " LEFT JOIN instances_config c ON c.instance_id = r.instance_id AND c.key = 'volatile.uuid' WHERE "
 #define DROP "DELETE FROM instances_replicas AS r WHERE "
-_Static_assert(VOLUME_ROOT == 0 && VOLUME_SNAPSHOT == 2, "numbers in NOTE");
+static_assert(VOLUME_ROOT == 0 && VOLUME_SNAPSHOT == 2, "numbers in NOTE");
 
 int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct error *err)
 {

@@ -789,7 +789,7 @@ static void test_mounts(void **state)
 static const char *_Atomic failing_mounts; /* a part of their mount points, or NULL */
 static atomic_bool next_mount_is_slow;
 
-__typeof__(tool__run_for) __real_tool__run_for, __wrap_tool__run_for;
+typeof(tool__run_for) __real_tool__run_for, __wrap_tool__run_for;
 
 static bool mounts_at(const char *const argv[], const char *part)
 {

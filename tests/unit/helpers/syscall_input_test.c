@@ -30,7 +30,7 @@ int fsconfig(int fd, unsigned cmd, const char *key, const void *value, int aux)
 }
 
 /* The files of process 7, this process's list of cgroups and the host's cgroups are in the directory too. */
-__typeof__(file_read) __real_file_read, __wrap_file_read;
+typeof(file_read) __real_file_read, __wrap_file_read;
 int __wrap_file_read(const char *path, size_t max, struct buf *out, struct error *err)
 {
     const bool faked = str_prefix(path, "/proc/7/") || str_eq(path, "/proc/self/cgroup") || str_prefix(path, "/sys/");

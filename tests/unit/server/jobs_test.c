@@ -31,7 +31,7 @@ struct waiter {
     atomic_bool has_returned;
 };
 
-static _Thread_local struct waiter *own_waiter;
+static thread_local struct waiter *own_waiter;
 
 int64_t __wrap_time_mono_ms(void);
 void __wrap_time_deadline(struct timespec *out, int64_t ms);

@@ -64,7 +64,8 @@ static void text(void **state)
 
 static void binary(void **state)
 {
-    char v4[V2_HEAD + 12] = "\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\xc0\0\x02\x4d\xc0\0\x02\x01\x04\xd2\x20\xfb";
+    [[gnu::nonstring]] char v4[V2_HEAD + 12] =
+        "\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\xc0\0\x02\x4d\xc0\0\x02\x01\x04\xd2\x20\xfb";
     char v6[V2_HEAD + 36] = "\r\n\r\n\0\r\nQUIT\n\x21\x21\0\x24\x20\x01\x0d\xb8";
     char local[V2_HEAD] = "\r\n\r\n\0\r\nQUIT\n\x20\0\0";
     v6[V2_HEAD + 15] = 7;

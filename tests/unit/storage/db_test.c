@@ -983,7 +983,7 @@ static void wal_is_bounded(void **state)
     }
     int high = 0, low = 0;
     int64_t end = time_mono_ms() + WAIT_MS;
-    for (int i = 0; !low && time_mono_ms() < end; i++) {
+    while (!low && time_mono_ms() < end) {
         if (high <= DB_WAL_PAGES_MAX)
             ok(db_write(db, NULL, blob, NULL, NULL, NULL, NULL, &err));
         pthread_mutex_lock(&db->lock);

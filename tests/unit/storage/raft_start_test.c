@@ -26,9 +26,9 @@ static struct {
 } stalled;
 
 // NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker requires these names
-__typeof__(raft_start) __real_raft_start, __wrap_raft_start;
-__typeof__(raft_node_propose) __real_raft_node_propose, __wrap_raft_node_propose;
-__typeof__(snapshot_pack) __real_snapshot_pack, __wrap_snapshot_pack;
+typeof(raft_start) __real_raft_start, __wrap_raft_start;
+typeof(raft_node_propose) __real_raft_node_propose, __wrap_raft_node_propose;
+typeof(snapshot_pack) __real_snapshot_pack, __wrap_snapshot_pack;
 
 int __wrap_raft_start(struct raft *raft)
 {

@@ -215,7 +215,7 @@ function rowKeys(rows: unknown[]): string[] {
  * Rows are sorted by the text that their cells show, because many cells are components that load their own values.
  * Returns the reference for the table's body, and that text for each row's key. A negative `cell` reads nothing.
  */
-function useCellTexts(cell: number): [RefObject<HTMLTableSectionElement>, Record<string, string>] {
+function useCellTexts(cell: number): [RefObject<HTMLTableSectionElement | null>, Record<string, string>] {
   const body = useRef<HTMLTableSectionElement>(null);
   const [texts, setTexts] = useState<Record<string, string>>({});
   const read = (): void => {

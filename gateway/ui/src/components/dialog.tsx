@@ -1,5 +1,5 @@
 /** Modal dialogs. The native element traps the focus and closes on Escape. */
-import type { ComponentChildren, ComponentType, JSX } from "preact";
+import type { ComponentChildren, ComponentType, InputHTMLAttributes, JSX } from "preact";
 import { useErrorBoundary, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 
 import { change, messageOf } from "../data/api";
@@ -118,7 +118,7 @@ export function Dialog(props: DialogProps): JSX.Element {
 /** What a field passes to a control of its own. */
 export interface ControlProps {
   /** For the main element. */
-  attributes: Pick<JSX.InputHTMLAttributes, "aria-label" | "aria-invalid" | "aria-describedby" | "required">;
+  attributes: Pick<InputHTMLAttributes, "aria-label" | "aria-invalid" | "aria-describedby" | "required">;
   label: string;
   placeholder?: string;
   value: string;
@@ -187,7 +187,7 @@ export function Field(props: FieldSpec & { value: string; onChange: (value: stri
         ) : (
           <input
             {...control}
-            type={secret ? "password" : "text"}
+            {...(secret ? { type: "password" } : { type: "text", list: suggestions && list })}
             autocomplete="off"
             placeholder={placeholder}
             onChange={({ currentTarget }) => {
@@ -195,7 +195,6 @@ export function Field(props: FieldSpec & { value: string; onChange: (value: stri
               const trimmed = currentTarget.value.trim();
               if (names.includes("name") && trimmed !== currentTarget.value) onChange(trimmed);
             }}
-            list={suggestions && list}
             {...(props.digits && DIGITS)}
           />
         ))}

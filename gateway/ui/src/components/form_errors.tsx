@@ -54,7 +54,7 @@ interface FieldError {
   notice?: JSX.Element;
 }
 
-function reveal(notice: RefObject<HTMLElement>): void {
+function reveal(notice: RefObject<HTMLElement | null>): void {
   for (let group = notice.current?.closest("details"); group; group = group.parentElement?.closest("details")) {
     group.open = true;
   }

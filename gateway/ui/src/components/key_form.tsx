@@ -82,8 +82,7 @@ function KeyField({ device, name, info, value: stored, inherited, suggestions, o
     <input
       {...control}
       placeholder={fallback}
-      type={info?.secret || isSecretKey(name) ? "password" : "text"}
-      list={suggestions && list}
+      {...(info?.secret || isSecretKey(name) ? { type: "password" } : { type: "text", list: suggestions && list })}
       autocomplete="off"
     />
   );

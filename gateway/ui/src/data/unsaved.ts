@@ -1,5 +1,5 @@
 /** Work that would be lost if the user left the screen or the page. */
-import { useEffect } from "preact/hooks";
+import { useLayoutEffect } from "preact/hooks";
 
 const edits = new Set<object>();
 
@@ -12,8 +12,9 @@ export function forgetEdits(): void {
   edits.clear();
 }
 
+/** A layout effect ends together with its component, so a navigation right after a dialog has closed is not held up. */
 export function useUnsaved(unsaved: boolean): void {
-  useEffect(() => {
+  useLayoutEffect(() => {
     const edit = {};
     if (unsaved) {
       edits.add(edit);

@@ -1,5 +1,5 @@
 /** The audit log of all members, newest first. */
-import type { JSX } from "preact";
+import type { JSX, TargetedSubmitEvent } from "preact";
 import { useState } from "preact/hooks";
 
 import { Card, Loaded, Notice, Page, Status, Table } from "../components/basics";
@@ -17,7 +17,7 @@ function describe({ count, detail, keys }: AuditRecord): string {
 }
 
 function FilterForm({ apply }: { apply: (filter: Filter) => void }): JSX.Element {
-  const submit = (event: JSX.TargetedSubmitEvent<HTMLFormElement>): void => {
+  const submit = (event: TargetedSubmitEvent<HTMLFormElement>): void => {
     event.preventDefault();
     const form = new FormData(event.currentTarget);
     const text = (name: string): string => (form.get(name) as string).trim();

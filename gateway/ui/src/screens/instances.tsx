@@ -245,7 +245,7 @@ function List({ rows, withProject, selection, select, order, sort, search }: Lis
   return (
     <div
       class="card table instances"
-      style={{ minHeight: HEADER_PX + ROW_PX * Math.min(rows.length, ROWS_VISIBLE_MIN) }}
+      style={{ minHeight: `${HEADER_PX + ROW_PX * Math.min(rows.length, ROWS_VISIBLE_MIN)}px` }}
       ref={scroller}
       onScroll={() => setTopRow(Math.floor((scroller.current?.scrollTop ?? 0) / ROW_PX))}
     >
@@ -272,7 +272,7 @@ function List({ rows, withProject, selection, select, order, sort, search }: Lis
           </tr>
         </thead>
         <tbody>
-          <tr aria-hidden="true" style={{ height: first * ROW_PX }} />
+          <tr aria-hidden="true" style={{ height: `${first * ROW_PX}px` }} />
           {shown.map((entry) => (
             <Row
               key={instanceKey(entry.instance)}
@@ -286,7 +286,7 @@ function List({ rows, withProject, selection, select, order, sort, search }: Lis
               toggle={() => toggle(instanceKey(entry.instance))}
             />
           ))}
-          <tr aria-hidden="true" style={{ height: (rows.length - first - shown.length) * ROW_PX }} />
+          <tr aria-hidden="true" style={{ height: `${(rows.length - first - shown.length) * ROW_PX}px` }} />
         </tbody>
       </table>
     </div>

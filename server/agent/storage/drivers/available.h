@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_AGENT_STORAGE_DRIVERS_AVAILABLE_H
 #define COVEY_SERVER_AGENT_STORAGE_DRIVERS_AVAILABLE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum { HOST_STORAGE_DRIVERS_MAX = 8 };

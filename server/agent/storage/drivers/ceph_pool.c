@@ -9,6 +9,7 @@
 #include "server/agent/system/tools.h"
 #include <errno.h>
 #include <pthread.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -480,7 +481,7 @@ int ceph__space(const struct pool *pool, int64_t *used, int64_t *total, struct e
     register_late(pool, &at);
     if (!found)
         return explain_missing_usage(&at, err);
-    if (*used < 0 || available < 0 || __builtin_add_overflow(*used, available, total))
+    if (*used < 0 || available < 0 || ckd_add(total, *used, available))
         return error_set(err, STATUS_INTERNAL, "Ceph reported an invalid size for OSD pool \"%s\"", at.pool);
     return STATUS_OK;
 }

@@ -25,7 +25,7 @@ char *ceph__writer_record(const struct ceph_disk *disk, const char *kind)
 
 static bool parse_writer(const char *key, const char *value, struct writer *out)
 {
-    _Static_assert(CEPH_NAME_BYTES == 64, "the formats below have this limit");
+    static_assert(CEPH_NAME_BYTES == 64, "the formats below have this limit");
     if (value == NULL || sscanf(key, CEPH_WRITER "%63[^.]", out->raw) != 1 ||
         sscanf(value, "%63s %63s %63s", out->kind, out->holder, out->volume) != 3) {
         return false;

@@ -3,7 +3,6 @@
 #define COVEY_SERVER_AGENT_STORAGE_DRIVERS_LAYOUT_H
 
 #include "proto/core/error.h"
-#include <stdbool.h>
 #include <stddef.h>
 
 #define VOLUME_UNFINISHED ".tmp-" /* prefix of a volume that is being created; the next start removes it */

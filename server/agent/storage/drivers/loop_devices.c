@@ -33,7 +33,7 @@ char *loop__device(const char *path)
 static unsigned find_direct_sector_bytes(const char *path)
 {
     static const unsigned sizes[] = {SMALL_SECTOR_BYTES, LARGE_SECTOR_BYTES};
-    _Alignas(LARGE_SECTOR_BYTES) char sector[LARGE_SECTOR_BYTES];
+    alignas(LARGE_SECTOR_BYTES) char sector[LARGE_SECTOR_BYTES];
     AUTO(close_descriptor) const int fd = open(path, O_RDONLY | O_DIRECT | O_CLOEXEC);
     struct statfs fs;
     if (fd < 0 || fstatfs(fd, &fs) < 0 || (fs.f_type != EXT4_SUPER_MAGIC && fs.f_type != XFS_SUPER_MAGIC)) {

@@ -18,7 +18,7 @@ enum {
     OUTPUT_BYTES_MAX = 16 << 20,
 };
 
-static _Thread_local const struct host *measuring_host;
+static thread_local const struct host *measuring_host;
 
 static bool host_runs(int64_t started_ms)
 {

@@ -3,8 +3,6 @@
 #ifndef COVEY_SERVER_AGENT_STORAGE_DRIVERS_OWN_FAILURE_H
 #define COVEY_SERVER_AGENT_STORAGE_DRIVERS_OWN_FAILURE_H
 
-#include <stdbool.h>
-
 /* Whether the volume is mounted, and its file system has become read-only or has shut down. */
 bool own_failure__exists(const char *volume);
 /* The same, and no container has the file system. A machine or a copy may still have files open. */

@@ -139,7 +139,7 @@ size_t host_storage_drivers(struct host_storage_driver out[HOST_STORAGE_DRIVERS_
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* protects the next two variables */
     static struct host_storage_driver known[DRIVERS];        /* a usable driver is not probed again */
     static int64_t next_probe_ms;
-    _Static_assert((int)DRIVERS <= (int)HOST_STORAGE_DRIVERS_MAX, "the result must hold all drivers");
+    static_assert((int)DRIVERS <= (int)HOST_STORAGE_DRIVERS_MAX, "the result must hold all drivers");
     size_t count = 0;
     pthread_mutex_lock(&lock);
     bool probe = time_mono_ms() >= next_probe_ms;

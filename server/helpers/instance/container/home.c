@@ -3,7 +3,6 @@
 
 #include "server/helpers/init/account.h"
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>

@@ -2,7 +2,6 @@
 #ifndef COVEY_INSTANCE_RELAY_H
 #define COVEY_INSTANCE_RELAY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/socket.h>
 

@@ -5,7 +5,6 @@
 
 #include <errno.h>
 #include <jansson.h>
-#include <stdbool.h>
 
 enum { CLOSED_DISK_ERRNO = EREMOTE };
 

@@ -149,7 +149,7 @@ static bool run_command(const struct confined *map, const struct file_request *r
 }
 
 /* The worker inherits its first request. Its socket replaces the daemon's. */
-_Noreturn static void run_worker(const struct confined *map, struct file_request *request, pid_t parent, int socket)
+[[noreturn]] static void run_worker(const struct confined *map, struct file_request *request, pid_t parent, int socket)
 {
     if (dup2(socket, PARENT_SOCKET) < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || getppid() != parent ||
         chdir("/proc/self/fd") < 0) {

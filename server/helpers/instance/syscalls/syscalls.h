@@ -4,7 +4,6 @@
 #define COVEY_INSTANCE_SYSCALLS_H
 
 #include <linux/seccomp.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -161,7 +161,7 @@ static void emit_here(const struct rpc_call *call, const Covey__Internal__V1__Te
     arena_clear(&arena);
 }
 
-static _Thread_local uint64_t called_leader;
+static thread_local uint64_t called_leader;
 
 static bool called_leader_leads(void)
 {

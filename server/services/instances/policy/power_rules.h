@@ -2,7 +2,6 @@
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_POLICY_POWER_RULES_H
 #define COVEY_SERVER_SERVICES_INSTANCES_POLICY_POWER_RULES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum power_state {

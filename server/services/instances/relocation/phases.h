@@ -5,7 +5,6 @@
 #define COVEY_SERVER_SERVICES_INSTANCES_RELOCATION_PHASES_H
 
 #include "proto/core/error.h"
-#include <stdbool.h>
 
 enum relocation_phase {
     RELOCATION_CHOOSE,  /* decides on the target */

@@ -2,8 +2,6 @@
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_RUN_AUTOSTART_H
 #define COVEY_SERVER_SERVICES_INSTANCES_RUN_AUTOSTART_H
 
-#include <stdbool.h>
-
 /* While this is set, an evacuated member postpones the starts instead of skipping them. Any thread. */
 void instances_expect_restore(bool expected);
 

@@ -4,7 +4,6 @@
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_RUN_RESTART_DELAY_H
 #define COVEY_SERVER_SERVICES_INSTANCES_RUN_RESTART_DELAY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -39,10 +39,10 @@ function PasteDialog({ start }: { start: (text: string) => void }): JSX.Element 
   );
 }
 
-export function PasteButton({ screen }: { screen: RefObject<HTMLElement> }): JSX.Element {
+export function PasteButton({ screen }: { screen: RefObject<HTMLElement | null> }): JSX.Element {
   const [left, setLeft] = useState(0);
   const [error, setError] = useState("");
-  const typing = useRef<AbortController>();
+  const typing = useRef<AbortController>(null);
   useEffect(() => () => typing.current?.abort(), []);
   const type = async (text: string): Promise<void> => {
     typing.current = new AbortController();

@@ -61,7 +61,7 @@ function attach(operation: Operation, ended: (reason: string) => void): () => vo
   };
 }
 
-function useFullScreen(element: RefObject<HTMLElement>): [isFull: boolean, toggle: () => void] {
+function useFullScreen(element: RefObject<HTMLElement | null>): [isFull: boolean, toggle: () => void] {
   const [isFull, setFull] = useState(false);
   useEffect(() => {
     const update = (): void => setFull(document.fullscreenElement === element.current);
@@ -85,7 +85,7 @@ function useFullScreen(element: RefObject<HTMLElement>): [isFull: boolean, toggl
 }
 
 /** The factor with which the screen fills its frame. A transform applies it, which keeps the mouse's positions. */
-function useScale(screen: RefObject<HTMLElement>, fills: boolean): number {
+function useScale(screen: RefObject<HTMLElement | null>, fills: boolean): number {
   const [scale, setScale] = useState(1);
   useEffect(() => {
     const inner = screen.current;

@@ -265,6 +265,7 @@ export async function create(creation: Creation): Promise<string> {
       hasOptions
         ? `${messageOf(error).split("\n")[0]}; ${await undoCreations(created)}`
         : `${named.name} was created, but did not start: ${messageOf(error)}`,
+      { cause: error },
     );
   }
   return named.name;
