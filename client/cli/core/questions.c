@@ -127,5 +127,5 @@ int cli_ask_text(struct cli *cli, const char *question, const char *preset, char
         }
     }
     free(full);
-    return status;
+    return status; // NOLINT(clang-analyzer-unix.Malloc): the caller owns the answer
 }

@@ -138,7 +138,7 @@ static void add_address(const struct ifaddrs *one, json_t *network)
     if (!interface || !one->ifa_addr || !one->ifa_netmask)
         return;
     char text[INET6_ADDRSTRLEN], prefix[12];
-    const char *family, *scope = "global";
+    const char *family, *scope;
     if (one->ifa_addr->sa_family == AF_INET) {
         const struct sockaddr_in *in = (const void *)one->ifa_addr, *mask = (const void *)one->ifa_netmask;
         family = "inet";

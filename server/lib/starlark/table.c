@@ -1,6 +1,7 @@
 /* Dicts and sets. The entries are in insertion order, and a hash index holds their numbers. A removal leaves a gap, and
  * the gaps are closed when the table is full. */
 #include "core.h"
+#include <math.h>
 
 enum { TABLE_SIZE_MIN = 8, TABLE_SIZE_MAX = 1 << 28 };
 
@@ -83,7 +84,7 @@ static bool same_key(struct starlark *run, value_t a, value_t b)
         if (a.kind == KIND_INT) {
             return false;
         }
-        if (a.kind == KIND_FLOAT && a.as.real != a.as.real && b.as.real != b.as.real) {
+        if (a.kind == KIND_FLOAT && isnan(a.as.real) && isnan(b.as.real)) {
             return true;
         }
     }

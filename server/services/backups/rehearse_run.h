@@ -39,7 +39,7 @@ int rehearse__call(const char *service, const char *method, const ProtobufCMessa
                    struct arena *arena, struct error *err);
 /* Fails with `not_leader` if this daemon stops or no longer leads. */
 int rehearse__check_leader(struct error *err);
-bool rehearse__member_serves(uint64_t member);
+bool rehearse__member_serves(uint64_t id);
 /* Sleeps, and fails if the attempt is cancelled, its member is out of service, or a pool is nearly full. */
 int rehearse__pause(struct rehearsal_run *run, int64_t ms, struct error *err);
 /* Waits for the end of an operation, and replaces *operation with its last state. Fails like rehearse__pause(), or with

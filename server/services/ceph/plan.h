@@ -43,9 +43,9 @@ struct ceph_planning {
 /* ---- plan.c ---- */
 
 /* Whether the change needs the facts of this host. */
-bool ceph_plan_concerns(const struct ceph_planning *planning, const struct ceph_host *host);
+bool ceph_plan_concerns(const struct ceph_planning *in, const struct ceph_host *host);
 /* Whether the change gives this host its first daemons. */
-bool ceph_plan_introduces(const struct ceph_planning *planning, const struct ceph_host *host);
+bool ceph_plan_introduces(const struct ceph_planning *in, const struct ceph_host *host);
 /* Sets `plan` and `task`. The task may be run only if the plan has no problems. */
 void ceph_plan(struct ceph_planning *in);
 

@@ -40,7 +40,8 @@ static void complete(const char *text)
 static int arrive(void **state)
 {
     strcpy(directory, "/tmp/covey-console-XXXXXX");
-    assert_int_equal(chdir(mkdtemp(directory)), 0);
+    assert_non_null(mkdtemp(directory));
+    assert_int_equal(chdir(directory), 0);
     put("./console.log.1", "rotated ");
     put("./console.log", "copied ");
     assert_int_equal(moved_console__prepare(directory, ERROR_IGNORED), STATUS_OK);

@@ -99,7 +99,9 @@ static void write_bytes(int fd, size_t offset, size_t length, bool compressible)
 
 static size_t size_of(int fd)
 {
-    return (size_t)lseek(fd, 0, SEEK_END);
+    const off_t size = lseek(fd, 0, SEEK_END);
+    assert_true(size >= 0);
+    return size > 0 ? (size_t)size : 0;
 }
 
 static void write_mapped(int fd)

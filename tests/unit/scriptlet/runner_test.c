@@ -282,6 +282,7 @@ static void misbehaving_children(void **state)
     for (size_t i = 0; i < sizeof(children) / sizeof(children[0]); i++) {
         FILE *file = fopen(path, "w");
         assert_non_null(file);
+        // NOLINTNEXTLINE(clang-analyzer-nullability.*): a failed assertion does not return
         assert_true(fprintf(file, "#!/bin/sh\n%s\n", children[i].command) > 0);
         assert_int_equal(fclose(file), 0);
         struct host limited = {.time_ms = children[i].status == STATUS_INVALID_ARGUMENT ? 100 : 0};

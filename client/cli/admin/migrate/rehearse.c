@@ -211,6 +211,7 @@ static int rehearse_once(struct migration *run, bool placing, struct error *err)
     }
     for (int snapshots = 0; snapshots <= 1; snapshots++) { /* the refusal of an instance covers its snapshots */
         for (size_t i = 0; i < count; i++) {
+            // NOLINTNEXTLINE(clang-analyzer-core.NullDereference): each call has a subject
             if ((rehearsal.subjects[i].purpose == PURPOSE_SNAPSHOT) == (snapshots != 0)) {
                 apply_result(&rehearsal.subjects[i], json_array_get(results, i));
             }

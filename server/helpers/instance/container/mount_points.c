@@ -55,6 +55,7 @@ static int open_entry(const struct layout *layout, const struct mount_point *sel
     int directory = layout->root;
     if (cover != NULL) {
         path += strlen(cover->path);
+        // NOLINTNEXTLINE(clang-analyzer-core.NullDereference): a cover is found only for a path
         if (*path++ == '\0') {
             return -1;
         }
