@@ -14,3 +14,7 @@ endif()
 # Since version 15, GCC lets `= {0}` zero only the first member of a union. covey also passes such objects to the
 # kernel, and uses whole structs, with their padding, as keys of hash tables.
 add_compile_options($<$<C_COMPILER_ID:GNU>:-fzero-init-padding-bits=all>)
+
+# Debian's GCC has these as defaults, but other builds of it do not. Without them, the programs would depend on
+# libraries that the packages do not name, and debuggers would not find the packaged symbols.
+add_link_options(LINKER:--as-needed LINKER:--build-id)

@@ -117,6 +117,8 @@ build_commit() (
   git archive "$commit" | tar -x -C "$work"
   cd "$work" || exit 1
   use_ccache
+  # Releases up to 0.4 rely on the defaults of Debian's GCC 12 (see deploy/compiler.cmake), and know no later warnings.
+  export CC="${CC:-cc} -w -fzero-init-padding-bits=all" LDFLAGS="${LDFLAGS:-} -Wl,--as-needed"
   quiet configure cmake -B build/release -G Ninja -DCMAKE_BUILD_TYPE=RelWithDebInfo -DCMAKE_INSTALL_PREFIX=/usr "$@"
   quiet build cmake --build build/release
   quiet install env DESTDIR="$work/installed" cmake --install build/release

@@ -5,9 +5,9 @@ import functools
 import glob
 import os
 import pathlib
-import re
 import subprocess
 
+from host_libraries import libraries_of
 from oci_images import busybox, directory, entry, layer, link
 
 POSTGRES_ID, NGINX_ID = 999, 101
@@ -55,8 +55,7 @@ http {
 
 def host_entries(programs, data=()):
     """The host's files at their paths, with the libraries that the programs load."""
-    listed = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=True).stdout
-    paths = sorted({*programs, *data, *re.findall(r"(/\S+) \(0x", listed)})
+    paths = sorted({*programs, *data, *libraries_of(*programs)})
     parents = sorted({str(parent)[1:] for path in paths for parent in pathlib.Path(path).parents} - {""})
     return [*map(directory, parents),
             *(entry(path[1:], pathlib.Path(path).read_bytes(), mode=0o644 if path in data else 0o755)

@@ -18,6 +18,7 @@ import restic_targets
 from crashes import allow_crashes, crash_during, waiting_at
 from frozen_guests import DELAY_WRITEBACK, SerialShell, debugfs, disk_of, freeze_problems, is_clean, take_snapshot
 from harness import Cluster, main, refused, test, wait_until
+from host_libraries import libraries_of
 from hidden_files import in_mounts_of
 from machines import shell
 from replicated import fails
@@ -294,8 +295,7 @@ def check_killed_agent(member, serial):
 def install_qemu_agent(member):
     """Debian's program, with the host's libraries."""
     program = shutil.which("qemu-ga")
-    libraries = re.findall(r"(/\S+) \(0x", subprocess.run(["ldd", program], capture_output=True, text=True).stdout)
-    for path in [program, *libraries]:
+    for path in [program, *libraries_of(program)]:
         member.covey("file", "push", "-p", "--mode=0755", os.path.realpath(path), f"v1{path}")
     return program
 
