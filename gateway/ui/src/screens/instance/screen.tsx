@@ -2,7 +2,7 @@
 import { SpiceMainConn } from "@spice-project/spice-html5";
 import { SpiceConn } from "@spice-project/spice-html5/src/spiceconn.js";
 import type { JSX, RefObject } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 
 import { Empty, Notice } from "../../components/basics";
 import { notify } from "../../components/feedback";
@@ -127,7 +127,8 @@ function Viewer({ instance }: { instance: Instance }): JSX.Element {
   const scale = useScale(screen, isFull);
   const onKey = useLeavingKeys(() => toolbar.current?.querySelector("button")?.focus());
   const url = instanceUrl(instance, "/console");
-  useEffect(() => {
+  // spice-html5 can stop only while its element is in the page, and only a layout effect ends that early.
+  useLayoutEffect(() => {
     let left = false;
     let detach: (() => void) | undefined;
     setEnded("");
