@@ -13,18 +13,28 @@ from disks import MIB
 from harness import ROOT, Skip
 
 
+def link_packaged_libstdcxx(layer: pathlib.Path) -> None:
+    """libguestfs's machine gets only the files of packages. A compiler from elsewhere may have pointed the host's link
+    to its own libstdc++, so this adds Debian's link to a layer over /usr/lib."""
+    files = run("dpkg-query", "--listfiles", "libstdc++6")
+    for directory, name in re.findall(r"^/usr/lib/(\S+)/(libstdc\+\+\.so\.6\.[\d.]+)$", files, re.MULTILINE):
+        (layer / directory).mkdir()
+        (layer / directory / "libstdc++.so.6").symlink_to(name)
+
+
 @contextlib.contextmanager
 def libguestfs() -> Iterator[None]:
     """libguestfs boots the host's kernel. A test host that has none in /boot gets that of tests/vm."""
     if not ctypes.util.find_library("guestfs") or not shutil.which("mkntfs"):
         raise Skip("libguestfs or ntfs-3g is missing; see deploy/deps")
     with contextlib.ExitStack() as mounts:
+        layer = pathlib.Path(harness.CURRENT.dir, "layer")
+        (layer / "modules").mkdir(parents=True)
+        link_packaged_libstdcxx(layer)
+        run("mount", "-t", "overlay", "-o", f"lowerdir={layer}:/usr/lib", "modules", "/usr/lib")
+        mounts.callback(run, "umount", "--lazy", "/usr/lib")
         if not list(pathlib.Path("/boot").glob("vmlinuz-*")):
             cache = run("env", "COVEY_VM_UML=", os.path.join(ROOT, "tests", "vm", "run"), "--prepare").strip()
-            layer = pathlib.Path(harness.CURRENT.dir, "layer")
-            (layer / "modules").mkdir(parents=True)
-            run("mount", "-t", "overlay", "-o", f"lowerdir={layer}:/usr/lib", "modules", "/usr/lib")
-            mounts.callback(run, "umount", "--lazy", "/usr/lib")
             run("mount", "--bind", f"{cache}/root/usr/lib/modules", "/usr/lib/modules")
             run("mount", "--bind", f"{cache}/root/boot", "/boot")
             mounts.callback(run, "umount", "--lazy", "/boot")

@@ -10,7 +10,9 @@ await inBrowser(async (open) => {
   const page = await open(await loginLink("node1"));
   await follow(page, "Backups");
   await button(row(page, "data"), "Files").click();
-  await button(page, "@filesystems/").waitFor({ timeout: READER_MS });
+  const failure = page.locator("dialog").getByText("Failed to");
+  await button(page, "@filesystems/").or(failure).waitFor({ timeout: READER_MS });
+  assert.deepEqual(await failure.allTextContents(), []);
   await button(page, "reports/").click();
   const file = row(page.locator("dialog"), "a & b.txt");
   const [download] = await Promise.all([page.waitForEvent("download"), file.getByRole("link").click()]);
