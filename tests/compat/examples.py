@@ -21,6 +21,7 @@ int main(int argc, char **argv)
     return printf("%s\\n", status ? err.text : argv[0]) < 0;
 }
 """
+FORMER_NODE = os.path.join(os.environ.get("COVEY_CACHE_DIR", "/var/cache/covey"), "node", "bin", "node")
 PROJECT = """cmake_minimum_required(VERSION 3.25)
 project(ten LANGUAGES C)
 %s
@@ -83,9 +84,10 @@ def in_go(folder, sources):
 
 
 def in_node(folder, sources):
+    """The program gives an IP address as the TLS server name, which Node.js 26 refuses before it connects."""
     shutil.copy(os.path.join(sources, "node", "launch.mjs"), folder)
     run("npm", "install", "--no-audit", "--no-fund", "@grpc/grpc-js", "@grpc/proto-loader", cwd=folder)
-    return ["node", os.path.join(folder, "launch.mjs")], {"PROTO": PROTO}
+    return [FORMER_NODE, os.path.join(folder, "launch.mjs")], {"PROTO": PROTO}
 
 
 @test(600, real_network=True, cost="long", needs="packages")
@@ -93,6 +95,8 @@ def examples():
     """The programs of 0.3 are built with this version's definition. Of this version's own, only that in C is here;
     grpc_clients.py runs the others."""
     needs_covey("covey's own contract")
+    if not os.access(FORMER_NODE, os.X_OK):
+        raise harness.Skip(f"{FORMER_NODE} is missing; see deploy/deps")
     run("bash", "-c", 'set -o pipefail; git -C "$0" archive "$1" client/examples proto | tar -x', ROOT,
         prepare.version("0.3"), cwd=harness.CURRENT.dir)
     released, current = (os.path.join(root, "client", "examples") for root in (harness.CURRENT.dir, ROOT))
