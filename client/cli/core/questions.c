@@ -126,6 +126,6 @@ int cli_ask_text(struct cli *cli, const char *question, const char *preset, char
             cli_ask_again(NULL);
         }
     }
-    free(full);
-    return status; // NOLINT(clang-analyzer-unix.Malloc): the caller owns the answer
+    free(full); // NOLINT(clang-analyzer-unix.Malloc): the caller owns the answer
+    return status;
 }
