@@ -10,7 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { NS_PER_S = 1000000000, CLOCK_OFFSET_S_MAX = 1000000 };
+enum { NS_PER_S = 1000000000, CLOCK_OFFSET_S_MAX = 2000000000 }; /* tests go back to the day of a stored state */
 
 /* Test hook: an offset of the wall clock, in seconds. CLOCK_REALTIME has no namespace, so a test cannot set it for one
  * process. With "@FILE", the offset is the file's first eight bytes, which a test may change at any time. */
