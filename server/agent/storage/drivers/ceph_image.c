@@ -50,7 +50,7 @@ json_t *ceph__query(const struct ceph_image *at, const char *program, struct err
 
 void ceph__name(struct ceph_image *image, const char *name)
 {
-    snprintf(image->name, sizeof(image->name), "%s", name);
+    snprintf(image->name, sizeof(image->name), "%s", name != NULL ? name : ""); /* rbd refuses an empty name */
     snprintf(image->path, sizeof(image->path), "%s/%s", image->pool, image->name);
 }
 
@@ -362,7 +362,8 @@ static int remove_snapshots(const struct ceph_image *image, bool *used, struct e
     *used = false;
     json_array_foreach(list, i, one)
     {
-        char *snapshot = xasprintf("%s@%s", image->path, json_string_value(json_object_get(one, "name")));
+        const char *name = json_string_value(json_object_get(one, "name"));
+        char *snapshot = xasprintf("%s@%s", image->path, name != NULL ? name : "");
         bool protected = str_eq(json_string_value(json_object_get(one, "protected")), "true");
         if (protected && RBD(image, NULL, ERROR_IGNORED, "snap", "unprotect", snapshot))
             *used = true;
@@ -389,8 +390,14 @@ static struct ceph_image kept_image(const struct ceph_image *image)
 static bool release_origin(struct ceph_image *origin, const json_t *parent)
 {
     struct error why = ERROR_INIT;
-    ceph__name(origin, json_string_value(json_object_get(parent, "image")));
-    if (ceph__release_snapshot(origin, json_string_value(json_object_get(parent, "snapshot")), &why))
+    const char *name = json_string_value(json_object_get(parent, "image"));
+    const char *snapshot = json_string_value(json_object_get(parent, "snapshot"));
+    if (name == NULL || snapshot == NULL) {
+        log_warn("ceph.origin", "image=%s text=\"rbd has not named the origin, which stays\"", origin->path);
+        return false;
+    }
+    ceph__name(origin, name);
+    if (ceph__release_snapshot(origin, snapshot, &why))
         log_info("ceph.origin", "image=%s text=\"%s\"", origin->path, why.text);
     if (!str_prefix(origin->name, CEPH_FORMER))
         *origin = kept_image(origin);
