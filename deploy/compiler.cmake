@@ -1,4 +1,4 @@
-# Checks the compiler's version, and sets the options that every build needs for correct programs.
+# Checks the compiler's version, and makes the programs independent of where GCC and CMake come from.
 if(CMAKE_C_COMPILER_ID STREQUAL Clang) # for the fuzz targets
   set(oldest_compiler 22)
 elseif(CMAKE_CROSSCOMPILING) # cross compilers are packaged later than native ones
@@ -18,3 +18,10 @@ add_compile_options($<$<C_COMPILER_ID:GNU>:-fzero-init-padding-bits=all>)
 # Debian's GCC has these as defaults, but other builds of it do not. Without them, the programs would depend on
 # libraries that the packages do not name, and debuggers would not find the packaged symbols.
 add_link_options(LINKER:--as-needed LINKER:--build-id)
+
+# CMake also searches its own prefix for libraries. One from there would put that directory into the programs' RPATH,
+# and they would load the other libraries of that CMake instead of the host's.
+cmake_path(SET cmake_prefix NORMALIZE "${CMAKE_ROOT}/../..")
+if(NOT cmake_prefix MATCHES "^/(usr/(local/)?)?$")
+  list(APPEND CMAKE_SYSTEM_IGNORE_PATH "${cmake_prefix}lib")
+endif()
