@@ -11,8 +11,8 @@ if(NOT CMAKE_C_COMPILER_ID MATCHES "^(GNU|Clang)$" OR CMAKE_C_COMPILER_VERSION V
     "${CMAKE_C_COMPILER_VERSION}. Name another compiler in CC, and delete ${CMAKE_BINARY_DIR}.")
 endif()
 
-# Since version 15, GCC lets `= {0}` zero only the first member of a union. covey also passes such objects to the
-# kernel, and uses whole structs, with their padding, as keys of hash tables.
+# Since version 15, GCC lets `= {0}` zero only the first member of a union.
+# covey's code expects all bytes to be zero.
 add_compile_options($<$<C_COMPILER_ID:GNU>:-fzero-init-padding-bits=all>)
 
 # Debian's GCC has these as defaults, but other builds of it do not. Without them, the programs would depend on

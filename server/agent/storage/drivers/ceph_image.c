@@ -50,7 +50,7 @@ json_t *ceph__query(const struct ceph_image *at, const char *program, struct err
 
 void ceph__name(struct ceph_image *image, const char *name)
 {
-    snprintf(image->name, sizeof(image->name), "%s", name != NULL ? name : ""); /* rbd refuses an empty name */
+    snprintf(image->name, sizeof(image->name), "%s", name != NULL ? name : ""); /* NULL: rbd's answer lacked it */
     snprintf(image->path, sizeof(image->path), "%s/%s", image->pool, image->name);
 }
 
