@@ -102,4 +102,4 @@ covey_fuzz(client_input covey_cli)
 covey_fuzz_fake_host(client_input socket getaddrinfo getifaddrs if_nametoindex getpwuid stat statvfs unlink unlinkat
   rename fts_open posix_spawnp isatty poll dir_make file_write_atomic identity_load_or_create identity_load
   client_server_certificate web_init rest_open rpc_open rpc_init client_connect_local rpc_unary mkostemp mkstemps
-  mkdtemp mkdirat rpc_channel_ref)
+  mkdtemp mkdirat openat renameat symlinkat usleep rpc_channel_ref)

@@ -17,6 +17,7 @@
 #include "server/model/syntax.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <fts.h>
 #include <ifaddrs.h>
 #include <net/if.h>
@@ -85,6 +86,9 @@ REFUSE(int, mkdirat, (int directory, const char *path, mode_t mode), (directory,
 REFUSE(int, unlink, (const char *path), (path), -1)
 REFUSE(int, unlinkat, (int directory, const char *path, int flags), (directory, path, flags), -1)
 REFUSE(int, rename, (const char *from, const char *to), (from, to), -1)
+REFUSE(int, renameat, (int from_directory, const char *from, int to_directory, const char *to),
+       (from_directory, from, to_directory, to), -1)
+REFUSE(int, symlinkat, (const char *target, int directory, const char *path), (target, directory, path), -1)
 REFUSE(FTS *, fts_open, (char *const *paths, int flags, int (*order)(const FTSENT **, const FTSENT **)),
        (paths, flags, order), NULL)
 REFUSE(int, posix_spawnp, (pid_t *pid, const char *file, const posix_spawn_file_actions_t *actions,
@@ -92,6 +96,7 @@ REFUSE(int, posix_spawnp, (pid_t *pid, const char *file, const posix_spawn_file_
        (pid, file, actions, attributes, argv, envp), EPERM)
 REFUSE(int, isatty, (int fd), (fd), 0)
 REFUSE(int, poll, (struct pollfd *fds, nfds_t count, int ms), (fds, count, ms), 0)
+REFUSE(int, usleep, (useconds_t duration_us), (duration_us), -1)
 REFUSE(int, dir_make, (const char *path, mode_t mode, struct error *err), (path, mode, err), STATUS_OK)
 REFUSE(int, file_write_atomic, (const char *path, const void *data, size_t len, mode_t mode, struct error *err),
        (path, data, len, mode, err), STATUS_OK)
@@ -111,6 +116,20 @@ REFUSE(struct rpc_call *, rpc_open, (struct rpc_channel *channel, const char *se
                                      struct error *err),
        (channel, service, name, request, options, err), (REFUSED, NULL))
 // clang-format on
+
+/* Commands call it for the drafts of downloads, and for the directories that `file pull` has created. */
+typeof(openat) __real_openat, __wrap_openat;
+int __wrap_openat(int directory, const char *path, int flags, ...)
+{
+    if (fake_host_is_active()) {
+        return fake_host_open_input();
+    }
+    va_list arguments;
+    va_start(arguments, flags);
+    const mode_t mode = (flags & O_CREAT) != 0 ? va_arg(arguments, mode_t) : 0;
+    va_end(arguments);
+    return __real_openat(directory, path, flags, mode);
+}
 
 /* ---- the server ---- */
 
