@@ -142,6 +142,8 @@ class Central(Programs):
         self.add_database("sb")
         if northd:
             self.add("northd", "ovn-northd", f"--ovnnb-db={self.northbound}", f"--ovnsb-db={self.southbound}")
+            # Before OVN 26.03, ovn-controller crashes on a southbound database that ovn-northd has not initialized.
+            self.nbctl("--wait=sb", "sync")
 
     def nbctl(self, *arguments):
         return self.run("ovn-nbctl", f"--timeout={SECONDS}", f"--db={self.northbound}", *arguments)

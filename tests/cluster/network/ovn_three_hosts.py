@@ -12,6 +12,7 @@ SECONDS = 120
 DATABASES = {"nb": ("OVN_Northbound", 6643), "sb": ("OVN_Southbound", 6644)}
 PAGE = pathlib.Path(ROOT, "docs", "reference", "ovn.md").read_text()
 OPTIONS = re.search(r'^OVN_CTL_OPTS="(.*?)"', PAGE, re.M | re.S).group(1).replace("\\", "").replace("192.0.2", NETWORK)
+AWAIT_NORTHD = re.search(r"`(ovn-nbctl --db=LIST .*?)`", PAGE).group(1)
 
 
 def option(name):
@@ -21,7 +22,7 @@ def option(name):
 class DatabaseHost(Programs):
     def __init__(self, name, namespace, address):
         super().__init__(name, ("nsenter", f"--net=/run/netns/{namespace}", "--"))
-        self.address = address
+        self.address, self.options = address, []
 
     def unit(self, name, options):
         text = pathlib.Path(f"/lib/systemd/system/{name}.service").read_text()
@@ -30,18 +31,20 @@ class DatabaseHost(Programs):
                          stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     def install(self, remote):
-        """The package first starts standalone databases."""
+        """Starts the clustered databases, after the standalone ones that the package starts."""
         for database in DATABASES:
             self.unit(f"ovn-ovsdb-server-{database}", [])
             wait_until(pathlib.Path(self.dir, f"ovn{database}_db.sock").exists, SECONDS, "a standalone database")
         self.power_off()
-        options = []
         for word in OPTIONS.split():
             key, value = word.split("=")
             value = remote if key.endswith("remote-addr") else self.address if key.endswith("-addr") else value
-            options += [f"{key}={value}"] if value else []
-        for name in ("ovn-ovsdb-server-nb", "ovn-ovsdb-server-sb", "ovn-northd"):
-            self.unit(name, options)
+            self.options += [f"{key}={value}"] if value else []
+        for database in DATABASES:
+            self.unit(f"ovn-ovsdb-server-{database}", self.options)
+
+    def start_northd(self):
+        self.unit("ovn-northd", self.options)
 
     def power_off(self):
         leftovers.kill_all(self.dir)
@@ -73,6 +76,9 @@ def ovn_databases_on_three_hosts():
     for host in (second, third):
         host.install(first.address)
     wait_until(lambda: third.has_servers(3), SECONDS, "three servers", every=0.5)
+    for host in (first, second, third):  # As late as possible, so that the manual's steps must wait for it.
+        host.start_northd()
+    first.run(*first.launcher, *AWAIT_NORTHD.replace("LIST", option("ovn-northd-nb-db")).split())
     cluster[1].chassis.vsctl("set", "open_vswitch", ".", f'external_ids:ovn-remote="{option("ovn-northd-sb-db")}"')
     cluster[1].covey("config", "set", "network.ovn.northbound_connection", option("ovn-northd-nb-db"))
     cluster.central.kill()
@@ -89,6 +95,7 @@ def ovn_databases_on_three_hosts():
     network_works(cluster, "without")
     replacement = DatabaseHost("replacement", namespaces[21], first.address)
     replacement.install(second.address)
+    replacement.start_northd()
     wait_until(lambda: replacement.has_servers(3), SECONDS, "three servers again", every=0.5)
     second.power_off()
     wait_until(lambda: all(any("Role: leader" in host.control(name, "cluster/status") for host in (replacement, third))
