@@ -11,7 +11,7 @@
 #include "server/services/backups/inventory.h"
 #include "server/services/instances/run/power.h"
 
-enum { MS_PER_S = 1000, NS_PER_MS = 1000000 };
+enum { MS_PER_S = 1000, NS_PER_MS = 1000000, RFC3339_SIZE = 40 };
 
 struct covered_volume { /* it comes back with an instance */
     int64_t id;
@@ -81,14 +81,20 @@ static int advise_backup(struct sql *sql, struct survey *survey, const struct ho
     }
     const char *name = advice_word(
         object->pool != NULL ? arena_printf(arena, "%s/%s", object->pool, object->name) : object->name, arena);
+    if (backup.before_ms != 0) {
+        char before[RFC3339_SIZE];
+        time_rfc3339(backup.before_ms * NS_PER_MS, before, sizeof before);
+        options = arena_printf(arena, "%s --before %s", options, before);
+    }
     survey->command =
         arena_printf(survey->out->arena, "\"covey backup restore %s %s%s --in-place --host-is-off%s\"",
                      advice_word(backup.target, arena), name, project_option(object->project, arena), options);
     *advice = arena_printf(
         survey->out->arena,
-        "To bring %s%s back from its backup of %s in %s, switch the host off, and run %s. That may give up %s.",
+        "To bring %s%s back from its backup of %s in %s, switch the host off, and run %s. That may give up %s.%s",
         object->pool != NULL ? "volume " : "", name, time_text_utc(backup.created_ms / MS_PER_S, created),
-        backup.target, survey->command, backup_loss_text(instance, seconds, arena));
+        backup.target, survey->command, backup_loss_text(instance, seconds, arena),
+        backup.before_ms != 0 ? " Later backups are damaged or incomplete." : "");
     return STATUS_OK;
 }
 
@@ -118,6 +124,11 @@ static int advise_lacking_volume(struct sql *sql, struct survey *survey, const s
 
 /* ---- replicas ---- */
 
+static const char *start_option(const struct instance *instance)
+{
+    return power_should_run(instance->power.state) ? " --start" : "";
+}
+
 static int advise_replica(struct sql *sql, struct survey *survey, const struct instance *instance,
                           const struct replica_choice *choice, struct holding *object, struct error *err)
 {
@@ -140,7 +151,11 @@ static int advise_replica(struct sql *sql, struct survey *survey, const struct i
         cost = arena_printf(arena, "%s %s.", cost, choice->flaws.items[i]);
     }
     if (!choice->chosen->lossless && backup.created_ms * NS_PER_MS > replica_date_ns(replica)) {
-        cost = arena_printf(arena, "%s Its backup in %s is newer.", cost, backup.target);
+        const char *restore = "";
+        if (advise_backup(sql, survey, object, start_option(instance), &restore, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        cost = arena_printf(arena, "%s Its backup in %s is newer. %s", cost, backup.target, restore);
     }
     survey->command = arena_printf(survey->out->arena, "\"covey replica promote %s%s%s%s\"", object->name,
                                    project_option(object->project, arena),
@@ -172,7 +187,7 @@ static int advise_other_way(struct sql *sql, struct survey *survey, const struct
 {
     struct arena *arena = &survey->scratch;
     const bool is_sound = choice->chosen != NULL && choice->chosen->replica->state != REPLICA_DAMAGED;
-    const char *options = power_should_run(instance->power.state) ? " --start" : "";
+    const char *options = start_option(instance);
     struct followers local;
     if (salvage_list_volumes(sql, instance, arena, &local, err) != STATUS_OK ||
         (is_sound ? advise_lacking_volume(sql, survey, &local, choice, object, err)

@@ -31,6 +31,7 @@ struct entry {
     char *last_sound;
     int64_t earlier_ms;       /* of the newest backup with this ID in another epoch, */
     char *earlier_name;       /* and the name in it */
+    int64_t passed_ms;        /* of the last whole backup, if a restore by name would choose a later one */
     bool stores_inconsistent; /* the backup that is being stored */
     UT_hash_handle hh;
 };
@@ -274,6 +275,19 @@ static void take_name(struct target *target, const struct stored_name *name)
     free(key);
 }
 
+/* A restore does not go back past a flawed backup unasked. After a step of the clock, a time may select another one. */
+static void take_passed_backup(struct target *target, const struct catalog_read *read, const struct stored *backup)
+{
+    struct stored **history = NULL;
+    const size_t count = catalog_history(&read->catalog, &backup->name, &history);
+    const int64_t created_ms = backup->name.created_ms;
+    if (catalog_choose_among(history, count, INT64_MAX).last != backup &&
+        catalog_choose_among(history, count, created_ms + 1).last == backup) {
+        struct entry *entry = entry_get(target, backup->name.kind, backup->name.id);
+        entry->passed_ms = created_ms > entry->passed_ms ? created_ms : entry->passed_ms;
+    }
+}
+
 static void take_backup(struct target *target, const struct catalog_read *read, const struct stored *backup)
 {
     if (backup->is_future) {
@@ -283,6 +297,7 @@ static void take_backup(struct target *target, const struct catalog_read *read, 
     const bool is_object = backup->name.kind == STORED_INSTANCE || backup->name.kind == STORED_VOLUME;
     if (is_object && backup->is_newest && backup->is_whole && !backup->is_future) {
         take_name(target, &backup->name);
+        take_passed_backup(target, read, backup);
     }
     const bool is_own = backup->name.kind == STORED_DATABASE || backup->name.epoch == read->epoch;
     if (!is_own && backup->is_newest && backup->is_whole && !backup->is_future) {
@@ -315,7 +330,7 @@ static void take_catalog(struct target *target, const struct catalog_read *read)
             entry->stored_at_ms = entry->newest_ms = 0;
         }
         entry->is_listed = false;
-        entry->earlier_ms = 0;
+        entry->earlier_ms = entry->passed_ms = 0;
         entry->flaw = (struct backup_flaw){0};
         replace_text(&entry->last_contents, NULL);
     }
@@ -498,6 +513,13 @@ bool inventory_has_all_targets(struct arena *arena)
     return has_all;
 }
 
+static struct newest_backup describe_newest(const struct target *target, const struct entry *entry, int64_t created_ms,
+                                            struct arena *arena)
+{
+    const bool is_passed = entry != NULL && entry->passed_ms == created_ms;
+    return (struct newest_backup){arena_strdup(arena, target->name), created_ms, is_passed ? created_ms + 1 : 0};
+}
+
 struct newest_backup inventory_find_newest(enum stored_kind kind, int64_t id, const char *name, struct arena *arena)
 {
     struct newest_backup newest = {0};
@@ -509,7 +531,7 @@ struct newest_backup inventory_find_newest(enum stored_kind kind, int64_t id, co
             time_ms = entry->earlier_ms;
         }
         if (time_ms > newest.created_ms) {
-            newest = (struct newest_backup){arena_strdup(arena, target->name), time_ms};
+            newest = describe_newest(target, entry, time_ms, arena);
         }
     }
     pthread_mutex_unlock(&known.lock);
@@ -525,7 +547,7 @@ struct newest_backup inventory_find_by_name(const struct stored_name *name, int6
         const struct named_backup *one = NULL;
         HASH_FIND_STR(target->by_name, key, one);
         if (one != NULL && one->created_ms > newest.created_ms) {
-            newest = (struct newest_backup){arena_strdup(arena, target->name), one->created_ms};
+            newest = describe_newest(target, entry_find(target, name->kind, one->id), one->created_ms, arena);
             *id = one->id;
         }
     }

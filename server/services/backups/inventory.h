@@ -35,6 +35,7 @@ bool inventory_has_all_targets(struct arena *arena);
 struct newest_backup {
     const char *target; /* NULL if none is known */
     int64_t created_ms;
+    int64_t before_ms; /* if later backups are damaged or incomplete: the `before` that selects this one; else 0 */
 };
 /* Looks in all targets. A backup from before a recovery of the database counts if it has both this ID and this name. */
 struct newest_backup inventory_find_newest(enum stored_kind kind, int64_t id, const char *name, struct arena *arena);

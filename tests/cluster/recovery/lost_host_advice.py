@@ -1,6 +1,10 @@
 """The advice about a lost host is true, and its commands bring the right data back."""
+import pathlib
+
+import harness
 from harness import Cluster, main, needs_covey, test, wait_until
-from lost_hosts import NO_HEALING, advice, bring_back, follow, incidents, launch, lose, marks, start, volumes
+from lost_hosts import (NO_HEALING, advice, bring_back, follow, incidents, launch, lose, marks, start, volumes,
+                        write_late)
 from replicated import SECONDS, create, fails, locations, settle
 
 
@@ -38,6 +42,37 @@ def lost_host_advice_names_the_backup_of_a_restored_instance():
     assert "namesake back" not in str(incidents(first))
     follow(first, command)
     assert marks(first, "web") == ["early", "early"]
+
+
+@test(400, cost="long")
+def lost_host_advice_passes_over_a_damaged_backup():
+    """The last backup of `web` is damaged. So is that of the volume of `db`, which spoils the set of `db`."""
+    first, _, home = start(NO_HEALING)
+    for name, damaged in ("web", "web"), ("db", "pages"):
+        launch(home, name, *(["--volume", "pages:/data"] if name == "db" else []))
+        first.covey("backup", "create", "off", name)
+        write_late(home, name)
+        key = next(key for key in first.covey("backup", "create", "off", name).stdout.split() if f"/{damaged}" in key)
+        archive = pathlib.Path(harness.CURRENT.dir, "off", key)
+        archive.write_bytes(archive.read_bytes()[:-64] + bytes([0xff]) * 64)
+    assert first.covey("backup", "verify", "off", check=False).returncode != 0
+    lose(first, home)
+    for name in "web", "db":
+        follow(first, advice(first, f"{name} back from its backup"))
+        assert marks(first, name) == ["early", "early"]
+
+
+@test(400, cost="long")
+def lost_host_advice_offers_a_backup_that_is_newer_than_the_replica():
+    first, _, home = start(NO_HEALING)
+    launch(home, "db", count=1)
+    write_late(home, "db")
+    first.covey("backup", "create", "off", "db")
+    lose(first, home)
+    replica, _, backup = advice(first, "db back from its replica").partition("Its backup in off is newer.")
+    assert "covey replica promote db" in replica, replica
+    follow(first, backup)
+    assert marks(first, "db") == ["late", "late"]
 
 
 @test(300, cost="long")
