@@ -239,11 +239,13 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                              .fix = "Remove the conflict in MAAS, or choose another subnet or address with \"covey "
                                     "config device set {object} NIC KEY=VALUE\".",
                              .severity = WARNING_MODERATE},
-    [WARNING_OVN_UNREACHABLE] = {.check = "ovn",
-                                 .name = "Unable to connect to OVN",
-                                 .fix = "Start the northbound database, or correct its address with \"covey config set "
-                                        "network.ovn.northbound_connection=ADDRESS\".",
-                                 .severity = WARNING_HIGH},
+    [WARNING_OVN_UNREACHABLE] =
+        {.check = "ovn",
+         .name = "Unable to connect to OVN",
+         .fix = "Start the northbound database, or correct its address with \"covey config set "
+                "network.ovn.northbound_connection=ADDRESS\". If the database has only one host and was created again, "
+                "repeat the installation's \"ovn-nbctl set-connection\" there.",
+         .severity = WARNING_HIGH},
     [WARNING_BGP_UNAVAILABLE] = {.check = "bgp",
                                  .name = "BGP unavailable",
                                  .fix = "Install the package bird2 on {member}, and check core.bgp_address with "
@@ -324,6 +326,11 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                              .name = "OVN is too old",
                              .fix = "Upgrade OVN, for example with \"apt install ovn-central ovn-host\".",
                              .severity = WARNING_HIGH},
+    [WARNING_OVN_SERVERS] = {.check = "ovn-servers",
+                             .name = "A server of OVN's databases has failed",
+                             .fix = "Run \"systemctl start ovn-central\" on that server's host, and check its network. "
+                                    "Replace the host if it is lost, as the manual describes.",
+                             .severity = WARNING_MODERATE},
     [WARNING_OVN_STALLED] = {.check = "ovn-stalled",
                              .name = "OVN does not apply changes",
                              .fix = "On {member}, check the address with \"ovs-vsctl get Open_vSwitch . "

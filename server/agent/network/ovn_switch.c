@@ -1,6 +1,7 @@
 /* The database of this host's Open vSwitch, and whether its programs run; see ovn_private.h. */
 #include "ovn_private.h"
 
+#include "proto/core/hint.h"
 #include "server/agent/system/step.h"
 
 #include <fcntl.h>
@@ -28,6 +29,7 @@ static int check_running(const char *program, const char *variable, const char *
     const bool running = fd >= 0 && fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
     if (!running) {
         error_set(err, STATUS_NOT_FOUND, "%s is not running: no process holds %s", program, path);
+        error_hint(err, "start it with \"systemctl start %s\"", program);
     }
     if (fd >= 0) {
         close(fd);

@@ -22,6 +22,7 @@ struct ovsdb {
     struct ovsdb_stream stream;
     struct ovsdb_reader reader;
     char *database;
+    char *cluster; /* see struct ovsdb_server */
     int64_t request_ms;
     int64_t silence_ms; /* 0 if no other server could take over */
     atomic_size_t *last_leader;
@@ -185,7 +186,7 @@ enum role { ROLE_ABSENT, ROLE_SILENT, ROLE_DISCONNECTED, ROLE_FOLLOWER, ROLE_LEA
 static int ask_role(struct ovsdb *db, enum role *role, int64_t deadline_ms, struct error *err)
 {
     json_t *where = ovsdb_where("name", json_string(db->database));
-    json_t *operations = json_pack("[o]", ovsdb_select("Database", where, "connected leader"));
+    json_t *operations = json_pack("[o]", ovsdb_select("Database", where, "connected leader model cid"));
     json_t *results = NULL;
     int status = transact(db, "_Server", operations, &results, deadline_ms, err);
     const json_t *row = json_array_get(ovsdb_rows(results, 0), 0);
@@ -196,6 +197,8 @@ static int ask_role(struct ovsdb *db, enum role *role, int64_t deadline_ms, stru
         status = error_set(err, STATUS_UNAVAILABLE, "The server is disconnected from its cluster");
     } else if (status == STATUS_OK) {
         *role = json_is_true(json_object_get(row, "leader")) ? ROLE_LEADER : ROLE_FOLLOWER;
+        const char *cluster = str_eq(ovsdb_row_text(row, "model"), "standalone") ? "" : ovsdb_row_text(row, "cid");
+        db->cluster = cluster != NULL && str_plain(cluster) ? xstrdup(cluster) : NULL;
     }
     json_decref(results);
     json_decref(operations);
@@ -316,6 +319,25 @@ int ovsdb_connect(const struct ovsdb_target *target, struct ovsdb **out, struct 
     return *out != NULL ? STATUS_OK : STATUS_UNAVAILABLE;
 }
 
+size_t ovsdb_survey(const struct ovsdb_target *target, struct arena *arena, struct ovsdb_server **out)
+{
+    char **addresses = NULL;
+    const size_t count = split_addresses(target->addresses, arena, &addresses);
+    *out = NULL;
+    if (count < 2) {
+        return 0;
+    }
+    *out = arena_alloc(arena, count * sizeof **out);
+    for (size_t i = 0; i < count; i++) {
+        enum role role = ROLE_ABSENT;
+        struct ovsdb *db = connect_to(addresses[i], target, OVSDB_SILENCE_MS_MAX, &role, ERROR_IGNORED);
+        const char *cluster = db != NULL && db->cluster != NULL ? arena_strdup(arena, db->cluster) : NULL;
+        (*out)[i] = (struct ovsdb_server){.address = addresses[i], .serves = db != NULL, .cluster = cluster};
+        ovsdb_close(db);
+    }
+    return count;
+}
+
 void ovsdb_close(struct ovsdb *db)
 {
     if (db == NULL) {
@@ -327,5 +349,6 @@ void ovsdb_close(struct ovsdb *db)
     ovsdb__close(&db->stream);
     buf_free(&db->reader.bytes);
     free(db->database);
+    free(db->cluster);
     free(db);
 }

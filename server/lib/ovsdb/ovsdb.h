@@ -5,6 +5,7 @@
 #ifndef COVEY_SERVER_LIB_OVSDB_OVSDB_H
 #define COVEY_SERVER_LIB_OVSDB_OVSDB_H
 
+#include "proto/core/core.h"
 #include "proto/core/error.h"
 
 #include <jansson.h>
@@ -39,6 +40,15 @@ struct ovsdb;
  * cluster, and it waits for an election. UNAVAILABLE with the reason for each address if none serves the database. */
 int ovsdb_connect(const struct ovsdb_target *target, struct ovsdb **out, struct error *err);
 void ovsdb_close(struct ovsdb *db); /* accepts NULL */
+
+struct ovsdb_server {
+    const char *address;
+    bool serves;         /* it answers, has the database, and is connected to its cluster */
+    const char *cluster; /* its cluster's UUID; "" for a standalone database; NULL for a relay, or unless it serves */
+};
+/* Asks each server of a target with several addresses, for at most OVSDB_SILENCE_MS_MAX. Returns their number, or 0 if
+ * the target has only one address. The result is in `arena`. */
+size_t ovsdb_survey(const struct ovsdb_target *target, struct arena *arena, struct ovsdb_server **out);
 
 /* Runs an array of operations as one transaction, and always releases `take_operations`. On success *results, unless
  * `results` is NULL, is an array with one object for each operation, which the caller releases. Errors:

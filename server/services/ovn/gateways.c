@@ -291,6 +291,39 @@ static void report_uplinks(struct round *round)
     conditions_replace(WARNING_UPLINK, true, lost, count);
 }
 
+/* A restarted ovn-controller removes its flows, and cannot make new ones without the southbound database. */
+static struct condition describe_stall(struct round *round, const struct call *call)
+{
+    struct condition stall = {.kind = WARNING_OVN_STALLED, .member = call->member};
+    if (round->heartbeat.southbound_error == NULL || !str_eq(call->known_southbound, round->southbound)) {
+        stall.cause = arena_printf(&round->arena,
+                                   "ovn-controller hangs or cannot reach the southbound database at %s, so new OVN "
+                                   "ports and other changes do not work on this member.",
+                                   call->known_southbound);
+        return stall;
+    }
+    stall.cause = arena_printf(&round->arena,
+                               "OVN's southbound database does not answer at the address that ovn-controller uses, so "
+                               "new OVN ports and other changes do not work on this member: %s",
+                               round->heartbeat.southbound_error);
+    stall.fix =
+        "Check the member's address with \"ovs-vsctl get Open_vSwitch . external_ids:ovn-remote\". " OVN_SOUTHBOUND_FIX
+        " Do not restart ovn-controller before the database answers, because that stops the traffic "
+        "of the member's instances.";
+    return stall;
+}
+
+/* True from the second reading, so that the southbound database has been tried when a stall is reported. */
+static bool any_member_lags(const struct round *round)
+{
+    for (size_t i = 0; i < round->count; i++) {
+        if (get_contact(round->calls[i].member)->stall.readings > 1) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* A stall of the central programs explains those of the members. */
 static void report_stalls(struct round *round)
 {
@@ -301,13 +334,7 @@ static void report_stalls(struct round *round)
     }
     for (const struct call *call = round->calls; call < round->calls + round->count; call++) {
         if (get_contact(call->member)->stall.stalled && !round->heartbeat.stalled) {
-            stalls[count++] = (struct condition){
-                .kind = WARNING_OVN_STALLED,
-                .member = call->member,
-                .cause = arena_printf(&round->arena,
-                                      "ovn-controller hangs or cannot reach the southbound database at %s, so new OVN "
-                                      "ports and other changes do not work on this member.",
-                                      call->known_southbound)};
+            stalls[count++] = describe_stall(round, call);
         }
     }
     conditions_replace(WARNING_OVN_STALLED, true, stalls, round->usage.has_networks ? count : 0);
@@ -335,7 +362,7 @@ static int run_round(struct round *round, bool eager, struct error *err)
         contacts.probe_ms = time_mono_ms() + speedup_shorten(CHECK_MS);
         ovn_probe();
         if (round->southbound != NULL) {
-            ovn_heartbeat_check(round->southbound);
+            ovn_heartbeat_check(round->southbound, any_member_lags(round));
         }
     }
     if (!round->usage.has_networks) {
@@ -345,6 +372,7 @@ static int run_round(struct round *round, bool eager, struct error *err)
     const int called = call_members(round, eager, err);
     report_uplinks(round);
     report_stalls(round);
+    conditions_replace(WARNING_OVN_SERVERS, true, round->heartbeat.server_faults, round->heartbeat.server_fault_count);
     return called;
 }
 

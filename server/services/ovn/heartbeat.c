@@ -6,22 +6,28 @@
 #include "server/core/base/background_task.h"
 #include "server/core/base/daemon.h"
 #include "server/lib/ovsdb/ovsdb_values.h"
+#include "servers.h"
 #include "stall.h"
 
 #include <stdlib.h>
 
 enum { BEAT_MS = 30 * 1000 }; /* each number wakes ovn-northd and every ovn-controller */
 
+static const char *const database_names[] = {[OVN_NORTHBOUND] = "northbound", [OVN_SOUTHBOUND] = "southbound"};
+
 struct reading {
     uint64_t term;
     int64_t delivered, beat_ms; /* beat_ms: when the next number is due */
     struct ovn_stall stall;
-    struct error southbound; /* during a stall: why that database does not answer, if it does not */
+    struct error southbound; /* while anything lags: why that database does not answer, if it does not */
+    int64_t survey_ms;       /* when the servers are due, if they have no fault */
+    struct ovn_servers servers[OVN_DATABASES];
 };
 
 static struct {
     pthread_mutex_t lock; /* protects the rest; never held during a call */
     char *southbound;
+    bool members_lag;
     struct reading last;
 } heartbeat = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
@@ -47,21 +53,37 @@ static int read_and_beat(struct ovsdb *db, struct reading *reading, struct error
                           err);
 }
 
-static void take_reading(struct reading *reading, const char *southbound, struct arena *arena)
+static void check_servers(struct reading *reading, const struct ovsdb_target *targets, struct arena *arena)
 {
-    const struct ovsdb_target northbound = ovn_northbound(arena);
+    const bool is_due = time_mono_ms() >= reading->survey_ms;
+    for (size_t i = 0; i < OVN_DATABASES; i++) {
+        if (is_due || reading->servers[i].cause[0] != '\0') {
+            ovn_servers_check(&reading->servers[i], &targets[i], database_names[i], arena);
+        }
+    }
+    reading->survey_ms = is_due ? time_mono_ms() + speedup_shorten(BEAT_MS) : reading->survey_ms;
+}
+
+static void take_reading(struct reading *reading, const char *southbound, bool members_lag, struct arena *arena)
+{
+    const struct ovsdb_target targets[] = {
+        [OVN_NORTHBOUND] = ovn_northbound(arena), [OVN_SOUTHBOUND] = ovn_southbound(southbound, arena)};
     struct error err = ERROR_INIT;
     struct ovsdb *db = NULL;
-    if (ovsdb_connect(&northbound, &db, &err) != STATUS_OK || read_and_beat(db, reading, &err) != STATUS_OK) {
-        *reading = (struct reading){.term = reading->term}; /* The reconciler reports an outage. */
-    }
+    const bool answers = ovsdb_connect(&targets[OVN_NORTHBOUND], &db, &err) == STATUS_OK &&
+                         read_and_beat(db, reading, &err) == STATUS_OK;
     ovsdb_close(db);
-    if (reading->stall.stalled) {
-        const struct ovsdb_target target = ovn_southbound(southbound, arena);
-        const int status = ovsdb_connect(&target, &db, &err);
+    if (!answers) {
+        *reading = (struct reading){.term = reading->term}; /* The reconciler reports an outage. */
+        return;
+    }
+    reading->southbound = (struct error)ERROR_INIT;
+    if (reading->stall.stalled || members_lag) {
+        const int status = ovsdb_connect(&targets[OVN_SOUTHBOUND], &db, &err);
         reading->southbound = status == STATUS_OK ? (struct error)ERROR_INIT : err;
         ovsdb_close(db);
     }
+    check_servers(reading, targets, arena);
 }
 
 /* The caller holds the lock. */
@@ -81,8 +103,9 @@ static int64_t run_in_background(void *ud)
     pthread_mutex_lock(&heartbeat.lock);
     struct reading reading = last_of_term(term);
     const char *southbound = arena_strdup(&arena, heartbeat.southbound);
+    const bool members_lag = heartbeat.members_lag;
     pthread_mutex_unlock(&heartbeat.lock);
-    take_reading(&reading, southbound, &arena);
+    take_reading(&reading, southbound, members_lag, &arena);
     pthread_mutex_lock(&heartbeat.lock);
     heartbeat.last = reading;
     pthread_mutex_unlock(&heartbeat.lock);
@@ -90,12 +113,13 @@ static int64_t run_in_background(void *ud)
     return BACKGROUND_DONE;
 }
 
-void ovn_heartbeat_check(const char *southbound)
+void ovn_heartbeat_check(const char *southbound, bool members_lag)
 {
     static struct background_task task = {.name = "ovn-heartbeat", .run = run_in_background};
     pthread_mutex_lock(&heartbeat.lock);
     free(heartbeat.southbound);
     heartbeat.southbound = xstrdup(southbound);
+    heartbeat.members_lag = members_lag;
     pthread_mutex_unlock(&heartbeat.lock);
     background_task_request(&task);
 }
@@ -113,18 +137,24 @@ struct ovn_heartbeat ovn_heartbeat_last(struct arena *arena)
     pthread_mutex_lock(&heartbeat.lock);
     const struct reading last = last_of_term(term);
     pthread_mutex_unlock(&heartbeat.lock);
-    struct condition stalled = {
+    struct ovn_heartbeat out = {.delivered = last.delivered, .stalled = last.stall.stalled};
+    /* Debian's unit of ovn-northd also stops both databases, so only a restart of all three brings them back. */
+    out.condition = (struct condition){
         .kind = WARNING_OVN_STALLED,
         .cause = "ovn-northd is stopped, hangs or has lost its databases, so new OVN ports and other changes do not "
                  "work.",
-        .fix = "Run \"systemctl restart ovn-northd\" on the hosts of OVN's databases; /var/log/ovn/ovn-northd.log "
-               "there has the details."};
+        .fix = "Run \"systemctl restart ovn-central\" on the hosts of OVN's databases, one after another; "
+               "/var/log/ovn/ovn-northd.log there has the details."};
     if (last.southbound.code != STATUS_OK) {
-        stalled.cause = arena_printf(
+        out.southbound_error = arena_strdup(arena, last.southbound.text);
+        out.condition.cause = arena_printf(
             arena, "OVN's southbound database does not answer, so new OVN ports and other changes do not work: %s",
-            last.southbound.text);
-        stalled.fix = "Run \"systemctl start ovn-ovsdb-server-sb ovn-northd\" on the hosts of OVN's databases, and "
-                      "check that the members can reach them.";
+            out.southbound_error);
+        out.condition.fix = OVN_SOUTHBOUND_FIX;
     }
-    return (struct ovn_heartbeat){.delivered = last.delivered, .stalled = last.stall.stalled, .condition = stalled};
+    for (size_t i = 0; i < OVN_DATABASES; i++) {
+        out.server_fault_count += ovn_servers_describe(&last.servers[i], database_names[i], arena,
+                                                       &out.server_faults[out.server_fault_count]);
+    }
+    return out;
 }

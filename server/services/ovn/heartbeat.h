@@ -6,15 +6,26 @@
 
 #include "server/model/conditions.h"
 
+enum { OVN_NORTHBOUND, OVN_SOUTHBOUND, OVN_DATABASES };
+
+/* A part of the advice when the southbound database does not answer. */
+#define OVN_SOUTHBOUND_FIX                                                                                             \
+    "Run \"systemctl start ovn-ovsdb-server-sb ovn-northd\" on the hosts of OVN's databases, and check that the "      \
+    "members can reach them. If the database has only one host and was created again, repeat the installation's "      \
+    "\"ovn-sbctl set-connection\" there."
+
 struct ovn_heartbeat {
     int64_t delivered; /* the number that the southbound database has; 0 if it is unknown */
     bool stalled;
-    struct condition condition; /* if it is stalled */
+    struct condition condition;   /* if it is stalled */
+    const char *southbound_error; /* why that database does not answer; NULL if it does, or was not contacted */
+    struct condition server_faults[OVN_DATABASES];
+    size_t server_fault_count;
 };
 
 /* Takes a reading in the background, and sends the next number if one is due. `southbound` is the address that a member
- * uses; it is contacted only to explain a stall. */
-void ovn_heartbeat_check(const char *southbound);
+ * uses. `members_lag` says that a member is behind, which an outage of that database would explain. */
+void ovn_heartbeat_check(const char *southbound, bool members_lag);
 /* Forgets the readings, when OVN is no longer used. */
 void ovn_heartbeat_reset(void);
 /* The outcome of the last reading in this member's present leadership. Its texts are in `arena`. */

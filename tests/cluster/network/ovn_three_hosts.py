@@ -12,7 +12,7 @@ SECONDS = 120
 DATABASES = {"nb": ("OVN_Northbound", 6643), "sb": ("OVN_Southbound", 6644)}
 PAGE = pathlib.Path(ROOT, "docs", "reference", "ovn.md").read_text()
 OPTIONS = re.search(r'^OVN_CTL_OPTS="(.*?)"', PAGE, re.M | re.S).group(1).replace("\\", "").replace("192.0.2", NETWORK)
-AWAIT_NORTHD = re.search(r"`(ovn-nbctl --db=LIST .*?)`", PAGE).group(1)
+AWAIT_NORTHD = re.search(r"`(ovn-nbctl --db=LIST [^`]* sync)`", PAGE).group(1)
 
 
 def option(name):
@@ -35,7 +35,11 @@ class DatabaseHost(Programs):
         for database in DATABASES:
             self.unit(f"ovn-ovsdb-server-{database}", [])
             wait_until(pathlib.Path(self.dir, f"ovn{database}_db.sock").exists, SECONDS, "a standalone database")
+        self.restart(remote)
+
+    def restart(self, remote):
         self.power_off()
+        self.options = []
         for word in OPTIONS.split():
             key, value = word.split("=")
             value = remote if key.endswith("remote-addr") else self.address if key.endswith("-addr") else value
@@ -47,7 +51,10 @@ class DatabaseHost(Programs):
         self.unit("ovn-northd", self.options)
 
     def power_off(self):
+        """A host loses its PID files. With them, ovn-ctl would take a zombie for a running server."""
         leftovers.kill_all(self.dir)
+        for file in pathlib.Path(self.dir).glob("*.pid"):
+            file.unlink()
 
     def control(self, database, *words):
         return subprocess.run(["ovn-appctl", "-t", f"{self.dir}/ovn{database}_db.ctl", words[0], DATABASES[database][0],
@@ -76,11 +83,14 @@ def ovn_databases_on_three_hosts():
     for host in (second, third):
         host.install(first.address)
     wait_until(lambda: third.has_servers(3), SECONDS, "three servers", every=0.5)
+    first.restart(second.address)  # Its next start after the manual's step 3 must keep its place in the cluster.
+    wait_until(lambda: first.has_servers(3), SECONDS, "the first host's return", every=0.5)
     for host in (first, second, third):  # As late as possible, so that the manual's steps must wait for it.
         host.start_northd()
-    first.run(*first.launcher, *AWAIT_NORTHD.replace("LIST", option("ovn-northd-nb-db")).split())
-    cluster[1].chassis.vsctl("set", "open_vswitch", ".", f'external_ids:ovn-remote="{option("ovn-northd-sb-db")}"')
     cluster[1].covey("config", "set", "network.ovn.northbound_connection", option("ovn-northd-nb-db"))
+    sync = [*first.launcher, *AWAIT_NORTHD.replace("LIST", option("ovn-northd-nb-db")).split()]
+    wait_until(lambda: subprocess.run(sync, check=False).returncode == 0, SECONDS, "ovn-northd", every=0.5)
+    cluster[1].chassis.vsctl("set", "open_vswitch", ".", f'external_ids:ovn-remote="{option("ovn-northd-sb-db")}"')
     cluster.central.kill()
     cluster.create_uplink()
     network_works(cluster, "before")

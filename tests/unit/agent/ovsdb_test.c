@@ -337,6 +337,22 @@ static int await_leader(void)
     return 0;
 }
 
+static void expect_survey(int leader, int dead)
+{
+    struct ovsdb_server *list = NULL;
+    struct ovsdb_target target = {.addresses = address_of(leader), .database = DATABASE};
+    assert_int_equal(ovsdb_survey(&target, &arena, &list), 0);
+    target.addresses = arena_printf(&arena, "%s,%s,%s", address_of(0), address_of(dead), address_of(leader));
+    assert_int_equal(ovsdb_survey(&target, &arena, &list), 3);
+    assert_true(list[0].serves);
+    assert_string_equal(list[0].cluster, "");
+    assert_string_equal(list[1].address, address_of(dead));
+    assert_false(list[1].serves);
+    assert_null(list[1].cluster);
+    assert_true(list[2].serves);
+    assert_string_equal(arena_printf(&arena, "%s\n", list[2].cluster), shell("ovsdb-tool db-cid 1.db"));
+}
+
 static void a_cluster_is_reached_through_its_leader(void **state)
 {
     shell("ovsdb-tool create-cluster 1.db " SCHEMA " unix:$PWD/1.raft\n"
@@ -355,6 +371,7 @@ static void a_cluster_is_reached_through_its_leader(void **state)
     struct ovsdb *db = await_connection(address_of(second));
     assert_int_equal(count_switches(db, "none"), 0);
     ovsdb_close(db);
+    expect_survey(second, first);
 }
 
 /* ---- a scripted server ---- */

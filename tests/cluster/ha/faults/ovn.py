@@ -1,11 +1,12 @@
 """Faults of OVN and of its uplinks. The lab "ovn" is in ovn_property.py."""
 import json
 import os
+import signal
 import socket
 
 from faults import SECONDS, Finding, fault, run_fix
 from harness import wait_until
-from ovn_lab import SCHEMAS, UPLINK, UPLINK_PARENT
+from ovn_lab import SCHEMAS, UPLINK, UPLINK_PARENT, ClusteredNorthbound
 
 
 def reaches_outside(cluster):
@@ -45,16 +46,24 @@ def changes_do_not_reach_the_hosts(cluster):
     """The northbound database accepts every change meanwhile, and the existing instance keeps its connection."""
     member, central = cluster[1], cluster.central
     central.kill("northd")
-    yield Finding("ovn-stalled", "ovn-northd")
+    yield Finding("ovn-stalled", "ovn-northd is stopped", "systemctl restart ovn-central")
     central.kill("sb")
-    yield Finding("ovn-stalled", "southbound database does not answer", "sb.sock")
+    yield Finding("ovn-stalled", "southbound database does not answer", "sb.sock", "ovn-sbctl set-connection")
 
     def connect_chassis(address):
         member.chassis.vsctl("set", "Open_vSwitch", ".", f'external_ids:ovn-remote="{address}"')
     connect_chassis(f"unix:{central.dir}/wrong.sock")
     central.start("sb", "northd")
-    yield Finding("ovn-stalled", "ovn-controller", "wrong.sock", member=member)
+    yield Finding("ovn-stalled", "wrong.sock", "ovn-sbctl set-connection", "Do not restart ovn-controller",
+                  member=member)
     connect_chassis(central.southbound)
+    yield
+
+    controller = member.chassis.processes["ovn-controller"]
+    controller.send_signal(signal.SIGSTOP)
+    yield Finding("ovn-stalled", "ovn-controller hangs", "systemctl restart ovn-controller", member=member)
+    member.chassis.kill("ovn-controller")
+    member.chassis.start("ovn-controller")
     yield
     reaches_outside(cluster)
 
@@ -63,8 +72,39 @@ def changes_do_not_reach_the_hosts(cluster):
 def wrong_address_of_ovn(cluster):
     member, key = cluster[1], "network.ovn.northbound_connection"
     member.covey("config", "set", f"{key}=unix:{cluster.central.dir}/absent.sock")
-    problem = yield Finding("ovn", "absent.sock")
+    problem = yield Finding("ovn", "absent.sock", "ovn-nbctl set-connection")
     run_fix(member, problem, ends="ovn", **{f"{key}=ADDRESS": f"{key}={cluster.central.northbound}"})
+    yield
+    reaches_outside(cluster)
+
+
+@fault("ovn-servers", lab="ovn")
+def lost_and_stray_database_server(cluster):
+    """One of three servers dies, and returns without its disk as the founder of another cluster."""
+    member, central, servers = cluster[1], cluster.central, ClusteredNorthbound()
+
+    def use(northbound):
+        member.covey("config", "set", f"network.ovn.northbound_connection={northbound}")
+        central.kill("northd")
+        central.commands["northd"][1] = f"--ovnnb-db={northbound}"
+        central.start("northd")
+    use(servers.northbound)
+    yield
+
+    servers.kill("nb1")
+    yield Finding("ovn-servers", "1 of 3", "northbound", "nb1.sock")
+    os.rename(f"{servers.dir}/nb1.db", f"{servers.dir}/nb1.old")
+    servers.run("ovsdb-tool", "create-cluster", f"{servers.dir}/nb1.db", SCHEMAS["nb"], f"unix:{servers.dir}/new.raft")
+    ids = [servers.run("ovsdb-tool", "db-cid", f"{servers.dir}/nb1.{end}")[:4] for end in ("db", "old")]
+    servers.start("nb1")
+    yield Finding("ovn-servers", "different clusters", f"nb1.sock ({ids[0]})", f"nb2.sock ({ids[1]})")
+
+    servers.kill("nb1")
+    os.replace(f"{servers.dir}/nb1.old", f"{servers.dir}/nb1.db")
+    servers.start("nb1")
+    yield
+    use(central.northbound)
+    servers.kill()
     yield
     reaches_outside(cluster)
 
@@ -75,7 +115,7 @@ def stopped_and_old_ovn(cluster):
     member, central = cluster[1], cluster.central
     central.kill("nb")
     member.chassis.kill("ovn-controller")
-    yield Finding("ovn", "nb.sock"), Finding("network", "ovn-controller is not running", member=member)
+    yield Finding("ovn", "nb.sock"), Finding("network", "systemctl start ovn-controller", member=member)
     for warning in member.rest.get("/1.0/warnings?recursion=1"):
         if "nb.sock" in warning["last_message"]:
             member.rest.delete(f"/1.0/warnings/{warning['uuid']}")
