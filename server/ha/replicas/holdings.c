@@ -62,6 +62,13 @@ static int find_backup(struct sql *sql, const struct holding *object, struct are
     return STATUS_OK;
 }
 
+static const char *before_option(const struct newest_backup *backup, struct arena *arena)
+{
+    char before[RFC3339_SIZE];
+    time_rfc3339(backup->before_ms * NS_PER_MS, before, sizeof before);
+    return backup->before_ms != 0 ? arena_printf(arena, " --before %s", before) : "";
+}
+
 /* Leaves *advice as it is if the object has no backup. */
 static int advise_backup(struct sql *sql, struct survey *survey, const struct holding *object, const char *options,
                          const char **advice, struct error *err)
@@ -81,20 +88,46 @@ static int advise_backup(struct sql *sql, struct survey *survey, const struct ho
     }
     const char *name = advice_word(
         object->pool != NULL ? arena_printf(arena, "%s/%s", object->pool, object->name) : object->name, arena);
-    if (backup.before_ms != 0) {
-        char before[RFC3339_SIZE];
-        time_rfc3339(backup.before_ms * NS_PER_MS, before, sizeof before);
-        options = arena_printf(arena, "%s --before %s", options, before);
-    }
-    survey->command =
-        arena_printf(survey->out->arena, "\"covey backup restore %s %s%s --in-place --host-is-off%s\"",
-                     advice_word(backup.target, arena), name, project_option(object->project, arena), options);
+    survey->command = arena_printf(survey->out->arena, "\"covey backup restore %s %s%s --in-place --host-is-off%s%s\"",
+                                   advice_word(backup.target, arena), name, project_option(object->project, arena),
+                                   options, before_option(&backup, arena));
     *advice = arena_printf(
         survey->out->arena,
         "To bring %s%s back from its backup of %s in %s, switch the host off, and run %s. That may give up %s.%s",
         object->pool != NULL ? "volume " : "", name, time_text_utc(backup.created_ms / MS_PER_S, created),
         backup.target, survey->command, backup_loss_text(instance, seconds, arena),
         backup.before_ms != 0 ? " Later backups are damaged or incomplete." : "");
+    return STATUS_OK;
+}
+
+/* The restore of an instance takes the volumes' backups that were made with the instance's, not their newest ones. */
+static int advise_newer_volumes(struct sql *sql, struct survey *survey, const struct followers *local,
+                                struct holding *object, struct error *err)
+{
+    struct arena *arena = &survey->scratch;
+    struct newest_backup set;
+    if (find_backup(sql, object, arena, &set, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < local->count; i++) {
+        const struct volume *one = &local->volumes[i];
+        const struct holding volume = {.id = one->id, .project = one->project, .name = one->name, .pool = one->pool};
+        struct newest_backup backup;
+        char created[TIME_TEXT_SIZE];
+        if (find_backup(sql, &volume, arena, &backup, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (backup.created_ms > set.created_ms) {
+            const char *name = advice_word(arena_printf(arena, "%s/%s", one->pool, one->name), arena);
+            object->advice =
+                arena_printf(survey->out->arena,
+                             "%s Volume %s has a newer backup of %s. To use that afterwards, stop %s, and run "
+                             "\"covey backup restore %s %s%s --in-place%s\".",
+                             object->advice, name, time_text_utc(backup.created_ms / MS_PER_S, created), object->name,
+                             advice_word(backup.target, arena), name, project_option(one->project, arena),
+                             before_option(&backup, arena));
+        }
+    }
     return STATUS_OK;
 }
 
@@ -192,6 +225,9 @@ static int advise_other_way(struct sql *sql, struct survey *survey, const struct
     if (salvage_list_volumes(sql, instance, arena, &local, err) != STATUS_OK ||
         (is_sound ? advise_lacking_volume(sql, survey, &local, choice, object, err)
                   : advise_backup(sql, survey, object, options, &object->advice, err)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!is_sound && object->advice != NULL && advise_newer_volumes(sql, survey, &local, object, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < local.count && object->advice != NULL; i++) {

@@ -75,6 +75,25 @@ def lost_host_advice_offers_a_backup_that_is_newer_than_the_replica():
     assert marks(first, "db") == ["late", "late"]
 
 
+@test(400, cost="long")
+def lost_host_advice_names_a_newer_backup_of_an_attached_volume():
+    first, _, home = start(NO_HEALING)
+    for name in "web", "plain":
+        launch(home, name, "--volume", f"{name}-pages:/data")
+        first.covey("backup", "create", "off", name)
+    write_late(home, "web")
+    first.covey("backup", "create", "off", "default/web-pages")
+    lose(first, home)
+    assert "newer" not in advice(first, "plain back from its backup")
+    instance, _, volume = advice(first, "web back from its backup").partition("Volume default/web-pages has a newer")
+    follow(first, instance)
+    assert marks(first, "web") == ["early", "early"]
+    first.covey("stop", "--force", "web")
+    follow(first, volume)
+    first.covey("start", "web")
+    assert marks(first, "web") == ["early", "late"]
+
+
 @test(300, cost="long")
 def lost_host_of_two_is_promised_no_failover():
     needs_covey("LXD has no replicas")
