@@ -326,11 +326,12 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                              .name = "OVN is too old",
                              .fix = "Upgrade OVN, for example with \"apt install ovn-central ovn-host\".",
                              .severity = WARNING_HIGH},
-    [WARNING_OVN_SERVERS] = {.check = "ovn-servers",
-                             .name = "A server of OVN's databases has failed",
-                             .fix = "Run \"systemctl start ovn-central\" on that server's host, and check its network. "
-                                    "Replace the host if it is lost, as the manual describes.",
-                             .severity = WARNING_MODERATE},
+    [WARNING_OVN_SERVERS] =
+        {.check = "ovn-servers",
+         .name = "A server of OVN's databases has failed",
+         .fix = "Run \"systemctl start ovn-central\" on that server's host, and check its network. "
+                "If the host has lost its disk, do not just start it, but replace it as the manual describes.",
+         .severity = WARNING_MODERATE},
     [WARNING_OVN_STALLED] = {.check = "ovn-stalled",
                              .name = "OVN does not apply changes",
                              .fix = "On {member}, check the address with \"ovs-vsctl get Open_vSwitch . "

@@ -15,7 +15,7 @@ enum ovn_mark_kind {
     MARK_UPLINK,
     MARK_PROJECT,
     MARK_NETWORK,
-    MARK_PROBE, /* whether the database answers, and its version; no request waits for it */
+    MARK_PROBE, /* whether the database answers, its version and lineage; no request waits for it */
 };
 
 struct ovn_mark {

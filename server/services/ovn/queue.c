@@ -37,6 +37,7 @@ static struct memory {
     bool reported;                   /* the warning is known to say `warning`, or to be resolved if that is empty */
     char warning[ERROR_TEXT_MAX];
     char old_schema[OVSDB_VERSION_BYTES]; /* see ovn_find_old_schema() */
+    struct ovn_lineage lineage;           /* at the last probe, or the start of the last complete comparison */
 } memory;
 
 struct mark_job {
@@ -154,7 +155,8 @@ static int compare_network(struct mark_job *job, struct error *err)
 /* Adds the networks of which OVN has rows. */
 static int resolve_audit(struct mark_job *job, struct error *err)
 {
-    if (ovn_take_inventory(job->session, job->usage.cluster, &job->arena, err) != STATUS_OK) {
+    if (ovn_read_lineage(job->session, &memory.lineage, &job->arena, err) != STATUS_OK ||
+        ovn_take_inventory(job->session, job->usage.cluster, &job->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct ovn_inventory *inventory = &job->session->inventory;
@@ -166,16 +168,19 @@ static int resolve_audit(struct mark_job *job, struct error *err)
     return STATUS_OK;
 }
 
-/* A database that is back may have been restored from a backup. */
+/* A database that is back may have been restored from a backup. It can also have been replaced between two probes. */
 static int probe_database(struct mark_job *job, struct error *err)
 {
     if (!job->usage.has_networks) {
         return STATUS_OK;
     }
-    if (ovn_find_old_schema(job->session, memory.old_schema, &job->arena, err) != STATUS_OK) {
+    const struct ovn_lineage last = memory.lineage;
+    if (ovn_find_old_schema(job->session, memory.old_schema, &job->arena, err) != STATUS_OK ||
+        ovn_read_lineage(job->session, &memory.lineage, &job->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (job->mark.failure != NULL) {
+    const bool is_other = last.row[0] != '\0' && !str_eq(memory.lineage.row, last.row);
+    if (job->mark.failure != NULL || is_other || memory.lineage.number < last.number) {
         add_mark((struct ovn_mark){.kind = MARK_AUDIT, .routine = true});
     }
     return STATUS_OK;

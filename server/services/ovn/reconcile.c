@@ -93,6 +93,21 @@ int ovn_find_old_schema(struct ovn_session *session, char out[OVSDB_VERSION_BYTE
     return STATUS_OK;
 }
 
+int ovn_read_lineage(struct ovn_session *session, struct ovn_lineage *out, struct arena *arena, struct error *err)
+{
+    json_t *results = NULL;
+    json_t *select = json_pack("[o]", ovsdb_select("NB_Global", NULL, "_uuid nb_cfg"));
+    if (transact(session, select, &results, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const json_t *row = json_array_get(ovsdb_rows(results, 0), 0);
+    const char *uuid = ovsdb_row_text(row, "_uuid");
+    snprintf(out->row, sizeof out->row, "%s", uuid != NULL ? uuid : "");
+    out->number = json_integer_value(json_object_get(row, "nb_cfg"));
+    json_decref(results);
+    return STATUS_OK;
+}
+
 /* One table at a time, which limits the size of the answers. */
 int ovn_take_inventory(struct ovn_session *session, const char *cluster, struct arena *arena, struct error *err)
 {

@@ -47,6 +47,13 @@ int ovn_take_inventory(struct ovn_session *session, const char *cluster, struct 
 int ovn_find_old_schema(struct ovn_session *session, char out[OVSDB_VERSION_BYTES], struct arena *arena,
                         struct error *err);
 
+/* Tells the northbound database from an empty one or an older copy that has taken its place. */
+struct ovn_lineage {
+    char row[sizeof "01234567-0123-0123-0123-0123456789ab"]; /* the UUID of NB_Global; "" while that row is missing */
+    int64_t number;                                          /* the heartbeat's, which only grows */
+};
+int ovn_read_lineage(struct ovn_session *session, struct ovn_lineage *out, struct arena *arena, struct error *err);
+
 /* ---- queue.c ---- */
 
 /* Has the northbound database contacted, so that an outage is noticed while nothing changes. Never blocks. */

@@ -1,6 +1,7 @@
 """Faults of OVN and of its uplinks. The lab "ovn" is in ovn_property.py."""
 import json
 import os
+import shutil
 import signal
 import socket
 
@@ -106,6 +107,39 @@ def lost_and_stray_database_server(cluster):
     use(central.northbound)
     servers.kill()
     yield
+    reaches_outside(cluster)
+
+
+@fault(lab="ovn")
+def database_is_replaced_unnoticed(cluster):
+    """The daemon is paused meanwhile, so it sees no outage. The database returns empty, and then as an older copy."""
+    member, central = cluster[1], cluster.central
+    file, copy = f"{central.dir}/nb.db", f"{central.dir}/copy.db"
+
+    def replace(action):
+        member.process.send_signal(signal.SIGSTOP)
+        central.kill("nb")
+        action()
+        central.start("nb")
+        member.process.send_signal(signal.SIGCONT)
+
+    def await_routers(count):
+        wait_until(lambda: len(central.rows("Logical_Router")) == count, SECONDS, f"{count} routers")
+
+    def number():
+        return int(central.nbctl("get", "NB_Global", ".", "nb_cfg"))
+    central.run("ovsdb-tool", "create", copy, SCHEMAS["nb"])
+    replace(lambda: os.replace(copy, file))
+    await_routers(1)
+    yield
+
+    shutil.copy(file, copy)
+    cluster.create_network("later", {"ipv6.address": "none"})
+    copied = number()
+    wait_until(lambda: number() > copied + 1, SECONDS, "two heartbeats", every=0.5)
+    replace(lambda: os.replace(copy, file))
+    await_routers(2)
+    member.covey("network", "delete", "later")
     reaches_outside(cluster)
 
 
