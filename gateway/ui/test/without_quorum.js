@@ -30,6 +30,7 @@ async function leavesConnectionsFree(page, screens) {
     await show(page, hash);
   }
   assert(waiting.length <= 2, waiting.map((route) => route.request().url()).join("\n"));
+  await Promise.all(waiting.map((route) => route.continue()));
   await page.unroute(needsLeader);
 }
 
@@ -44,6 +45,8 @@ await inBrowser(async (open) => {
     await sees(page, "Members that answer: 1 of 3");
     await sees(card(page, "Instances"), "The state of the instances on node2 and node3 is unknown");
     await saveScreen(page, "alone", "#/overview");
+    // At once, because the status can report the outage seconds before a read of the member list gives up.
+    await leavesConnectionsFree(page, ["#/storage/default", "#/backups", "#/networks", "#/images", "#/alerts"]);
 
     const faults = [];
     for (const hash of [...screens].filter((one) => !CURRENT.includes(one))) {
@@ -55,8 +58,6 @@ await inBrowser(async (open) => {
     console.error(`${screens.size} screens`);
     assert(faults.length === 0, faults.join("\n"));
     assert(screens.has("#/cluster/members/node3") && screens.has("#/storage/default"));
-
-    await leavesConnectionsFree(page, ["#/storage/default", "#/backups", "#/networks", "#/images", "#/alerts"]);
 
     await show(page, "#/cluster");
     await sees(row(page, "node3"), "Does not answer now");

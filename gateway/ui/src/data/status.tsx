@@ -1,6 +1,6 @@
 /** The status of the cluster. It is polled once for all components that show a part of it. */
 import { type ComponentChildren, type JSX, createContext } from "preact";
-import { useContext } from "preact/hooks";
+import { useContext, useLayoutEffect } from "preact/hooks";
 
 import { apiUrl } from "./api";
 import { useResource } from "./resource";
@@ -19,6 +19,12 @@ export function StatusProvider({ children }: { children: ComponentChildren }): J
     /^warning-/,
     reason ? OUTAGE_POLL_MS : POLL_MS,
   );
+  // The poll of the member list needs seconds to notice an outage, in which other reads would take all connections.
+  useLayoutEffect(() => {
+    if (value?.health === "no-leader" && !outage.value) {
+      outage.set(NO_LEADER);
+    }
+  }, [value]);
   const isOutdated = error || isOwnMemberDown(reason) || (reason && value?.health !== "no-leader");
   return <context.Provider value={isOutdated ? undefined : value}>{children}</context.Provider>;
 }
