@@ -10,7 +10,7 @@ import sys
 from harness import ROOT
 
 VERSION_HELP = "an installed tree, or a release such as 0.2 or a commit, which is built once into build/commits"
-RELEASES = {"0.1": "a77fa768", "0.2": "1b0d9a53", "0.3": "ff058eba", "0.4": "63f3ccb7"}
+RELEASES = {"0.1": "a77fa768", "0.2": "1b0d9a53", "0.3": "ff058eba", "0.4": "63f3ccb7", "0.5": "247b38cd"}
 
 
 def step(*words):
