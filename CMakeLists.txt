@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 4.4)
-project(covey VERSION 0.5.0 LANGUAGES C)
+project(covey VERSION 0.6.0 LANGUAGES C)
 include(deploy/compiler.cmake)
 
 set(CMAKE_C_STANDARD 23)

@@ -7,8 +7,8 @@
 #include "storage/sql.h"
 
 enum {
-    COVEY_API_LEVEL = 9, /* grows when a member must know whether the others have something */
-    COVEY_API_FLOOR = 1, /* the oldest level that can serve beside this one; an incompatible change raises it */
+    COVEY_API_LEVEL = 10, /* grows when a member must know whether the others have something */
+    COVEY_API_FLOOR = 10, /* the oldest level that can serve beside this one; an incompatible change raises it */
 };
 
 enum feature {
