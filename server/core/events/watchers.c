@@ -7,6 +7,7 @@
 #include "events_private.h"
 #include "former.h"
 #include "lifecycle.h"
+#include "own_operations.h"
 #include "proto/rpc/open_calls.h"
 #include "proto/rpc/roles.h"
 #include "redact.h"
@@ -23,6 +24,9 @@
 
 enum { PASSED_BY_MAX = 64 }; /* far below EVENTS_KEPT_MAX, so that a client's position stays among the kept events */
 
+/* A watch that cannot resume loses events when it ends, so it waits longer for a leader than the others. */
+enum { PLAIN_WATCH_LEADERLESS_MS = 30 * 1000 };
+
 struct watcher { /* the list and the call's done hook each hold a reference */
     atomic_int references;
     struct rpc_call *call;
@@ -30,7 +34,9 @@ struct watcher { /* the list and the call's done hook each hold a reference */
     char *project;
     char *instance; /* set if a guest is watching */
     char **projects;
-    struct token_watch *token; /* NULL without a bearer token */
+    struct token_watch *token;      /* NULL without a bearer token */
+    struct own_operations *awaited; /* set for a watch that needs a leader and cannot resume */
+    int64_t opened_ms;
     bool listed;
     bool needs_leader;    /* it ends when this member loses its contact with the leader */
     bool stands;          /* the first message was sent; false while this member has no position in the event order */
@@ -55,6 +61,7 @@ static void watcher_free(struct watcher *watcher)
     free(watcher->project);
     free(watcher->instance);
     token_watch_free(watcher->token);
+    own_operations_free(watcher->awaited);
     rpc_call_unref(watcher->call);
     free(watcher);
 }
@@ -164,6 +171,7 @@ void watchers__tell_locked(const Covey__V1__Event *event, struct watcher **slow)
         if (!event_matches(&watcher->filter, event)) {
             status = pass_by(watcher, event, &err);
         } else if (token_watch_passes(watcher->token, event)) {
+            own_operations_follow(watcher->awaited, event);
             status = send_event(watcher, event, &err);
         } else {
             watcher->wants_positions = false; /* the client must resume before this event, with its next token */
@@ -286,10 +294,9 @@ static bool can_resume(const struct rpc_call *call, const Covey__V1__WatchReques
     return !is_over_rest(call) || request->numbered;
 }
 
-/* Log lines need no leader. A client that cannot resume would miss events, and lxc aborts a command with its watch. */
-static bool watch_needs_leader(const struct rpc_call *call, const Covey__V1__WatchRequest *request, unsigned types)
+static bool types_need_leader(unsigned types)
 {
-    return types != EVENT_LOGGING && can_resume(call, request);
+    return types != EVENT_LOGGING;
 }
 
 static int refuse_leaderless(struct error *err)
@@ -299,9 +306,15 @@ static int refuse_leaderless(struct error *err)
                          "or watch only the type logging");
 }
 
-static bool needs_leader(const struct watcher *watcher)
+/* lxc aborts a command when its watch ends, although an `exec` continues without a leader. */
+static bool has_waited_for_leader(const struct watcher *watcher)
 {
-    return watcher->needs_leader;
+    if (watcher->awaited == NULL) {
+        return watcher->needs_leader;
+    }
+    return leader_contact_is_lost_for(PLAIN_WATCH_LEADERLESS_MS) &&
+           time_mono_ms() - watcher->opened_ms >= PLAIN_WATCH_LEADERLESS_MS &&
+           !own_operations_are_running(watcher->awaited);
 }
 
 void watchers_end_leaderless(void)
@@ -312,7 +325,7 @@ void watchers_end_leaderless(void)
     struct error err = ERROR_INIT;
     refuse_leaderless(&err);
     events__lock();
-    struct watcher *over = take_matching_locked(needs_leader);
+    struct watcher *over = take_matching_locked(has_waited_for_leader);
     events__unlock();
     end_with(over, &err);
 }
@@ -328,7 +341,11 @@ static struct watcher *watcher_create(struct rpc_call *call, const Covey__V1__Wa
     watcher->recent = request->recent;
     watcher->wants_positions = request->after != 0;
     watcher->project = xstrdup(project_or_default(request->project));
-    watcher->needs_leader = watch_needs_leader(call, request, types);
+    watcher->needs_leader = types_need_leader(types);
+    watcher->opened_ms = time_mono_ms();
+    if (watcher->needs_leader && !can_resume(call, request)) {
+        watcher->awaited = own_operations_create(caller);
+    }
     watcher->token = token_watch_create(caller, can_resume(call, request));
     if (caller->restricted) {
         size_t count = 0;
@@ -528,7 +545,7 @@ static int watch_events(struct rpc_call *call, const Covey__V1__WatchRequest *re
         check_number(call, from, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (watch_needs_leader(call, request, types) && leader_contact_is_lost()) {
+    if (types_need_leader(types) && can_resume(call, request) && leader_contact_is_lost()) {
         return refuse_leaderless(err);
     }
     /* Clients abort a command when its event stream ends, so a group's other projects must not disturb the stream. */

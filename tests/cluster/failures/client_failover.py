@@ -11,9 +11,10 @@ import time
 
 import harness
 from crashes import allow_crashes, crash_at, wait_for_crash
-from harness import Cluster, main, needs_covey, program, refused, test, wait_until
-from namespaces import CLIENTS, NETWORK, NetworkCluster
-from rest import EventStream
+from harness import Cluster, client_certificate, main, needs_covey, program, refused, test, wait_until
+from host_cluster import HostCluster
+from namespaces import CLIENTS, NETWORK, NetworkCluster, inside
+from rest import CLOSE, EventStream
 from self_signed import self_signed
 from typed_api import Api, fails
 
@@ -213,7 +214,7 @@ def client_leaves_a_member_without_leader():
     api = Api(given)
     events, lines = (api.stream("Events/Watch", [{"type": kind}]) for kind in ("lifecycle", "logging"))
     assert not next(events).type and not next(lines).type
-    plain, numbered = EventStream(given.rest), EventStream(given.rest, query="&numbered=true")
+    numbered = EventStream(given.rest, query="&numbered=true")
     position = numbered.wait_for(lambda one: not one["type"], SECONDS)["number"]
     with user.monitoring(other) as created:
         cluster.cut(given)
@@ -230,12 +231,50 @@ def client_leaves_a_member_without_leader():
     cluster.cut(*cluster)
     wait_until(lambda: Api(other).call("Connections/CheckConnection").cannot_serve, SECONDS, "the loss of the quorum")
     assert user.run("status").returncode == 3
+    plain = EventStream(given.rest)  # It waits for a leader.
     cluster.heal()
     wait_until(lambda: not api.call("Connections/CheckConnection").cannot_serve, SECONDS, "a leader")
     assert not next(api.stream("Events/Watch", [{}])).type
     for stream in plain, EventStream(given.rest, query=f"&numbered=true&from={position}"):
         stream.wait_for(lambda one: one["type"] and one["metadata"].get("source") == "/1.0/profiles/later", SECONDS)
         stream.close()
+
+
+def is_closed(watch):
+    """Also answers the server's pings, without which it closes any watch."""
+    try:
+        while watch.receive(0.2)[0] != CLOSE:
+            pass
+    except TimeoutError:
+        return False
+    return True
+
+
+@test(180, cost="slow")
+def plain_watch_ends_without_leader():
+    """`lxc monitor` must not stay silent. The watch of an `lxc exec` stays open, because the command continues."""
+    needs_covey("LXD keeps such watches open")
+    cluster = HostCluster(3)
+    cluster.import_image()
+    member, certificate = cluster.followers()[0], client_certificate("observer")
+    member.rest.post("/1.0/certificates", {"type": "client", "certificate": harness.certificate_body(certificate)})
+    member.covey("launch", "busybox", "c1", "--target", member.name)
+    busy, log = member.rest.websocket("/1.0/events"), member.rest.websocket("/1.0/events?type=logging")
+    with inside(member):
+        idle = member.tls(certificate).websocket("/1.0/events?type=operation,lifecycle")
+    member.rest.post("/1.0/instances/c1/exec", {"command": ["sleep", "600"]}, wait=False)
+    while json.loads(busy.receive()[1])["metadata"].get("description") != "Executing command":
+        pass
+    began = time.monotonic()
+    cluster.cut(member)
+
+    def only_idle_has_ended():
+        ended = is_closed(idle)
+        assert not is_closed(busy) and not is_closed(log)
+        return ended
+    wait_until(only_idle_has_ended, SECONDS, "the end of the idle watch")
+    assert time.monotonic() - began >= 30
+    cluster.heal()
 
 
 @test(90)
