@@ -91,6 +91,7 @@ enum warning_kind {
     WARNING_DISK_LOST = 103,      /* a pool was created again without the data of its instances and volumes */
     WARNING_LAN = 104,            /* a member is not on the segment of a physical network */
     WARNING_FAILOVER_UNFIT = 105, /* instances count on a member that could not run them */
+    WARNING_SUBNET_OVERLAP = 107, /* a bridge shares addresses with another interface of its host */
     WARNING_DISK_FAULT = 110,     /* a device beneath a pool or the state directory is missing or has errors */
     WARNING_POOL_DAMAGED = 111,   /* the disks of a pool have lost data */
     WARNING_POOL_FILLING = 120,   /* it will be full within days */

@@ -36,6 +36,7 @@ int address_parse(const char *text, struct subnet *out); /* "10.0.0.1": a subnet
 bool subnet_list_valid(const char *list, int family);
 bool subnet_contains(const struct subnet *subnet, const struct subnet *other);
 bool subnet_overlaps(const struct subnet *a, const struct subnet *b);
+bool subnet_is_link_local(const struct subnet *subnet); /* such a subnet can be on every interface */
 void subnet_network(const struct subnet *subnet, struct subnet *out); /* host part zero */
 /* Whether a host in the subnet can have the address: the first one is the network's, and with IPv4 the last one is everybody's. */
 bool subnet_usable(const struct subnet *subnet, const struct subnet *address);

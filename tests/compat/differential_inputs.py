@@ -342,12 +342,13 @@ BRIDGE = {
     # LXD has no overlays, so only values that both refuse can be compared.
     **each(("-1", "16777216"), "overlay.id overlay.port overlay.encryption overlay.address"),
     "overlay.interfaces": ("a/b",),
-    "ipv4.address": ("10.66.0.1/24", "10.66.0.1", "10.66.0.0/24", "10.66.0.255/24", "10.66.0.254/16", "10.66.0.1/30",
-                     "10.66.0.1/32", "fd66::1/64"),
-    "ipv6.address": ("fd66::1/64", "fd66::1", "fd66::/64", "FD66:0::1/80", "fd66::1/48", "10.66.0.1/24"),
-    "ipv4.dhcp.ranges": ("10.66.0.10-10.66.0.20",),
+    # These subnets differ from those of the served bridge, because covey refuses an overlap.
+    "ipv4.address": ("10.68.0.1/24", "10.68.0.1", "10.68.0.0/24", "10.68.0.255/24", "10.68.0.254/16", "10.68.0.1/30",
+                     "10.68.0.1/32", "fd68::1/64"),
+    "ipv6.address": ("fd68::1/64", "fd68::1", "fd68::/64", "FD68:0::1/80", "fd68::1/48", "10.68.0.1/24"),
+    "ipv4.dhcp.ranges": ("10.68.0.10-10.68.0.20",),
     "ipv4.dhcp.routes": ("192.0.2.0/24",),  # LXD 5.0 lacks the key, so only a value that both refuse can be compared.
-    "ipv6.dhcp.ranges": ("fd66::10-fd66::20",),
+    "ipv6.dhcp.ranges": ("fd68::10-fd68::20",),
     "security.acls": ("rules", "nonesuch", "rules, rules"),
     "nonesuch": ("1",),
 }

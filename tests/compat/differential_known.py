@@ -41,7 +41,7 @@ DIFFERENCES = {
         r"macvlan(-nic)? vlan=0",
         r"routed-nic ipv4\.host_table=0",
         r"(proxy (listen|connect)=.*:|forward-port \w+_port=|acl-rule \w+_port=)(0|65536)",
-        r"bridge ipv4\.address=10\.66\.0\.255/24"]),
+        r"bridge ipv4\.address=10\.68\.0\.255/24"]),
     "Line breaks": (LXD_ONLY, [r"server core\.https_allowed_\w+=a\\nb", r"profile [\w.]+=(a\\nb|1\\n2)"]),
     "Parent directories in paths": (LXD_ONLY, [r"(disk|unix-char|project) [\w.]+=.*/\.\./.*"]),
     "Reserved liblxc keys": (LXD_ONLY, [r"profile raw\.lxc=lxc\.(console\.path|idmap|rootfs\.path)=.*"]),
@@ -73,7 +73,8 @@ DIFFERENCES = {
     "Additional values": (COVEY_ONLY, [
         r"profile (cluster\.evacuate=force-stop|security\.idmap\.size=auto)",
         r"disk source=tmpfs:",
-        r"(bridge ipv6\.address=fd66::/64|network-nic ipv4\.gateway=auto)",
+        r"bridge ipv4\.address=10\.68\.0\.1/32",
+        r"(bridge ipv6\.address=fd68::/64|network-nic ipv4\.gateway=auto)",
         r"\w+ images\.default_architecture=(amd64|arm64)",
         r"[\w-]+ (bridge\.)?mtu=(576|65535)",
         r"(volume |pool volume\.)snapshots\.schedule=@never",

@@ -3,6 +3,7 @@
 #include "covey/internal/v1/agent.rpc.h"
 #include "covey/internal/v1/interfaces.rpc.h"
 #include "covey/internal/v1/network_rules.rpc.h"
+#include "host_subnets.h"
 #include "interface_users.h"
 #include "lans.h"
 #include "network_private.h"
@@ -50,6 +51,29 @@ static int get_network_leases(struct rpc_call *call, const NetworkSpec *request,
     return networks__leases(ud, request, rpc_arena(call), response, err);
 }
 
+static int add_unmanaged_subnets(struct host *host, Covey__Internal__V1__HostNetworks *out, struct arena *arena,
+                                 struct error *err)
+{
+    struct host_subnet *subnets = NULL;
+    size_t count = 0;
+    if (host_subnets_list(host, &subnets, &count, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    out->unmanaged = arena_alloc(arena, (count + 1) * sizeof(void *));
+    for (size_t i = 0; i < count; i++) {
+        if (subnets[i].is_managed) {
+            continue;
+        }
+        Covey__Internal__V1__InterfaceSubnet *one = arena_alloc(arena, sizeof *one);
+        covey__internal__v1__interface_subnet__init(one);
+        one->interface = (char *)subnets[i].interface;
+        one->subnet = arena_alloc(arena, SUBNET_TEXT_MAX);
+        subnet_text(&subnets[i].subnet, true, one->subnet);
+        out->unmanaged[out->n_unmanaged++] = one;
+    }
+    return STATUS_OK;
+}
+
 static int list_host_networks(struct rpc_call *call, const Covey__Internal__V1__ListHostNetworksRequest *request,
                               Covey__Internal__V1__HostNetworks **response, struct error *err, void *ud)
 {
@@ -57,7 +81,13 @@ static int list_host_networks(struct rpc_call *call, const Covey__Internal__V1__
     covey__internal__v1__host_networks__init(out);
     networks__list(ud, rpc_arena(call), out);
     *response = out;
-    return request->subnets ? interfaces__subnets(rpc_arena(call), &out->subnets, &out->n_subnets, err) : STATUS_OK;
+    if (!request->subnets) {
+        return STATUS_OK;
+    }
+    if (interfaces__subnets(rpc_arena(call), &out->subnets, &out->n_subnets, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return add_unmanaged_subnets(ud, out, rpc_arena(call), err);
 }
 
 void networks__bind(struct host *host)

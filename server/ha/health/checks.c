@@ -17,6 +17,7 @@
 #include "server/services/backups/target_checks.h"
 #include "server/services/instances/run/checks.h"
 #include "space_checks.h"
+#include "subnet_check.h"
 
 #include <stdatomic.h>
 
@@ -69,6 +70,7 @@ static void check_own(bool probe)
     replace_kinds(&findings, false, kinds);
     check_firewalls(&arena);
     check_loopback(&arena);
+    check_subnets(&arena);
     pthread_mutex_unlock(&own_lock);
     arena_clear(&arena);
 }

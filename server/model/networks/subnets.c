@@ -43,6 +43,12 @@ bool subnet_contains(const struct subnet *subnet, const struct subnet *other)
            same_bits(subnet->address, other->address, subnet->prefix);
 }
 
+bool subnet_is_link_local(const struct subnet *subnet)
+{
+    static const struct subnet ipv4 = {AF_INET, {169, 254}, 16}, ipv6 = {AF_INET6, {0xfe, 0x80}, 10};
+    return subnet_contains(&ipv4, subnet) || subnet_contains(&ipv6, subnet);
+}
+
 bool subnet_overlaps(const struct subnet *a, const struct subnet *b)
 {
     return subnet_contains(a, b) || subnet_contains(b, a);

@@ -16,6 +16,7 @@
 #include "server/core/base/rehearsal.h"
 #include "server/cluster/members.h"
 #include "server/model/networks/member_keys.h"
+#include "server/services/networks/addresses/overlaps.h"
 #include "server/services/networks/addresses/subnet_change.h"
 #include "server/services/ovn/ovn.h"
 #include "server/services/snapshots/references.h"
@@ -287,7 +288,7 @@ static int update_locked(struct rpc_call *call, struct update *in, struct error 
         return change_write(call, &change, in, NULL, NULL, err);
     }
     const struct settings new_values = settings_changed(&in->shared, &in->next_shared, in->arena);
-    if (network_verify(&new_values, err) != STATUS_OK) {
+    if (network_verify(&new_values, err) != STATUS_OK || overlaps_check_hosts(in->row.name, &in->shared, &in->next_shared, in->arena, err) != STATUS_OK) {
         return err->code;
     }
     int status = plan(in, &before, err);

@@ -29,7 +29,7 @@ def create_references(member: Member) -> None:
                     "project create team -c features.networks.zones=true",
                     "network zone create own.example.net", "network zone record create own.example.net www",
                     "network zone create team.example.net --project team",
-                    "network create lan ipv4.address=10.77.0.1/24 ipv6.address=none security.acls=web "
+                    "network create lan ipv4.address=10.76.0.1/24 ipv6.address=none security.acls=web "
                     "dns.zone.forward=own.example.net,team.example.net",
                     "network forward create lan 192.0.2.80", "network create direct --type macvlan parent=eth0",
                     "storage volume create default shared user.kind=files", "storage volume create default images",

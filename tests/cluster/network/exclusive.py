@@ -1,5 +1,5 @@
 """Host interfaces, their names and listen addresses have one user each, whichever comes first."""
-from harness import main, refused, test
+from harness import main, needs_covey, refused, test
 from host_cluster import HostCluster, run_inside
 
 ROOT = {"type": "disk", "path": "/", "pool": "default"}
@@ -156,6 +156,35 @@ def exclusive_resources():
     check_dhcp(member)
     check_names(member.rest)
     check_listen_addresses(member.rest)
+
+
+@test(90)
+def subnets_do_not_overlap():
+    needs_covey("LXD accepts overlapping subnets")
+    member = HostCluster(1)[1]
+    rest = member.rest
+    member.shell("sh", "-ec", "ip link add lan0 up type veth peer name lan1; ip addr add 10.40.0.7/24 dev lan0;"
+                              "ip addr add fd40::7/64 dev lan0 nodad; ip addr add 10.50.1.9/32 dev lan0")
+    add_network(rest, "wide", {"bridge.mode": "overlay", "ipv4.address": "10.50.0.1/20", "ipv6.address": "fd50::1/64"})
+    add_network(rest, "other", BARE | {"ipv4.address": "10.60.0.1/24"})
+    add_network(rest, "uplink", {"parent": "lan1", "ipv4.gateway": "10.70.0.1/24"}, "physical")
+    add_network(rest, "onother", {"parent": "other", "ipv4.gateway": "10.60.0.1/24"}, "physical")
+    before = rest.get("/1.0/networks?recursion=1")
+    for key, subnet, owner in (("ipv4.address", "10.50.4.1/24", '10.50.0.1/20 of network "wide"'),
+                               ("ipv4.address", "10.48.0.1/14", 'network "wide"'),
+                               ("ipv6.address", "fd50::2/64", 'network "wide"'),
+                               ("ipv4.address", "10.70.0.9/24", 'network "uplink"'),
+                               ("ipv4.address", "10.40.0.129/25", '10.40.0.0/24 of the interface "lan0"'),
+                               ("ipv6.address", "fd40::1/64", 'the interface "lan0"')):
+        for mode in ("standard", "overlay"):
+            refused(400, owner, add_network, rest, "late", BARE | {"bridge.mode": mode, key: subnet})
+        refused(400, owner, change, rest, "other", {key: subnet})
+    refused(400, 'network "wide"', change, rest, "uplink", {"ipv4.gateway": "10.50.0.9/24"})
+    assert rest.get("/1.0/networks?recursion=1") == before
+    change(rest, "other", {"ipv4.address": "10.60.0.1/23"})
+
+    member.shell("ip", "addr", "add", "10.60.0.200/24", "dev", "lan0")
+    change(rest, "other", {"ipv4.nat": "true", "ipv4.address": "10.60.0.2/24"})  # an existing overlap
 
 
 if __name__ == "__main__":

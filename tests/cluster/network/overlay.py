@@ -43,7 +43,7 @@ def check_refusals(cluster):
            ({"bridge.hwaddr": "00:16:3e:00:00:01"}, "bridge.hwaddr"), ({"overlay.id": "0"}, "overlay.id"),
            ({"ipv6.address": "fd98::1/80"}, "must be a /64"), ({"bridge.mtu": "1451"}, "at most 1450"),
            ({"ipv4.address": "10.98.0.1/30"}, "ipv4.address"),
-           ({"ipv4.address": f"{OUTSIDE}/24"}, "must not contain the tunnel address")]
+           ({"ipv4.address": f"{OUTSIDE}/24"}, 'of the interface "eth0"')]
     if not kernel_has_esp(member):
         bad.append(({"overlay.encryption": "true"}, "overlay.encryption requires a kernel with IPsec ESP"))
     for config, text in bad:

@@ -4,6 +4,7 @@
 #include "names.h"
 #include "proto/core/hint.h"
 #include "server/model/networks/member_keys.h"
+#include "server/services/networks/addresses/overlaps.h"
 #include "server/services/networks/delivery/catch_up.h"
 #include "server/services/networks/delivery/overlay.h"
 #include "server/services/networks/delivery/rules.h"
@@ -229,6 +230,7 @@ int network_create(struct rpc_call *call, const Covey__V1__CreateNetworkRequest 
         return phased_create(call, &in, err);
     }
     if (network_verify(&in.shared, err) != STATUS_OK ||
+        overlaps_check_hosts(request->name, NULL, &in.shared, arena, err) != STATUS_OK ||
         (network->driver->manages_addresses &&
          network_auto_pick(network->driver, request->project, &network->free_subnets, arena, err) != STATUS_OK) ||
         phased_create(call, &in, err) != STATUS_OK) {

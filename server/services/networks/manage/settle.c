@@ -2,6 +2,7 @@
 #include "server/core/base/features.h"
 #include "server/model/networks/host_addresses.h"
 #include "server/services/networks/addresses/address_users.h"
+#include "server/services/networks/addresses/overlaps.h"
 #include "server/services/networks/delivery/overlay.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/networks/networks.h"
@@ -140,7 +141,8 @@ int network_settle(struct sql *sql, int64_t id, const struct settings *before, s
         check_members_know_0_5(sql, &change, err) != STATUS_OK ||
         check_members_know_lans(sql, &change, err) != STATUS_OK ||
         address_check_subnets(sql, &change, err) != STATUS_OK ||
-        settle_by_type(sql, &change, arena, err) != STATUS_OK) {
+        settle_by_type(sql, &change, arena, err) != STATUS_OK ||
+        overlaps_check_networks(sql, &change, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < check_count; i++) {

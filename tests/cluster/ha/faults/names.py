@@ -19,7 +19,7 @@ def create_bridge(cluster, config):
     for member in cluster:
         member.rest.post(f"/1.0/networks?target={member.name}", {"name": "names0"})
     cluster[1].rest.post("/1.0/networks", {
-        "name": "names0", "config": {"ipv4.address": "10.78.0.1/24", "ipv6.address": "none"} | config})
+        "name": "names0", "config": {"ipv4.address": "10.76.0.1/24", "ipv6.address": "none"} | config})
 
 
 @fault("maas", "maas-device")

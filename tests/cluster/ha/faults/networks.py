@@ -4,7 +4,7 @@ import signal
 import socket
 import subprocess
 
-from faults import Finding, fault
+from faults import Finding, fault, run_fix
 from harness import wait_until
 from overlay_cluster import SECONDS, host
 
@@ -53,6 +53,18 @@ def network_cannot_be_restored(cluster):
     yield
     for path in ("instances/named", "networks/net0", "network-acls/unsaved"):
         first.rest.delete(f"/1.0/{path}")
+
+
+@fault("subnet-overlap")
+def host_joins_the_subnet_of_a_network(cluster):
+    first, second = cluster[1], cluster[2]
+    create_overlay(cluster, "net0", {"ipv4.address": "10.99.0.1/24", "ipv6.address": "none"})
+    second.shell("sh", "-ec", "ip link add late0 up type bridge; ip addr add 10.99.1.7/16 dev late0")
+    problem = yield Finding("subnet-overlap", "10.99.0.0/24", "10.99.0.0/16", "late0", member=second, url=URL)
+    run_fix(first, problem, ends="subnet-overlap")
+    yield
+    second.shell("ip", "link", "del", "late0")
+    first.rest.delete(URL)
 
 
 def silence_dns_servers(cluster):
