@@ -349,19 +349,19 @@ static bool turns_firewall_on(char *line)
     return line != NULL && strcasecmp(key, "enable") == 0 && !str_eq(trim(line), "0");
 }
 
-bool proxmox_firewall__has_rules(const char *text, size_t length)
+enum proxmox_firewall proxmox_firewall__read(const char *text, size_t length)
 {
     char *copy = xasprintf("%.*s", (int)length, length > 0 ? text : ""), *rest = copy;
     const char *section = "";
-    bool found = false;
-    for (char *line; !found && (line = strsep(&rest, "\n")) != NULL;) {
+    enum proxmox_firewall found = PROXMOX_FIREWALL_NONE;
+    for (char *line; found != PROXMOX_FIREWALL_ON && (line = strsep(&rest, "\n")) != NULL;) {
         line = trim(strsep(&line, "#"));
         if (*line == '[') {
             section = line;
-        } else if (strcasecmp(section, "[rules]") == 0) {
-            found = *line != '\0';
-        } else if (strcasecmp(section, "[options]") == 0) {
-            found = turns_firewall_on(line);
+        } else if (strcasecmp(section, "[rules]") == 0 && *line != '\0') {
+            found = PROXMOX_FIREWALL_OFF;
+        } else if (strcasecmp(section, "[options]") == 0 && turns_firewall_on(line)) {
+            found = PROXMOX_FIREWALL_ON;
         }
     }
     free(copy);

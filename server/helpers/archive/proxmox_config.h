@@ -64,8 +64,12 @@ const char *proxmox_config__list_unused(const struct proxmox_config *config);
 /* The same for the skipped lines, each with its number and its first word. */
 const char *proxmox_config__list_skipped(const struct proxmox_config *config);
 
-/* Whether a guest's firewall file (pct.fw, qemu-server.fw) has a rule, or turns the firewall on with its default
- * rules. `text` need not end with a NUL. */
-bool proxmox_firewall__has_rules(const char *text, size_t length);
+enum proxmox_firewall {
+    PROXMOX_FIREWALL_NONE,
+    PROXMOX_FIREWALL_OFF, /* it has rules, which are not in effect */
+    PROXMOX_FIREWALL_ON,  /* with its own rules or the default ones */
+};
+/* Reads a guest's firewall file (pct.fw, qemu-server.fw). `text` need not end with a NUL. */
+enum proxmox_firewall proxmox_firewall__read(const char *text, size_t length);
 
 #endif

@@ -233,13 +233,14 @@ static int count_entry(struct container *in, struct archive_entry *entry, const 
 }
 
 /* vzdump adds an empty file for a container without a firewall. The next header shows any damage. */
-static bool has_rules(struct container *in, struct archive_entry *entry)
+static enum proxmox_firewall read_firewall(struct container *in, struct archive_entry *entry)
 {
     struct buf text = {0};
-    const bool found = helper__read_entry(in->reader.tar, entry, VZDUMP_FIREWALL, PROXMOX_CONFIG_BYTES_MAX, &text,
-                                          ERROR_IGNORED) == STATUS_OK
-                           ? proxmox_firewall__has_rules(text.data, text.len)
-                           : archive_entry_size(entry) > 0;
+    enum proxmox_firewall found = archive_entry_size(entry) > 0 ? PROXMOX_FIREWALL_ON : PROXMOX_FIREWALL_NONE;
+    if (helper__read_entry(in->reader.tar, entry, VZDUMP_FIREWALL, PROXMOX_CONFIG_BYTES_MAX, &text, ERROR_IGNORED) ==
+        STATUS_OK) {
+        found = proxmox_firewall__read(text.data, text.len);
+    }
     buf_free(&text);
     return found;
 }
@@ -250,7 +251,7 @@ static int measure_files(struct container *in, struct error *err)
     struct archive_entry *entry = NULL;
     const char *first_changed = NULL;
     size_t changed = 0;
-    bool has_firewall = false;
+    enum proxmox_firewall firewall = PROXMOX_FIREWALL_NONE;
     for (int code; (code = archive_read_next_header(in->reader.tar, &entry)) != ARCHIVE_EOF;) {
         if (code != ARCHIVE_OK && code != ARCHIVE_WARN) { /* ARCHIVE_RETRY would skip a damaged header */
             return vzdump__refuse_damaged(in->reader.tar, err);
@@ -259,14 +260,14 @@ static int measure_files(struct container *in, struct error *err)
             count_entry(in, entry, path, err) != STATUS_OK) {
             return (int)err->code;
         }
-        has_firewall |= str_eq(path, VZDUMP_FIREWALL) && has_rules(in, entry);
+        if (str_eq(path, VZDUMP_FIREWALL) && firewall == PROXMOX_FIREWALL_NONE) {
+            firewall = read_firewall(in, entry);
+        }
         if (!vzdump__resolve_acl(entry) && changed++ == 0) {
             first_changed = ovf__printable(path, &in->guest.arena);
         }
     }
-    if (has_firewall) {
-        proxmox_guest__note(&in->guest, PROXMOX_FIREWALL_NOTE);
-    }
+    proxmox_guest__leave_out_firewall(&in->guest, firewall);
     if (changed > 0) {
         proxmox_guest__note(&in->guest,
                             "Entries of ACLs that name users or groups of the former host were left out of %zu files, "

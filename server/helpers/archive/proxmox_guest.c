@@ -14,7 +14,7 @@ enum {
 
 void proxmox_guest__begin(struct proxmox_guest *guest, const struct file_range *file)
 {
-    *guest = (struct proxmox_guest){.file = file};
+    *guest = (struct proxmox_guest){.file = file, .filtered_nics = json_object()};
     guest->machine = json_pack("{s:b, s:[], s:[], s:[], s:{}}", "proxmox", true, "drives", "nics", "notes", "config");
     arena_init(&guest->arena);
 }
@@ -33,6 +33,7 @@ int proxmox_guest__end(struct proxmox_guest *guest, int status, json_t *out)
         json_object_set(out, "machine", guest->machine);
     }
     json_decref(guest->machine);
+    json_decref(guest->filtered_nics);
     arena_clear(&guest->arena);
     return status;
 }
@@ -103,8 +104,6 @@ json_t *proxmox_guest__add_nic(struct proxmox_guest *guest, struct proxmox_setti
             STATUS_OK) {
         return NULL;
     }
-    /* It only applies the rules of a firewall, and those get a note of their own. */
-    proxmox_setting__option(setting, "firewall");
     ovf__read_address(address != NULL ? address : "", normal);
     json_t *options = json_object();
     if (mtu > 1) { /* 1 means that of the bridge */
@@ -124,8 +123,29 @@ json_t *proxmox_guest__add_nic(struct proxmox_guest *guest, struct proxmox_setti
                             setting->key);
     }
     json_object_set_new(nic, "unplugged", json_boolean(is_down || is_isolated));
+    if (proxmox_guest__is_on(proxmox_setting__option(setting, "firewall")) && !is_down && !is_isolated) {
+        json_object_set(guest->filtered_nics, setting->key, nic);
+    }
     json_array_append_new(json_object_get(guest->machine, "nics"), nic);
     return nic;
+}
+
+void proxmox_guest__leave_out_firewall(struct proxmox_guest *guest, enum proxmox_firewall firewall)
+{
+    const char *key = NULL;
+    json_t *nic = NULL;
+    if (firewall != PROXMOX_FIREWALL_NONE) {
+        proxmox_guest__note(guest, "The rules of the firewall were left out; network ACLs take their place");
+    }
+    if (firewall != PROXMOX_FIREWALL_ON) {
+        return;
+    }
+    json_object_foreach(guest->filtered_nics, key, nic)
+    {
+        json_object_set_new(nic, "unplugged", json_true());
+        proxmox_guest__warn(
+            guest, "The NIC %s was behind the firewall, so it is unplugged; give it an ACL before you plug it in", key);
+    }
 }
 
 static int read_startup(struct proxmox_guest *guest, struct error *err)

@@ -16,13 +16,12 @@ int proxmox_container__describe(const struct file_range *file, json_t *out, stru
 
 /* ---- proxmox_guest.c: what those two share ---- */
 
-#define PROXMOX_FIREWALL_NOTE "The rules of the firewall were left out; network ACLs take their place"
-
 struct proxmox_guest {
     struct arena arena;
     struct proxmox_config config;
     const struct file_range *file;
     json_t *machine;
+    json_t *filtered_nics; /* those of the machine that have firewall=1 and are plugged in, by their keys */
 };
 
 /* Every begin needs an end, which sets "machine" in `out` if `status` is STATUS_OK, and returns `status`. */
@@ -35,6 +34,8 @@ int proxmox_guest__read_common(struct proxmox_guest *guest, const char *name_key
  * Returns NULL after an error. */
 json_t *proxmox_guest__add_nic(struct proxmox_guest *guest, struct proxmox_setting *setting, const char *address,
                                struct error *err);
+/* Unplugs the NICs that the firewall has protected, because its rules are not carried over. Add the NICs first. */
+void proxmox_guest__leave_out_firewall(struct proxmox_guest *guest, enum proxmox_firewall firewall);
 /* Appends a drive, and returns it as a borrowed covey.internal.v1.ForeignDrive. */
 json_t *proxmox_guest__add_drive(struct proxmox_guest *guest, const char *format, const char *part, int64_t bytes);
 

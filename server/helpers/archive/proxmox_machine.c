@@ -318,9 +318,7 @@ static int read_machine(struct proxmox_guest *guest, struct error *err)
     if (header->config == NULL) {
         proxmox_guest__note(guest, "The backup has no configuration, so the machine has the defaults of Proxmox VE");
     }
-    if (header->has_firewall) {
-        proxmox_guest__note(guest, PROXMOX_FIREWALL_NOTE);
-    }
+    proxmox_guest__leave_out_firewall(guest, header->firewall);
     return STATUS_OK;
 }
 

@@ -144,9 +144,9 @@ static int read_configs(const uint8_t *header, const struct blobs *blobs, struct
 {
     for (size_t i = 0; i < CONFIGS; i++) {
         const char *name = read_blob(blobs, header + CONFIG_NAMES_AT + i * WORD_BYTES, NAME_BYTES_MAX);
-        if (str_eq(name, "qemu-server.fw")) {
+        if (str_eq(name, "qemu-server.fw") && out->firewall == PROXMOX_FIREWALL_NONE) {
             const char *rules = read_blob(blobs, header + CONFIG_DATA_AT + i * WORD_BYTES, UINT16_MAX);
-            out->has_firewall |= rules != NULL && proxmox_firewall__has_rules(rules, strlen(rules));
+            out->firewall = proxmox_firewall__read(rules, rules != NULL ? strlen(rules) : 0);
         }
         if (out->config != NULL || !str_eq(name, "qemu-server.conf")) {
             continue;

@@ -4,6 +4,7 @@
 #define COVEY_HELPERS_ARCHIVE_VMA_H
 
 #include "file_range.h"
+#include "proxmox_config.h"
 
 enum { VMA_DEVICES = 256, VMA_UUID_BYTES = 16 };
 
@@ -16,7 +17,7 @@ struct vma_header {
     uint8_t uuid[VMA_UUID_BYTES];
     struct vma_device devices[VMA_DEVICES]; /* by their IDs, which begin at 1 */
     const char *config;                     /* qemu-server.conf, or NULL */
-    bool has_firewall;                      /* with rules */
+    enum proxmox_firewall firewall;
 };
 
 /* Reads only the beginning of the file. The texts in *out belong to the arena. */

@@ -89,6 +89,14 @@ def check_firewall(member):
             (b"[RULES]\nIN SSH(ACCEPT)\n", True)]):
         notes, _ = imported(member, f"rules{number}", proxmox.vzdump(PLAIN, entry("./etc/vzdump/pct.fw", rules)))
         assert says(notes, "firewall") == is_lost, (rules, notes)
+    on = b"[RULES]\nIN SSH(ACCEPT)\n[OPTIONS]\nenable: 1\n"
+    for number, (option, rules, is_unplugged) in enumerate([
+            ("firewall=1", on, True), ("firewall=0", on, False), ("firewall=1", b"[RULES]\nIN SSH(ACCEPT)\n", False)]):
+        backup = proxmox.vzdump(f"{PLAIN}{NIC},{option}\n", entry("./etc/vzdump/pct.fw", rules))
+        notes, instance = imported(member, f"walled{number}", backup)
+        assert (instance["expanded_devices"]["eth0"].get("connected") == "false") == is_unplugged, instance
+        assert says(notes, "Warning: The NIC net0 was behind the firewall") == is_unplugged, notes
+        member.covey("delete", f"walled{number}")
 
 
 def check_names(member):
