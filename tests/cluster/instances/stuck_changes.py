@@ -113,6 +113,15 @@ def stuck_device_keeps_no_instance_down():
     member.covey("profile", "device", "remove", "default", "more")
     member.covey("start", "c1")
     expect_nothing_pending(member)
+
+    # A start does not undo a restriction.
+    member.rest.patch(PROFILE, {"devices": {"web": proxy(FREE) | {"listen": f"tcp:0.0.0.0:{FREE}"}}})
+    with socket.create_server(("127.0.0.1", TAKEN)):
+        refused(400, "still saved", member.rest.patch, PROFILE, {"devices": {"web": proxy(TAKEN)}})
+        member.covey("stop", "-f", "c1")
+        assert str(TAKEN) in member.covey("start", "c1", check=False).stderr
+        assert member.rest.get(URL)["status"] == "Stopped" and not is_listening(FREE)
+    member.covey("start", "c1")
     assert is_listening(TAKEN) and not is_listening(FREE)
 
 

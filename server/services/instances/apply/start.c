@@ -85,10 +85,34 @@ static bool is_admitted(struct sql *sql, const struct instance *stored, const ch
     return admission_check(sql, &admission, arena, ERROR_IGNORED) == STATUS_OK;
 }
 
-/* Returns false if the item cannot have its former value. */
-static bool keep_item(struct sql *sql, const struct pending_item *item, const struct instance *stored,
-                      struct spec *expanded, struct arena *arena)
+/* The address of a proxy without its ports. */
+static const char *listen_host(const char *listen, struct arena *arena)
 {
+    const char *ports = listen != NULL ? strrchr(listen, ':') : NULL;
+    return ports != NULL ? arena_strndup(arena, listen, (size_t)(ports - listen)) : "";
+}
+
+/* Whether the stored device may give less access than its former options did. */
+static bool may_restrict(const struct settings *stored, const struct settings *former, struct arena *arena)
+{
+    for (size_t i = 0; i < stored->count; i++) {
+        const struct setting *option = &stored->items[i];
+        const bool restricts =
+            str_prefix(option->key, "security.") || words_contain("readonly connected attached", option->key);
+        if (restricts && !str_eq(option->value, settings_get(former, option->key))) {
+            return true;
+        }
+    }
+    return !str_eq(listen_host(settings_get(stored, "listen"), arena),
+                   listen_host(settings_get(former, "listen"), arena));
+}
+
+/* Returns false if the item cannot have its former value. */
+static bool keep_item(struct sql *sql, const struct pending_item *item, const struct start_attempt *attempt,
+                      struct spec *expanded)
+{
+    const struct instance *stored = attempt->stored;
+    struct arena *arena = attempt->arena;
     if (item->part == CHANGE_LIMITS) {
         settings_set(&expanded->config, item->name, item->in_effect, arena);
         return true;
@@ -98,6 +122,10 @@ static bool keep_item(struct sql *sql, const struct pending_item *item, const st
         return true;
     }
     const struct settings options = former_options(item, stored, arena);
+    const struct device_settings *wanted = devices_find(&stored->expanded.devices, item->name);
+    if (!attempt->is_running && may_restrict(&wanted->options, &options, arena)) {
+        return false;
+    }
     if (!is_admitted(sql, stored, item->name, &options, arena)) {
         return false;
     }
@@ -146,7 +174,7 @@ static int read_fallback(struct sql *sql, void *ud, struct error *err)
     for (size_t i = 0; i < former->pending_items.count; i++) {
         const struct pending_item *item = &former->pending_items.items[i];
         if (is_kept(item, attempt->stored, (enum fallback)attempt->fallback) &&
-            keep_item(sql, item, attempt->stored, &former->expanded, arena)) {
+            keep_item(sql, item, attempt, &former->expanded)) {
             attempt->kept = arena_printf(arena, "%s%s%s", attempt->kept, attempt->kept_count++ > 0 ? ", " : "",
                                          pending_item_title(item, arena));
         }
@@ -187,8 +215,12 @@ bool start_attempt_next(struct start_attempt *attempt, const struct error *why)
 int start_keep_all(struct sql *sql, const struct instance *instance, InstanceSpec *spec, struct arena *arena,
                    struct error *err)
 {
-    struct start_attempt attempt = {
-        .instance = instance, .spec = spec, .stored = instance, .arena = arena, .fallback = KEEPS_ALL_ITEMS};
+    struct start_attempt attempt = {.instance = instance,
+                                    .spec = spec,
+                                    .stored = instance,
+                                    .arena = arena,
+                                    .fallback = KEEPS_ALL_ITEMS,
+                                    .is_running = true};
     if (instance->pending_items.count == 0) {
         return STATUS_OK;
     }

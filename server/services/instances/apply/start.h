@@ -1,6 +1,6 @@
 /* Starts of an instance whose stored configuration is not in effect. A start first tries the stored one. If that fails,
  * it falls back on the limits and devices that the instance had, so that a change which cannot be applied keeps no
- * working instance down. On the leader. */
+ * working instance down. It never undoes a change that may restrict access. On the leader. */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_APPLY_START_H
 #define COVEY_SERVER_SERVICES_INSTANCES_APPLY_START_H
 
@@ -15,6 +15,7 @@ struct start_attempt {
     struct arena *arena;
     unsigned fallback;
     size_t kept_count;
+    bool is_running; /* the target of a live move must have all that is in effect */
 };
 
 struct start_attempt start_attempt_first(const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec,
