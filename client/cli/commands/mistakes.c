@@ -116,14 +116,15 @@ void mistake_warn_of_unset_key(const struct cli *cli, const json_t *instance, co
 
 /* ---- words that were meant as a verb or a filter ---- */
 
-void mistake_warn_of_snapshot_name(const struct cli *cli, const char *instance, const char *snapshot)
+int mistake_check_snapshot_name(const struct cli *cli, const char *instance, const char *snapshot, struct error *err)
 {
-    if (!cli_is_stock(cli) && command_list_has("list,ls,create,delete,rm,remove,restore,rollback,show", snapshot)) {
-        line_fprintf(stderr,
-                     "Warning: A snapshot named \"%s\" was created. The verb comes first, as in \"%s snapshot list "
-                     "%s\".\n",
-                     snapshot, cli->program, instance);
+    if (cli_is_stock(cli) || !command_list_has("list,ls,create,delete,rm,remove,restore,rollback,show", snapshot)) {
+        return STATUS_OK;
     }
+    error_set(err, STATUS_FAILED_PRECONDITION, "\"%s\" would be the name of a new snapshot", snapshot);
+    return error_hint(err,
+                      "the verb comes first, as in \"%s snapshot list %s\"; for that name, use \"%s snapshot %s/%s\"",
+                      cli->program, instance, cli->program, instance, snapshot);
 }
 
 void mistake_warn_of_filters(const struct cli *cli, const json_t *instances)

@@ -11,8 +11,8 @@ void mistake_check_new_name(struct cli *cli, struct covey_client *client, const 
                             int status, struct error *err);
 /* For `config get`, which has printed an empty line. `instance` is NULL for the server. */
 void mistake_warn_of_unset_key(const struct cli *cli, const json_t *instance, const char *key);
-/* For a snapshot that has been created with a name such as "list". */
-void mistake_warn_of_snapshot_name(const struct cli *cli, const char *instance, const char *snapshot);
+/* Refuses a verb such as "list" in the place of a new snapshot's name. */
+int mistake_check_snapshot_name(const struct cli *cli, const char *instance, const char *snapshot, struct error *err);
 /* For `list`, which has found nothing: names the filters whose values were given alone, and so compared with names.
  * `instances` are all. */
 void mistake_warn_of_filters(const struct cli *cli, const json_t *instances);

@@ -389,8 +389,8 @@ static int set_keys(struct cli *cli, json_t *record, void *ud, struct error *err
 
 static int unset_key(struct cli *cli, json_t *record, void *ud, struct error *err)
 {
-    if (!cli->command->noun->no_key)
-        property_warn_if_meant(record, cli->argv[1]);
+    if (!cli->command->noun->no_key && !cli_is_stock(cli) && property_is_meant(record, cli->argv[1]))
+        return error_set(err, STATUS_FAILED_PRECONDITION, "\"%s\" is a property and not a key; add --property", cli->argv[1]);
     (void)json_object_del(json_object_get(record, cli->command->noun->keys), cli->argv[1]); /* as lxc: one that is not there is no error */
     return STATUS_OK;
 }

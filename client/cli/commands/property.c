@@ -138,9 +138,14 @@ int property_unset(struct cli *cli, const struct noun *noun, struct error *err)
     return noun_change_first_of(cli, noun, change_record, &(struct change){noun, values}, err);
 }
 
+bool property_is_meant(const json_t *record, const char *name)
+{
+    return json_object_get(record, name) != NULL && json_object_get(json_object_get(record, "config"), name) == NULL;
+}
+
 void property_warn_if_meant(const json_t *record, const char *name)
 {
-    if (json_object_get(record, name) != NULL && json_object_get(json_object_get(record, "config"), name) == NULL) {
+    if (property_is_meant(record, name)) {
         line_fprintf(stderr, "Warning: \"%s\" is a property and not a key; add --property\n", name);
     }
 }

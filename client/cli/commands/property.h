@@ -10,6 +10,8 @@ int property_get(struct cli *cli, const struct noun *noun, struct error *err);
 int property_set(struct cli *cli, const struct noun *noun, struct error *err);
 int property_unset(struct cli *cli, const struct noun *noun, struct error *err);
 
+/* Whether the object has a property of this name, but no such key. */
+bool property_is_meant(const json_t *record, const char *name);
 /* Prints a warning if `get` without the flag has found no key, but the object has such a property. */
 void property_warn_if_meant(const json_t *record, const char *name);
 

@@ -32,6 +32,8 @@ config set scheduler.instance=manual | covey cluster set MEMBER
 project set shop boot.autostart=true | a key of instances
 config set web description=x | add --property
 profile set default description=x | add --property
+profile unset default description | add --property
+snapshot web list | "covey snapshot list web"; for that name, use "covey snapshot web/list"
 config set description=x | covey config set INSTANCE --property
 config set --property description=x | needs an instance
 config set web --property name=x | cannot be set with this command; use
@@ -51,7 +53,7 @@ copy web node1 | "covey copy web NAME --target node1"
 copy web default | --storage default
 copy web other |
 copy web node2 --target node2 |
-snapshot web list | covey snapshot list web
+snapshot web/list |
 snapshot web monday |
 config get limits.cpu | covey config get INSTANCE
 config get web | covey config show web

@@ -88,7 +88,8 @@ static int create_snapshot(struct cli *cli, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT, "--diskonly applies only to \"snapshot restore\"");
     }
     char expiry[EXPIRY_SIZE] = "";
-    if (read_expiry(cli, expiry, err) != STATUS_OK ||
+    if ((cli->argc > 1 && mistake_check_snapshot_name(cli, cli->argv[0], cli->argv[1], err) != STATUS_OK) ||
+        read_expiry(cli, expiry, err) != STATUS_OK ||
         cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -110,11 +111,7 @@ static int create_snapshot(struct cli *cli, struct error *err)
     if (add_disk_volumes(cli, client, request, "disk_volumes_mode", err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = cli_call_wait(cli, client, "Instances/CreateInstanceSnapshot", request, NULL, err);
-    if (status == STATUS_OK && cli->argc > 1) {
-        mistake_warn_of_snapshot_name(cli, cli->argv[0], cli->argv[1]);
-    }
-    return status;
+    return cli_call_wait(cli, client, "Instances/CreateInstanceSnapshot", request, NULL, err);
 }
 
 int run_restore(struct cli *cli, struct error *err)

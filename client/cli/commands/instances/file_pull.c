@@ -170,10 +170,8 @@ static int pull_file(struct cli *cli, struct download *in, const char *path, int
 static int pull_link(struct cli *cli, struct tree *tree, const char *path, struct buf *target, int folder,
                      const char *name, struct error *err)
 {
-    struct error failure = ERROR_INIT;
-    if (file_link_read(cli, tree->place, path, &tree->links, target, &failure) != STATUS_OK) {
-        line_fprintf(stderr, "Warning: the link %s may be relative, but its copy has the target %s: %s\n", path,
-                     target->data, failure.text);
+    if (file_link_read(cli, tree->place, path, &tree->links, target, err) != STATUS_OK) {
+        return error_prefix(err, "Cannot read the target of the link %s", path);
     }
     if (remove_unless_directory(folder, name, err) != STATUS_OK) {
         return (int)err->code;
