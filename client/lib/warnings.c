@@ -26,6 +26,14 @@ void client_warnings_read_operation(const json_t *operation)
     pthread_mutex_unlock(&lock);
 }
 
+size_t client_warnings_count(void)
+{
+    pthread_mutex_lock(&lock);
+    const size_t count = collected.count;
+    pthread_mutex_unlock(&lock);
+    return count;
+}
+
 struct warning_texts client_warnings_take(void)
 {
     pthread_mutex_lock(&lock);

@@ -9,6 +9,7 @@
 
 void client_warnings_read_response(const ProtobufCMessage *response);
 void client_warnings_read_operation(const json_t *operation);
+size_t client_warnings_count(void);
 /* Returns and forgets what has been collected. The caller clears the result. */
 struct warning_texts client_warnings_take(void);
 

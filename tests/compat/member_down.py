@@ -124,7 +124,8 @@ WITHOUT_OBJECTS = {
     "network peer get": "net0 x x", "network peer list": "net0", "network peer show": "net0 x",
     "storage bucket get": "default x x", "storage bucket key list": "default x", "storage bucket list": "default",
     "storage bucket key show": "default x x", "storage bucket show": "default x"}
-REPORT_PROBLEMS = ("admin doctor", "audit", "doctor", "status", "cluster what-if")  # with their exit status
+REPORT_PROBLEMS = ("network list-leases", "network list-allocations",
+                   "admin doctor", "audit", "doctor", "status", "cluster what-if")  # with their exit status
 AVAILABLE = {"instance": "here", "volume": "here-data", "member": "node2"}
 ON_LOST = {"instance": "away", "volume": "away-data", "member": LOST}
 
@@ -272,7 +273,7 @@ def check_incomplete_answers(member: Member) -> None:
     listed = member.covey("rpc", "Networks/ListNetworks", f'{{"target": "{LOST}"}}')
     assert f"interfaces of {LOST} are missing" in listed.stderr and "br0" in listed.stdout, listed
     for words in (("list-leases", "br0"), ("list-allocations",)):
-        assert f"The DHCP leases on {LOST} are missing" in member.covey("network", *words).stderr
+        fails(member, f"The DHCP leases on {LOST} are missing", "network", *words)
 
 
 def check_changes(member: Member) -> None:

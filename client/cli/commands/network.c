@@ -4,6 +4,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
+#include "client/lib/warnings.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -112,6 +113,14 @@ int run_network_info(struct cli *cli, struct error *err)
     return status;
 }
 
+/* These lists warn only of a member whose leases are missing. A script must not take those addresses for free ones. */
+static int end_address_list(struct cli *cli, struct table *table, const json_t *rows, struct error *err)
+{
+    if (cli_list_end(cli, table, rows, err) != STATUS_OK)
+        return (int)err->code;
+    return client_warnings_count() == 0 ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "The list is incomplete until all members answer");
+}
+
 int run_network_list_leases(struct cli *cli, struct error *err)
 {
     struct covey_client *client;
@@ -140,7 +149,7 @@ int run_network_list_leases(struct cli *cli, struct error *err)
         table_add(&table, json_text(lease, "hostname"), json_text(lease, "hwaddr"), json_text(lease, "address"), type, json_text(lease, "location"));
         free(type);
     }
-    status = cli_list_end(cli, &table, leases, err);
+    status = end_address_list(cli, &table, leases, err);
     json_decref(reply);
     return status;
 }
@@ -159,7 +168,7 @@ int run_network_list_allocations(struct cli *cli, struct error *err)
     json_array_foreach(allocations, index, one)
         table_add(&table, json_text(one, "used_by"), json_text(one, "addresses"), json_text(one, "network"), json_text(one, "type"),
                   json_is_true(json_object_get(one, "nat")) ? "true" : "false", json_text(one, "hwaddr"));
-    const int status = cli_list_end(cli, &table, allocations, err);
+    const int status = end_address_list(cli, &table, allocations, err);
     json_decref(reply);
     return status;
 }

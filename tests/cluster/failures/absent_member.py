@@ -184,7 +184,8 @@ def absent_member_keeps_its_addresses() -> None:
               config device add new eth1 nic network=net0"""
     lost.kill()
     wait_until_offline(asked, lost)
-    assert "10.98.0.7" in asked.covey("network", "list-leases", "br0").stdout
+    leases = asked.covey("network", "list-leases", "br0", check=False)
+    assert leases.returncode == 1 and "10.98.0.7" in leases.stdout and lost.name in leases.stderr, leases
     run(asked, f"{remove}\n{restore}\n{remove}")  # The instance itself can have them back.
     check_reserved()
     lost.start()
