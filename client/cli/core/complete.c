@@ -91,7 +91,7 @@ static char *placeholder_at(const char *args, int n)
 /* The value of the flag that the word before is. */
 static void offer_value(struct cli *cli, int count, char **words, FILE *out)
 {
-    static const char *const formats[] = {"csv", "csv-safe", "json", "table", "yaml", "compact"};
+    static const char *const formats[] = {"csv", "csv-raw", "csv-safe", "json", "table", "yaml", "compact"};
     struct cli parsed = {.program = cli->program, .daemon_grammar = cli->daemon_grammar};
     const char *word = words[count - 2], *typed = words[count - 1], *where = "";
     struct error e = ERROR_INIT;

@@ -268,16 +268,37 @@ void table_render(const struct table *table, struct buf *out)
     free(widths);
 }
 
-/* With `safe`, an apostrophe precedes each cell that a spreadsheet would evaluate, and all cells are quoted, because
- * some spreadsheets also split at semicolons. */
-static void render_csv(const struct table *table, bool safe, struct buf *out)
+static bool begins_formula(const char *text)
+{
+    return strspn(text + strspn(text, " "), "=+-@\t\r\n") > 0;
+}
+
+/* Values that scripts expect and that cannot call a function: "-", a number or a size with a sign, and "@daily". */
+static bool is_plain_value(const char *cell)
+{
+    const size_t digits = *cell == '-' || *cell == '+' ? strspn(cell + 1, "0123456789.") : 0;
+    const char *rest = cell + 1 + digits;
+    return str_eq(cell, "-") || ((digits > 0 || *cell == '@') && rest[strspn(rest, "abcdefghijklmnopqrstuvwxyzBKMGTP%")] == '\0');
+}
+
+/* Some spreadsheets also split a cell at semicolons and tabs, unless it is quoted. */
+static bool hides_formula(const char *cell)
+{
+    for (const char *at = strpbrk(cell, ";\t"); at != NULL; at = strpbrk(at + 1, ";\t"))
+        if (begins_formula(at + 1))
+            return true;
+    return false;
+}
+
+void table_render_csv(const struct table *table, enum csv_style style, struct buf *out)
 {
     for (size_t i = 0; i < table->rows * table->columns; i++) {
         const char *cell = table->cells[i];
-        bool quote = safe || strpbrk(cell, ",\"\r\n") || *cell == ' ' || *cell == '\t' || strcmp(cell, "\\.") == 0;
+        bool quote = style == CSV_SAFE || strpbrk(cell, ",\"\r\n") || *cell == ' ' || *cell == '\t' || strcmp(cell, "\\.") == 0 ||
+                     (style == CSV_TEXT && hides_formula(cell));
         if (quote)
             buf_puts(out, "\"");
-        if (safe && strspn(cell + strspn(cell, " "), "=+-@\t\r\n") > 0)
+        if (begins_formula(cell) && (style == CSV_SAFE || (style == CSV_TEXT && !is_plain_value(cell))))
             buf_puts(out, "'");
         for (const char *c = cell; *c; c++) {
             if (*c == '"')
@@ -287,11 +308,6 @@ static void render_csv(const struct table *table, bool safe, struct buf *out)
         buf_puts(out, quote ? "\"" : "");
         buf_puts(out, (i + 1) % table->columns ? "," : "\n");
     }
-}
-
-void table_render_csv(const struct table *table, struct buf *out)
-{
-    render_csv(table, false, out);
 }
 
 int table_render_compact(const struct table *table, struct buf *out, struct error *err)
@@ -327,12 +343,12 @@ int table_render_compact(const struct table *table, struct buf *out, struct erro
 
 int cli_check_format(const struct cli *cli, struct error *err)
 {
-    static const char *const formats[] = {"table", "csv", "csv-safe", "json", "yaml", "compact"};
+    static const char *const formats[] = {"table", "csv", "csv-raw", "csv-safe", "json", "yaml", "compact"};
     const char *format = cli_flag(cli, "format");
     for (size_t i = 0; format && i < sizeof(formats) / sizeof(*formats); i++)
         if (strcmp(format, formats[i]) == 0)
             return STATUS_OK;
-    return format ? error_choice(err, "table csv csv-safe json yaml compact", "Invalid format \"%s\"", format) : STATUS_OK;
+    return format ? error_choice(err, "table csv csv-raw csv-safe json yaml compact", "Invalid format \"%s\"", format) : STATUS_OK;
 }
 
 static int print_buf(struct buf *out, struct error *err)
@@ -371,9 +387,11 @@ int cli_print(struct cli *cli, const struct table *table, const json_t *raw, str
         const bool chosen = cli_flag(cli, "columns") || cli_flag(cli, "image-columns") || cli_flag(cli, "warning-columns") || cli_flag(cli, "volume-columns");
         table_render_fitted(table, terminal.ws_col, !chosen, &out);
     } else if (strcmp(format, "csv") == 0) {
-        table_render_csv(table, &out);
+        table_render_csv(table, CSV_TEXT, &out);
+    } else if (strcmp(format, "csv-raw") == 0) {
+        table_render_csv(table, CSV_RAW, &out);
     } else if (strcmp(format, "csv-safe") == 0) {
-        render_csv(table, true, &out);
+        table_render_csv(table, CSV_SAFE, &out);
     } else if (strcmp(format, "compact") == 0) {
         status = table_render_compact(table, &out, err);
     } else if (strcmp(format, "json") == 0) {

@@ -43,7 +43,12 @@ void table_add_row(struct table *table, const char *const *cells);
 void table_sort(struct table *table);
 void table_free(struct table *table);
 void table_render(const struct table *table, struct buf *out);
-void table_render_csv(const struct table *table, struct buf *out);
+enum csv_style {
+    CSV_TEXT, /* an apostrophe precedes each text that a spreadsheet would run as a formula */
+    CSV_RAW,  /* all cells are unchanged */
+    CSV_SAFE, /* like CSV_TEXT, but also for numbers and schedules; all cells are quoted */
+};
+void table_render_csv(const struct table *table, enum csv_style style, struct buf *out);
 int table_render_compact(const struct table *table, struct buf *out, struct error *err);
 /* Returns the width of each column, including its header. The caller frees the array. */
 size_t *table_widths(const struct table *table);

@@ -51,7 +51,7 @@ network set br0 dns.domain=a..b | it must be a domain name
 network create wlan --type wifi | Unrecognised network type "wifi"; use bridge, macvlan, ovn or physical
 network forward port add br0 192.0.2.1 tcp 80 c1 | an overlay or an OVN network can name an instance; use its address
 network acl rule add rules ingress port=80 | Unknown key: port; use action, | destination_port
-list --format wide | Invalid format "wide"; use table, csv, csv-safe, json, yaml or compact
+list --format wide | Invalid format "wide"; use table, csv, csv-raw, csv-safe, json, yaml or compact
 list -c nZ | char 'Z' in 'nZ'; use | n (NAME)
 cluster evacuate node2 --force --action pause | Invalid evacuation mode | use auto, migrate
 cluster form --name -a | Name must not start with

@@ -141,7 +141,7 @@ static void instance_list(void **state)
            "+------+---------+------+------+-----------+-----------+----------+\n", "");
     expect(run_input(NULL, "$C list -f csv -c n,s c2"), 0, "c2,STOPPED\n", "");
     expect(run_input(NULL, "$C list -f csv -c ncl c1"), 0, "c1,2026/11/21 15:55 UTC,\n", "");
-    expect(run_input(NULL, "$C list -f xml"), 1, "", "Error: Invalid format \"xml\"; use table, csv, csv-safe, json, yaml or compact\n");
+    expect(run_input(NULL, "$C list -f xml"), 1, "", "Error: Invalid format \"xml\"; use table, csv, csv-raw, csv-safe, json, yaml or compact\n");
     expect(run_input(NULL, "$COMPAT/lxc list local: status=running -f csv -c nL"), 0, "c1,node1\n", "");
     fake_set("GetProject", 0, "{\"name\":\"dev\"}");
     expect(run_input(NULL, "COVEY_CONF=$T/conf-dev $C project switch dev"), 0, "", "");

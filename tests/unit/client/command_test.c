@@ -219,8 +219,8 @@ static void completes(void **state)
              "revoke-token\nremove\nrebalance\nrestore\nreboot\nresume-failover\nrename\n");
     complete("covey", (char *[]){"list", "--fo"}, 2, "--force-local\n--format\n");
     complete("covey", (char *[]){"completion", ""}, 2, "bash\nfish\nzsh\n");
-    complete("covey", (char *[]){"list", "--format", "c"}, 3, "csv\ncsv-safe\ncompact\n");
-    complete("covey", (char *[]){"cluster", "list", "-f", ""}, 4, "csv\ncsv-safe\njson\ntable\nyaml\ncompact\n");
+    complete("covey", (char *[]){"list", "--format", "c"}, 3, "csv\ncsv-raw\ncsv-safe\ncompact\n");
+    complete("covey", (char *[]){"cluster", "list", "-f", ""}, 4, "csv\ncsv-raw\ncsv-safe\njson\ntable\nyaml\ncompact\n");
     complete("covey", (char *[]){"exec", "c1", "--", "sh", "-f", ""}, 6, "");
     complete("covey", (char *[]){"config", "set", "c1", "limits.mem"}, 4,
              "limits.memory=\nlimits.memory.enforce=\nlimits.memory.hugepages=\nlimits.memory.swap=\nlimits.memory.swap.priority=\n");

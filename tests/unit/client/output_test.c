@@ -44,12 +44,34 @@ static void cluster_list(void **state)
     table_free(&table);
 }
 
+static void expect_csv_cell(const char *cell, enum csv_style style, const char *expected)
+{
+    static const char *const headers[] = {"A"};
+    struct table table;
+    struct buf out = {0};
+    table_init(&table, headers, 1);
+    table_add(&table, cell);
+    table_render_csv(&table, style, &out);
+    assert_string_equal(out.data, expected);
+    buf_free(&out);
+    table_free(&table);
+}
+
 static void csv(void **state)
 {
+    expect_csv_cell("=1+1", CSV_TEXT, "'=1+1\n");
+    expect_csv_cell("-1+SUM(A1)", CSV_TEXT, "'-1+SUM(A1)\n");
+    expect_csv_cell("@sum(1)", CSV_TEXT, "'@sum(1)\n");
+    expect_csv_cell("a;=1", CSV_TEXT, "\"a;=1\"\n");
+    expect_csv_cell("-1", CSV_TEXT, "-1\n");
+    expect_csv_cell("@daily", CSV_TEXT, "@daily\n");
+    expect_csv_cell("", CSV_TEXT, "\n");
+    expect_csv_cell("=1+1", CSV_RAW, "=1+1\n");
+    expect_csv_cell("-1", CSV_SAFE, "\"'-1\"\n");
     struct table table;
     struct buf out = {0};
     members(&table, ",");
-    table_render_csv(&table, &out);
+    table_render_csv(&table, CSV_TEXT, &out);
     assert_string_equal(out.data, "node1,https://127.0.0.11:8443,\"database-leader,database\",x86_64,default,,ONLINE,Fully operational\n"
                                   "node2,https://127.0.0.12:8443,database,x86_64,default,,ONLINE,Fully operational\n");
     buf_free(&out);
@@ -57,13 +79,13 @@ static void csv(void **state)
     static const char *const headers[] = {"A"};
     table_init(&table, headers, 1);
     table_add(&table, "say \"x\"\nnext");
-    table_render_csv(&table, &out);
+    table_render_csv(&table, CSV_TEXT, &out);
     assert_string_equal(out.data, "\"say \"\"x\"\"\nnext\"\n");
     buf_free(&out);
     table_free(&table);
     table_init(&table, headers, 1);
     table_add(&table, "red \033[31m, \302\233 and \303\274"); /* a terminal would obey the first two */
-    table_render_csv(&table, &out);
+    table_render_csv(&table, CSV_TEXT, &out);
     assert_string_equal(out.data, "\"red \\u001b[31m, \\u009b and \303\274\"\n");
     buf_free(&out);
     table_free(&table);
