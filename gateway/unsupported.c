@@ -1,6 +1,8 @@
 /* See unsupported.h. docs/reference/parameters.md lists the table, and the parameters that are ignored on purpose. */
 #include "unsupported.h"
 
+#include "proto/core/hint.h"
+
 #include <string.h>
 
 enum place { IN_QUERY, IN_HEADER, IN_BODY };
@@ -99,6 +101,43 @@ static bool has_effect(const struct unsupported *row, const json_t *value)
     return json_is_true(value) || json_object_size(value) > 0 || json_array_size(value) > 0;
 }
 
+/* In these objects a missing field allows everything, so a misspelled one must not be ignored. */
+static int check_known_fields(const json_t *object, const ProtobufCMessageDescriptor *message, const char *path,
+                              struct error *err)
+{
+    const char *key = NULL;
+    json_t *value = NULL;
+    json_object_foreach((json_t *)object, key, value)
+    {
+        if (!codec_has_field(message, key) && has_effect(&(struct unsupported){0}, value)) {
+            error_invalid(err, *path != '\0' ? path : key, "Unknown field \"%.64s\"%s%s", key,
+                          *path != '\0' ? " in " : "", path);
+            return error_hint_fields(err, message);
+        }
+    }
+    return STATUS_OK;
+}
+
+static int check_restricting_fields(const struct method *method, const json_t *body, struct error *err)
+{
+    if (str_eq(method->name, "CreateCertificate")) {
+        return check_known_fields(body, method->input, "", err);
+    }
+    static const char *const lists[] = {"ingress", "egress"};
+    const bool has_rules = str_eq(method->name, "CreateNetworkAcl") || str_eq(method->name, "UpdateNetworkAcl");
+    for (size_t i = 0; i < sizeof lists / sizeof *lists && has_rules; i++) {
+        const json_t *rules = json_object_get(body, lists[i]);
+        const ProtobufCMessageDescriptor *rule =
+            protobuf_c_message_descriptor_get_field_by_name(method->input, lists[i])->descriptor;
+        for (size_t k = 0; k < json_array_size(rules); k++) {
+            if (check_known_fields(json_array_get(rules, k), rule, lists[i], err) != STATUS_OK) {
+                return (int)err->code;
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
 static bool is_used_in(const struct unsupported *row, const json_t *body)
 {
     const char *dot = strchr(row->name, '.');
@@ -122,5 +161,5 @@ int unsupported_check_body(const struct request *r, const json_t *body, struct e
             return refuse(row, err);
         }
     }
-    return STATUS_OK;
+    return check_restricting_fields(r->match.route->method, body, err);
 }

@@ -161,8 +161,9 @@ int run_cluster_group_create(struct cli *cli, struct error *err)
     int status = noun_resolve(cli, &noun_cluster_groups, &client, &name, err);
     if (!status) /* description and members may come by pipe */
         status = cli_read_given(cli, &given, err);
+    if (!status)
+        status = unknown_keys_check("ClusterGroups/GetClusterGroup", given, err);
     if (!status) {
-        unknown_keys_warn("ClusterGroups/GetClusterGroup", given);
         request = record_only(given, noun_cluster_groups.writable);
         json_object_set_new(request, "name", json_string(name));
         status = cli_call(cli, client, "ClusterGroups/CreateClusterGroup", request, NULL, err);

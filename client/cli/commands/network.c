@@ -1,4 +1,5 @@
 /* network …: lists, creation, state, leases. */
+#include "noun.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
@@ -52,8 +53,11 @@ int run_network_create(struct cli *cli, struct error *err)
         json_decref(config);
         return status;
     }
-    status = cli_call(cli, client, "Networks/CreateNetwork",
-                      json_pack("{s:s,s:s,s:s,s:o}", "name", name, "type", type ? type : "", "description", description ? description : "", "config", config), NULL, err);
+    json_t *request = json_pack("{s:s,s:s,s:s,s:o}", "name", name, "type", type ? type : "", "description", description ? description : "", "config", config);
+    status = noun_add_given(cli, &noun_networks, request, err);
+    if (!status)
+        status = cli_call(cli, client, "Networks/CreateNetwork", json_incref(request), NULL, err);
+    json_decref(request);
     if (!status && target)
         cli_say(cli, "Network %s pending on member %s\n", name, target);
     else if (!status)

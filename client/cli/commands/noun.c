@@ -180,25 +180,6 @@ int noun_run_below(struct cli *cli, const struct noun *parent, const char *field
     return status;
 }
 
-/* A misspelt key would leave out what it stands for, and so remove it. Fields that only `show` prints are known too. */
-static int check_keys(const char *get, const json_t *record, struct error *err)
-{
-    const struct method *method = client_method(get, err);
-    const char *key;
-    json_t *value;
-    if (!method)
-        return (int)err->code;
-    json_object_foreach((json_t *)record, key, value)
-    {
-        if (!codec_has_field(method->output, key) && !codec_has_field(method->input, key)) {
-            error_set(err, STATUS_INVALID_ARGUMENT, "Unknown key \"%.64s\"", key);
-            return error_hint_fields(err, method->output);
-        }
-    }
-    unknown_keys_warn(get, record);
-    return STATUS_OK;
-}
-
 int record_edit(struct cli *cli, const char *get, const json_t *record, char **etag, json_t **changed, struct error *err)
 {
     struct buf text = {0}, edited = {0};
@@ -214,7 +195,7 @@ int record_edit(struct cli *cli, const char *get, const json_t *record, char **e
         json_decref(*changed);
         *changed = NULL;
     }
-    if (!status && get && (status = check_keys(get, *changed, err)) != STATUS_OK) {
+    if (!status && get && (status = unknown_keys_check(get, *changed, err)) != STATUS_OK) {
         json_decref(*changed);
         *changed = NULL;
     }
@@ -254,24 +235,18 @@ int run_noun_show(struct cli *cli, struct error *err)
 
 int run_noun_create(struct cli *cli, struct error *err)
 {
-    static const char *const given_keys[] = {"config", "devices", "description"};
     const struct noun *noun = cli->command->noun;
     struct covey_client *client;
-    char *name, create[METHOD_BYTES], get[METHOD_BYTES];
+    char *name, create[METHOD_BYTES];
     const char *description = cli_flag(cli, "description"), *pairs[CLI_FLAGS_MAX];
     size_t count = cli_flag_list(cli, "config", pairs, CLI_FLAGS_MAX);
-    json_t *given = NULL, *config = cli_pairs((char **)pairs, (int)count, err);
+    json_t *config = cli_pairs((char **)pairs, (int)count, err);
     if (!config)
         return (int)err->code;
     json_t *request = json_pack("{s:s,s:o}", "description", description ? description : "", "config", config);
     int status = noun_resolve(cli, noun, &client, &name, err);
-    if (!status && !count) /* as lxc: the content may come by pipe */
-        status = cli_read_given(cli, &given, err);
-    unknown_keys_warn(method(noun, "Get", get), given);
-    for (size_t i = 0; i < sizeof(given_keys) / sizeof(*given_keys); i++)
-        if (json_object_get(given, given_keys[i]))
-            json_object_set(request, given_keys[i], json_object_get(given, given_keys[i]));
-    json_decref(given);
+    if (!status)
+        status = noun_add_given(cli, noun, request, err);
     if (status) {
         json_decref(request);
         free(name);
@@ -285,6 +260,34 @@ int run_noun_create(struct cli *cli, struct error *err)
     return status;
 }
 
+int noun_add_given(struct cli *cli, const struct noun *noun, json_t *request, struct error *err)
+{
+    static const char *const maps[] = {"config", "devices"};
+    static const char *const others[] = {"description", "profiles", "ephemeral", "type", "content_type"};
+    char get[METHOD_BYTES];
+    json_t *given = NULL;
+    int status = cli_read_given(cli, &given, err);
+    if (!status)
+        status = unknown_keys_check(method(noun, "Get", get), given, err);
+    for (size_t i = 0; i < sizeof maps / sizeof *maps && !status; i++) {
+        json_t *map = json_object_get(given, maps[i]), *own = json_object_get(request, maps[i]);
+        if (json_is_object(map) && own)
+            json_object_update_missing(own, map);
+        else if (json_is_object(map))
+            json_object_set(request, maps[i], map);
+        else if (map && !json_is_null(map))
+            status = error_set(err, STATUS_INVALID_ARGUMENT, "yaml: \"%s\" must be a map", maps[i]);
+    }
+    for (size_t i = 0; i < sizeof others / sizeof *others && !status; i++) {
+        json_t *value = json_object_get(given, others[i]), *own = json_object_get(request, others[i]);
+        const bool is_open = own ? json_is_false(own) || str_eq(json_string_value(own), "") : str_eq(others[i], "profiles");
+        if (value && !json_is_null(value) && is_open)
+            json_object_set(request, others[i], value);
+    }
+    json_decref(given);
+    return status;
+}
+
 int noun_create_given(struct cli *cli, struct covey_client *client, json_t *request, char **pairs, int count, struct error *err)
 {
     const struct noun *noun = cli->command->noun;
@@ -293,7 +296,7 @@ int noun_create_given(struct cli *cli, struct covey_client *client, json_t *requ
     json_t *given = NULL, *config = cli_pairs(pairs, count, err);
     int status = config ? cli_read_given(cli, &given, err) : (int)err->code;
     if (!status && given)
-        status = check_keys(method(noun, "Get", get), given, err);
+        status = unknown_keys_check(method(noun, "Get", get), given, err);
     if (!status) {
         json_object_update_new(request, record_only(given, noun->writable));
         json_t *keys = json_object_get(request, noun->keys);
@@ -358,14 +361,29 @@ int run_noun_rename(struct cli *cli, struct error *err)
     return status;
 }
 
+/* Like noun_get(), but the key has its value even if that is a secret. */
+static int get_with_key(struct cli *cli, const struct noun *noun, const char *key, json_t **record, struct error *err)
+{
+    struct covey_client *client;
+    char *name, get[METHOD_BYTES];
+    *record = NULL;
+    if (noun_resolve(cli, noun, &client, &name, err) != STATUS_OK)
+        return (int)err->code;
+    const struct method *found = client_method(method(noun, "Get", get), ERROR_IGNORED);
+    json_t *request = json_pack("{s:s}", noun->key, name);
+    if (found && codec_has_field(found->input, "reveal"))
+        json_object_set_new(request, "reveal", json_string(key));
+    free(name);
+    return cli_call(cli, client, get, request, record, err);
+}
+
 int run_noun_get(struct cli *cli, struct error *err)
 {
     const struct noun *noun = cli->command->noun;
-    struct covey_client *client;
     json_t *record;
     if (cli_switch(cli, "property"))
         return property_get(cli, noun, err);
-    int status = noun_get(cli, noun, &client, &record, NULL, err);
+    int status = get_with_key(cli, noun, cli->argv[1], &record, err);
     const json_t *keys = json_object_get(record, noun->keys);
     if (!noun->no_key)
         property_warn_if_meant(record, cli->argv[1]);

@@ -48,6 +48,8 @@ int noun_run_below(struct cli *cli, const struct noun *parent, const char *field
 /* Creates the command's noun from key=value words for its configuration and from the writable fields that standard input has as YAML.
  * `request` is taken, and holds at least the object's name. */
 int noun_create_given(struct cli *cli, struct covey_client *client, json_t *request, char **pairs, int count, struct error *err);
+/* Completes a request to create an object with the YAML document on standard input. The request's own values win. */
+int noun_add_given(struct cli *cli, const struct noun *noun, json_t *request, struct error *err);
 /* The edited form of `record`, or what stands on standard input: an object, the caller's. The ETag is dropped then: what comes by pipe replaces.
  * Keys that the method `get` does not know are refused; NULL: any key may come. */
 int record_edit(struct cli *cli, const char *get, const json_t *record, char **etag, json_t **changed, struct error *err);

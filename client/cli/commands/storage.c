@@ -65,10 +65,12 @@ int run_storage_create(struct cli *cli, struct error *err)
         json_decref(config);
         return status;
     }
-    status = cli_call(cli, client, "StoragePools/CreateStoragePool",
-                      json_pack("{s:s,s:s,s:s,s:o,s:b}", "name", name, "driver", cli->argv[1], "description", description ? description : "", "config", config,
-                                "recreate", cli_switch(cli, "recreate")),
-                      NULL, err);
+    json_t *request = json_pack("{s:s,s:s,s:s,s:o,s:b}", "name", name, "driver", cli->argv[1], "description", description ? description : "", "config", config,
+                                "recreate", cli_switch(cli, "recreate"));
+    status = noun_add_given(cli, &noun_pools, request, err);
+    if (!status)
+        status = cli_call(cli, client, "StoragePools/CreateStoragePool", json_incref(request), NULL, err);
+    json_decref(request);
     if (!status && cli_switch(cli, "recreate"))
         cli_say(cli, "Storage pool %s created again\n", name);
     else if (!status && cli_flag(cli, "target"))

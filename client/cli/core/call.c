@@ -17,6 +17,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <poll.h>
 #include <spawn.h>
 #include <stdlib.h>
 #include <string.h>
@@ -305,11 +306,23 @@ int cli_read_all(FILE *in, struct buf *out, struct error *err)
     return STATUS_OK;
 }
 
+/* A file that has been read in part belongs to the shell: it is the script itself, or the list of a loop. */
+static bool has_document(struct cli *cli)
+{
+    enum { QUIET_MS = 3000 };
+    struct pollfd in = {.fd = fileno(cli->in), .events = POLLIN};
+    if (cli_stdin_is_terminal(cli) || (in.fd >= 0 && (lseek(in.fd, 0, SEEK_CUR) > 0 || fcntl(in.fd, F_GETFD) < 0)))
+        return false;
+    if (in.fd >= 0 && poll(&in, 1, QUIET_MS) == 0)
+        fputs("Waiting for settings on standard input. If there are none, add \"< /dev/null\".\n", stderr);
+    return true;
+}
+
 int cli_read_given(struct cli *cli, json_t **given, struct error *err)
 {
     struct buf text = {0};
     *given = NULL;
-    int status = cli_stdin_is_terminal(cli) ? STATUS_OK : cli_read_all(cli->in, &text, err);
+    int status = has_document(cli) ? cli_read_all(cli->in, &text, err) : STATUS_OK;
     if (!status && text.len) {
         *given = yaml_parse(text.data, text.len, false, err);
         status = !*given                                                ? (int)err->code
@@ -320,6 +333,8 @@ int cli_read_given(struct cli *cli, json_t **given, struct error *err)
     if (status) {
         json_decref(*given);
         *given = NULL;
+        if (!cli_is_stock(cli))
+            error_hint(err, "standard input is read as settings; if it has none, add \"< /dev/null\"");
     }
     return status;
 }

@@ -3,13 +3,11 @@
 
 #include "client/lib/client.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/codec.h"
 #include "proto/rpc/registry.h"
-#include "terminal.h"
-#include <stdio.h>
-#include <stdlib.h>
 
-static void check_message(const struct message_info *message, const json_t *value, const char *path,
-                          struct arena *arena);
+static int check_message(const struct message_info *message, const json_t *value, const char *path, struct arena *arena,
+                         struct error *err);
 
 static const struct field_info *find_field(const struct message_info *message, const char *key, size_t distance)
 {
@@ -25,58 +23,81 @@ static const struct field_info *find_field(const struct message_info *message, c
     return NULL;
 }
 
-static void check_field(const struct field_info *field, const json_t *value, const char *path, struct arena *arena)
+static int check_field(const struct field_info *field, const json_t *value, const char *path, struct arena *arena,
+                       struct error *err)
 {
     if (field->is_map) {
         const char *key = NULL;
         json_t *item = NULL;
         json_object_foreach((json_t *)value, key, item)
         {
-            check_message(field->message->fields[1].message, item, arena_printf(arena, "%s.%s", path, key), arena);
+            const char *below = arena_printf(arena, "%s.%s", path, key);
+            if (check_message(field->message->fields[1].message, item, below, arena, err) != STATUS_OK) {
+                return (int)err->code;
+            }
         }
-    } else if (field->field->label == PROTOBUF_C_LABEL_REPEATED) {
-        for (size_t i = 0; i < json_array_size(value); i++) {
-            check_message(field->message, json_array_get(value, i), arena_printf(arena, "%s[%zu]", path, i), arena);
-        }
-    } else {
-        check_message(field->message, value, path, arena);
+        return STATUS_OK;
     }
+    if (field->field->label != PROTOBUF_C_LABEL_REPEATED) {
+        return check_message(field->message, value, path, arena, err);
+    }
+    for (size_t i = 0; i < json_array_size(value); i++) {
+        const char *below = arena_printf(arena, "%s[%zu]", path, i);
+        if (check_message(field->message, json_array_get(value, i), below, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
-static void check_message(const struct message_info *message, const json_t *value, const char *path,
-                          struct arena *arena)
+static int check_message(const struct message_info *message, const json_t *value, const char *path, struct arena *arena,
+                         struct error *err)
 {
     if (message == NULL || message->kind != MESSAGE_PLAIN) {
-        return;
+        return STATUS_OK;
     }
     if (message->json_list) {
-        check_field(&message->fields[0], value, path, arena);
-        return;
+        return check_field(&message->fields[0], value, path, arena, err);
     }
     const char *key = NULL;
     json_t *item = NULL;
     json_object_foreach((json_t *)value, key, item)
     {
-        const char *below = arena_printf(arena, "%s%s%s", path, *path != '\0' ? "." : "", key);
+        const char *below = arena_printf(arena, "%s%s%.64s", path, *path != '\0' ? "." : "", key);
         const struct field_info *field = find_field(message, key, 0);
-        if (field != NULL) {
-            check_field(field, item, below, arena);
-            continue;
+        if (field == NULL) {
+            const struct field_info *similar = *path != '\0' ? find_field(message, key, HINT_DISTANCE_MAX) : NULL;
+            error_set(err, STATUS_INVALID_ARGUMENT, "Unknown key \"%s\"", below);
+            return similar != NULL ? error_hint(err, "did you mean \"%s\"?", similar->json_name)
+                                   : error_hint_fields(err, message->descriptor);
         }
-        const struct field_info *similar = find_field(message, key, HINT_DISTANCE_MAX);
-        char *shown = terminal_escaped(below);
-        fprintf(stderr, "Warning: the unknown key \"%s\" is ignored%s\n", shown,
-                similar != NULL ? arena_printf(arena, "; did you mean \"%s\"?", similar->json_name) : "");
-        free(shown);
+        if (check_field(field, item, below, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
+    return STATUS_OK;
 }
 
-void unknown_keys_warn(const char *get, const json_t *document)
+int unknown_keys_check(const char *get, const json_t *document, struct error *err)
 {
-    const struct method *method = client_method(get, ERROR_IGNORED);
-    covey_assert(method != NULL);
+    const struct method *method = client_method(get, err);
+    if (method == NULL) {
+        return (int)err->code;
+    }
+    const struct message_info *output = registry_message(method->output);
+    json_t *rest = json_copy((json_t *)document), *item = NULL;
+    const char *key = NULL;
+    json_object_foreach((json_t *)document, key, item)
+    {
+        if (find_field(output, key, 0) == NULL &&
+            (codec_has_field(method->input, key) || codec_has_field(method->output, key))) {
+            json_object_del(rest, key);
+        }
+    }
     struct arena arena;
     arena_init(&arena);
-    check_message(registry_message(method->output), document, "", &arena);
+    const int status = check_message(output, rest, "", &arena, err);
     arena_clear(&arena);
+    json_decref(rest);
+    return status;
 }

@@ -1,10 +1,14 @@
-/* Warnings about the keys of a YAML document that the API ignores. */
+/* Refuses the keys of a YAML document that the API would ignore. A misspelled key would leave out the setting that it
+ * stands for, which may be a restriction. */
 #ifndef COVEY_CLI_UNKNOWN_KEYS_H
 #define COVEY_CLI_UNKNOWN_KEYS_H
 
+#include "proto/core/core.h"
+
 #include <jansson.h>
 
-/* Prints a warning for each key, at any depth, that the response of the method `get` lacks. `document` may be NULL. */
-void unknown_keys_warn(const char *get, const json_t *document);
+/* Fails for a key, at any depth, that neither the response nor the request of the method `get` has. `document` may be
+ * NULL. */
+int unknown_keys_check(const char *get, const json_t *document, struct error *err);
 
 #endif

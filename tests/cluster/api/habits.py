@@ -148,13 +148,25 @@ def refused_deletion_leaves_the_instance_running() -> None:
 
 
 @test(120)
-def ignored_settings_are_reported() -> None:
-    needs_covey("covey's own hints")
+def settings_are_read_from_standard_input() -> None:
+    needs_covey("covey's own client")
     member = Cluster(1)[1]
-    script = 'printf "$2" >"$1/input"; { "$0" init --empty "$3"; cat; } <"$1/input"'
-    for name, text, warns in (("web", "config:\n  user.a: b\n", True), ("db", "one\ntwo\n", False)):
-        result = member.run(["sh", "-c", script, program("covey"), member.test.dir, text, name])
-        assert ("standard input are ignored" in result.stderr) == warns and result.stdout.endswith(text), result
+    script = 'printf "$2" >"$1/input"; "$0" init --empty web -c user.b=flag <"$1/input"'
+    member.run(["sh", "-c", script, program("covey"), member.test.dir, "config:\n  user.a: file\n  user.b: file\n"])
+    config = member.rest.get("/1.0/instances/web")["config"]
+    assert (config["user.a"], config["user.b"]) == ("file", "flag"), config
+    loop = 'printf "a\\nb\\n" >"$1/list"; while read -r name; do "$0" init --empty "$name"; done <"$1/list"'
+    member.run(["sh", "-ec", loop, program("covey"), member.test.dir])
+    for text, error in (("confg: {limits.cpu: '1'}", 'Unknown key "confg"'), ("one\ntwo\n", "< /dev/null")):
+        assert error in member.covey("init", "--empty", "db", stdin=text, check=False).stderr
+    assert member.covey("list", "-c", "n", "-f", "csv").stdout.split() == ["a", "b", "web"]
+    for noun, arguments in ((("profile",), ("x",)), (("project",), ("x", "-c", "user.b=flag")),
+                            (("storage",), ("x", "dir")), (("storage", "volume"), ("x", "v")),
+                            (("network",), ("net", "ipv4.address=none", "ipv6.address=none"))):
+        assert member.covey(*noun, "create", *arguments, stdin="confg: {}", check=False).returncode != 0
+        member.covey(*noun, "create", *arguments, stdin="config: {user.a: pipe}")
+        assert member.covey(*noun, "get", *arguments[:len(noun)], "user.a").stdout == "pipe\n", noun
+    member.covey("network", "delete", "net")
 
 
 @test(120)

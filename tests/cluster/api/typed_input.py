@@ -146,8 +146,12 @@ def typed_documents() -> None:
     member = server()
     rule = {"action": "allow", "state": "enabled", "protocol": "tcp", "destination_ports": "22"}
     for verb in ("create", "edit"):
-        result = member.covey("network", "acl", verb, "a", stdin=json.dumps({"ingress": [rule], "description": "=1"}))
-        assert '"ingress[0].destination_ports" is ignored; did you mean "destination_port"?' in result.stderr
+        result = member.covey("network", "acl", verb, "a", stdin=json.dumps({"ingress": [rule]}), check=False)
+        assert result.returncode != 0, result
+        assert '"ingress[0].destination_ports"; did you mean "destination_port"?' in result.stderr, result
+        member.covey("network", "acl", verb, "a", stdin=json.dumps({"description": "=1"}))
+    refused(400, 'Unknown field "destination_ports"', member.rest.put, "/1.0/network-acls/a", {"ingress": [rule]})
+    assert member.rest.get("/1.0/network-acls/a")["ingress"] == []
     for noun, name in ((("network", "acl"), "a"), (("profile",), "default"), (("storage",), "default")):
         assert not member.covey(*noun, "edit", name, stdin=member.covey(*noun, "show", name).stdout).stderr
     permissions = [{"entity_type": "server", "url": "/1.0", "entitlement": "viewer"}]
@@ -159,9 +163,11 @@ def typed_documents() -> None:
         "g": permissions, "g1": [], "g2": []}
     member.covey("create", "--empty", "c1", "--spread", "web")
     assert member.covey("list", "-c", "placement.spread,placement.spread.among", "-f", "csv").stdout == "member,web\n"
-    result = member.covey("config", "metadata", "edit", "c1", stdin="templates: {/a: {wen: [start], template: a}}")
-    assert 'wen" is ignored; did you mean "when"?' in result.stderr, result
-    assert member.covey("network", "acl", "list", "-f", "csv").stdout == "a,=1,0\n"
+    result = member.covey("config", "metadata", "edit", "c1", stdin="templates: {/a: {wen: [start], template: a}}",
+                          check=False)
+    assert result.returncode != 0 and 'wen"; did you mean "when"?' in result.stderr, result
+    assert member.covey("network", "acl", "list", "-f", "csv").stdout == "a,'=1,0\n"
+    assert member.covey("network", "acl", "list", "-f", "csv-raw").stdout == "a,=1,0\n"
     assert member.covey("network", "acl", "list", "-f", "csv-safe").stdout == '"a","\'=1","0"\n'
 
 

@@ -11,8 +11,6 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #define PROJECTS_URL "/1.0/projects/"
 
@@ -182,35 +180,6 @@ int run_auth_access(struct cli *cli, struct error *err)
 
 /* ---- groups and provider groups ---- */
 
-/* Version 0.2 read no input here, so scripts call the command in loops that read a pipe or a file themselves. */
-static bool has_own_input_file(const struct cli *cli)
-{
-    struct stat info;
-    return fstat(fileno(cli->in), &info) == 0 && S_ISREG(info.st_mode) && lseek(fileno(cli->in), 0, SEEK_CUR) == 0;
-}
-
-int run_auth_create(struct cli *cli, struct error *err)
-{
-    const struct noun *noun = cli->command->noun;
-    struct covey_client *client = NULL;
-    char *name = NULL;
-    if (has_own_input_file(cli)) {
-        return run_given_create(cli, err);
-    }
-    if (noun_resolve(cli, noun, &client, &name, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    char *method = xasprintf("%s/Create%s", noun->service, noun->type);
-    json_t *request = json_pack("{s:s, s:s*}", "name", name, "description", cli_flag(cli, "description"));
-    const int status = cli_call(cli, client, method, request, NULL, err);
-    if (status == STATUS_OK) {
-        cli_say(cli, "%s %s created\n", noun->label, name);
-    }
-    free(method);
-    free(name);
-    return status;
-}
-
 /* Parses the arguments after the group: "project NAME ROLE" or "server ROLE". Returns NULL on error. */
 static json_t *parse_permission(const struct cli *cli, struct error *err)
 {
@@ -236,23 +205,6 @@ static json_t *parse_permission(const struct cli *cli, struct error *err)
     return permission;
 }
 
-/* The grant has succeeded, so a failure to read the project is not an error. */
-static void warn_if_unrestricted(struct cli *cli, struct covey_client *client, const char *name)
-{
-    json_t *project = NULL;
-    bool restricted = false;
-    if (noun_get_named(cli, &noun_projects, client, name, &project, NULL, ERROR_IGNORED) == STATUS_OK &&
-        (parse_bool(json_text(json_object_get(project, "config"), "restricted"), &restricted) != 0 || !restricted)) {
-        struct arena arena = {0};
-        fprintf(stderr,
-                "Warning: project %s is not restricted, so its operators can become root on the hosts. "
-                "Run \"covey project set %s restricted=true\".\n",
-                name, project_word(name, &arena));
-        arena_clear(&arena);
-    }
-    json_decref(project);
-}
-
 int run_auth_permission_add(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
@@ -264,9 +216,6 @@ int run_auth_permission_add(struct cli *cli, struct error *err)
     }
     const int status = cli_call(cli, client, "AuthGroups/ExtendAuthGroup",
                                 json_pack("{s:s, s:[o]}", "name", name, "permissions", permission), NULL, err);
-    if (status == STATUS_OK && cli->argc == 4 && !str_eq(cli->argv[3], "viewer")) {
-        warn_if_unrestricted(cli, client, cli->argv[2]);
-    }
     free(name);
     return status;
 }

@@ -225,7 +225,7 @@ static int edit_config(struct cli *cli, struct covey_client *client, json_t *req
         return (int)err->code;
     }
     json_t *shown = record_only(target, fields);
-    const int status = record_edit(cli, NULL, shown, &etag, &changed, err);
+    const int status = record_edit(cli, "BackupTargetSettings/GetBackupTarget", shown, &etag, &changed, err);
     if (status == STATUS_OK) {
         json_object_update_new(
             request, json_pack("{s:O*, s:s*}", "config", json_object_get(changed, "config"), "if_match", etag));

@@ -7,14 +7,14 @@
 #include "client/cli/commands/instances/own_volumes.h"
 #include "client/cli/commands/instances/transfer.h"
 #include "client/cli/commands/mistakes.h"
+#include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/extensions.h"
 #include "client/cli/core/remote.h"
-#include "client/cli/core/unknown_keys.h"
 #include "proto/core/hint.h"
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
+#include <sys/stat.h>
 
 /* Merges a --device value such as "eth0,type=nic,nictype=bridged" into `devices`. */
 static int add_device(json_t *devices, const char *text, struct error *err)
@@ -77,8 +77,11 @@ static int set_devices(struct cli *cli, struct covey_client *client, json_t *req
     const json_t *profiles =
         json_is_array(json_object_get(request, "profiles")) ? json_object_get(request, "profiles") : none;
     int status = STATUS_OK;
-    if (pool)
-        json_object_set_new(devices, "root", json_pack("{s:s,s:s,s:s}", "type", "disk", "path", "/", "pool", pool));
+    if (pool) {
+        json_t *root = json_pack("{s:s,s:s,s:s}", "type", "disk", "path", "/", "pool", pool);
+        json_object_update_missing(root, json_object_get(devices, "root")); /* from standard input */
+        json_object_set_new(devices, "root", root);
+    }
     if (network) {
         json_t *nic;
         status = network_nic(cli, client, network, "eth0", &nic, err);
@@ -168,55 +171,19 @@ static int request_from_flags(struct cli *cli, const char *name, json_t **reques
     return STATUS_OK;
 }
 
-/* Looks at a file on standard input without consuming it. That is not possible with a pipe. */
-static void warn_of_unread_settings(struct cli *cli)
+/* With --console, a pipe on standard input is the input of the console. */
+static bool console_reads_input(const struct cli *cli)
 {
-    static const char *const sections[] = {"\nconfig:", "\ndevices:", "\nprofiles:"};
-    char text[BUFSIZ] = "\n";
-    if (pread(STDIN_FILENO, text + 1, sizeof text - 2, 0) <= 0)
-        return;
-    for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
-        if (strstr(text, sections[i]) != NULL) {
-            fprintf(stderr,
-                    "Warning: the settings on standard input are ignored. Give them with -c and -d, or with a "
-                    "profile: %s profile create NAME < FILE\n",
-                    cli->program);
-            return;
-        }
-    }
-}
-
-/* `lxc launch IMAGE < FILE` takes the settings that no flag gives from standard input. Called as covey, the client does
- * not read it, because a launch may be inside a shell loop that reads a list. */
-static int add_piped_settings(struct cli *cli, json_t *request, struct error *err)
-{
-    static const char *const maps[] = {"config", "devices"}, *const others[] = {"description", "profiles"};
-    json_t *given = NULL;
-    int status = cli_is_stock(cli) ? cli_read_given(cli, &given, err) : STATUS_OK;
-    if (!cli_is_stock(cli))
-        warn_of_unread_settings(cli);
-    unknown_keys_warn("Instances/GetInstance", given);
-    for (size_t i = 0; i < sizeof maps / sizeof *maps && !status; i++) {
-        json_t *map = json_object_get(given, maps[i]);
-        if (json_is_object(map))
-            json_object_update_missing(json_object_get(request, maps[i]), map);
-        else if (map && !json_is_null(map))
-            status = error_set(err, STATUS_INVALID_ARGUMENT, "yaml: \"%s\" must be a map", maps[i]);
-    }
-    for (size_t i = 0; i < sizeof others / sizeof *others && !status; i++) {
-        json_t *value = json_object_get(given, others[i]), *said = json_object_get(request, others[i]);
-        if (value && !json_is_null(value) && (!said || str_empty(json_string_value(said))) && !json_is_array(said))
-            json_object_set(request, others[i], value);
-    }
-    json_decref(given);
-    return status;
+    struct stat info;
+    return cli_switch(cli, "console") && !cli_is_stock(cli) && fstat(fileno(cli->in), &info) == 0 &&
+           !S_ISREG(info.st_mode);
 }
 
 static int creation_request(struct cli *cli, struct covey_client *client, const char *image, json_t *remote,
                             const char *name, json_t **request, struct error *err)
 {
     if (request_from_flags(cli, name, request, err) == STATUS_OK &&
-        add_piped_settings(cli, *request, err) == STATUS_OK &&
+        (console_reads_input(cli) || noun_add_given(cli, &noun_instances, *request, err) == STATUS_OK) &&
         set_source(cli, client, image, remote, *request, err) == STATUS_OK &&
         set_devices(cli, client, *request, err) == STATUS_OK)
         return STATUS_OK;

@@ -43,9 +43,9 @@ static int edit_metadata(struct cli *cli, const json_t *metadata, char **etag, j
         return (int)err->code;
     }
     json_t *response = json_pack("{s:O}", "metadata", *changed);
-    unknown_keys_warn("Instances/GetInstanceMetadata", response);
+    const int status = unknown_keys_check("Instances/GetInstanceMetadata", response, err);
     json_decref(response);
-    return STATUS_OK;
+    return status;
 }
 
 int run_metadata_edit(struct cli *cli, struct error *err)

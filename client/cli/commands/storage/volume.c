@@ -125,7 +125,11 @@ static int create_volume(struct cli *cli, struct error *err)
     json_t *request =
         json_pack("{s:s, s:s, s:o, s:s}", "name", name, "description", description != NULL ? description : "", "config",
                   config, "content_type", content != NULL ? content : "");
-    int status = cli_call(cli, client, "StorageVolumes/CreateStorageVolume", request, NULL, err);
+    int status = noun_add_given(cli, &noun_volumes, request, err);
+    if (status == STATUS_OK) {
+        status = cli_call(cli, client, "StorageVolumes/CreateStorageVolume", json_incref(request), NULL, err);
+    }
+    json_decref(request);
     if (status == STATUS_OK) {
         cli_say(cli, "Storage volume %s created\n", name);
     }
