@@ -90,7 +90,7 @@ static int build_config(struct sql *sql, struct arena *arena, Covey__Internal__V
         covey__internal__v1__view__config_entry__init(entry);
         const struct config_key *key = config_key_find(sql_text(s, 0));
         entry->key = arena_strdup(arena, sql_text(s, 0));
-        entry->value = arena_strdup(arena, key != NULL && key->hidden ? "true" : sql_text(s, 1));
+        entry->value = arena_strdup(arena, key != NULL && key->secrecy == KEY_WRITE_ONLY ? SECRET_MASK : sql_text(s, 1));
         APPEND(arena, view->config, view->n_config, capacity, entry);
     }
     if (sql_done(s, err) != STATUS_OK) {

@@ -138,7 +138,8 @@ def outcomes_in(rest, scope, places):
         except ConnectionError:
             if key not in LXD_DROPS_CONNECTION:
                 raise
-        stored = scope.stored(rest.get(scope.path)).get(key, "")
+        revealing = f"{scope.path}{'&' if '?' in scope.path else '?'}reveal=*"  # LXD ignores the parameter
+        stored = scope.stored(rest.get(revealing)).get(key, "")
         yield label, "accepted" if stored == expand(value) else f"stored as {stored!r}", ""
     if "config" in scope.body({"name": ""}):
         rest.put(scope.path, scope.body(base))

@@ -93,6 +93,8 @@ static int check_modes(struct cli *cli, struct error *err)
         text = "Can't use --minimal and --auto together";
     else if (!automatic && detailed)
         text = "Configuration flags require --auto";
+    else if (cli_switch(cli, "show-secrets") && !cli_switch(cli, "dump"))
+        text = "--show-secrets needs --dump";
     else if (cli_switch(cli, "dump") && (automatic || minimal || preseed || detailed))
         text = "Can't use --dump with other flags";
     return text ? error_set(err, STATUS_INVALID_ARGUMENT, "%s", text) : STATUS_OK;
@@ -108,7 +110,7 @@ int run_admin_init(struct cli *cli, struct error *err)
         return status;
     if (cli_switch(cli, "dump")) {
         json_t *preseed;
-        status = preseed_dump(client, &preseed, err);
+        status = preseed_dump(client, cli_switch(cli, "show-secrets"), &preseed, err);
         if (!status)
             status = cli_print_yaml(preseed);
         json_decref(preseed);

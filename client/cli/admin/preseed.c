@@ -254,12 +254,19 @@ static int write_config(struct apply *apply, json_t *config, struct error *err)
     return status ? error_prefix(err, "Failed to update server configuration") : STATUS_OK;
 }
 
+/* For a request whose response a rollback writes back. Consumes the request. */
+static json_t *with_secrets(json_t *request)
+{
+    json_object_set_new(request, "reveal", json_string("*"));
+    return request;
+}
+
 static int apply_config(struct apply *apply, const json_t *config, struct error *err)
 {
     json_t *server;
     if (!json_object_size(config))
         return STATUS_OK;
-    int status = client_call(apply->client, "Server/GetServer", NULL, &server, err);
+    int status = client_call(apply->client, "Server/GetServer", with_secrets(json_object()), &server, err);
     if (status)
         return error_prefix(err, "Failed to retrieve current server configuration");
     json_t *before = json_object_get(server, "config"), *now = json_object(), *value;
@@ -331,7 +338,7 @@ static int apply_item_once(struct apply *apply, const struct noun *noun, const j
     if (!*name)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Failed to create %s: it has no name", noun->what);
     AUTO(free_memory) char *etag = NULL;
-    int status = client_call_etag(apply->client, noun->get, identify(noun, item), &object, &etag, err);
+    int status = client_call_etag(apply->client, noun->get, noun == &zone_noun ? with_secrets(identify(noun, item)) : identify(noun, item), &object, &etag, err);
     if (status == STATUS_NOT_FOUND) {
         json_t *request = json_deep_copy(item);
         json_object_update_new(request, identify(noun, item));
@@ -419,7 +426,7 @@ static int apply_network_once(struct apply *apply, const json_t *item, const cha
     json_t *network, *wanted = json_deep_copy(item), *who = json_pack("{s:s,s:s}", "name", name, "project", project);
     json_object_set_new(wanted, "project", json_string(project));
     AUTO(free_memory) char *etag = NULL;
-    int status = client_call_etag(apply->client, network_noun.get, json_deep_copy(who), &network, &etag, err);
+    int status = client_call_etag(apply->client, network_noun.get, with_secrets(json_deep_copy(who)), &network, &etag, err);
     if (status == STATUS_NOT_FOUND || (!status && json_is_false(json_object_get(network, "managed")))) {
         if (!status)
             json_decref(network);

@@ -13,7 +13,7 @@ void preseed_add_pool(json_t *preseed, const char *name, const char *driver, jso
 int preseed_add_bridge(struct covey_client *client, json_t *preseed, struct error *err);
 int preseed_apply(struct cli *cli, struct covey_client *client, json_t *preseed, struct error *err);
 /* Returns a new preseed that recreates the server's configuration, and warns about everything that it leaves out. */
-int preseed_dump(struct covey_client *client, json_t **preseed, struct error *err);
+int preseed_dump(struct covey_client *client, bool with_secrets, json_t **preseed, struct error *err);
 /* Whether the value of this server key is a custom volume, as POOL/VOLUME. */
 bool preseed_key_names_volume(const char *key);
 /* Returns a new reference to the network's key "parent" on the member that answers. NULL if the key is unset there, and

@@ -4,12 +4,14 @@
 #include "client/cli/admin/preseed.h"
 
 #include "client/cli/core/remote.h"
+#include "server/model/keys/key_table.h"
 #include <stdlib.h>
 #include <string.h>
 
 struct dump {
     struct covey_client *client;
     json_t *preseed;
+    const char *reveal; /* for the requests that have this field */
     bool clustered;
 };
 
@@ -28,6 +30,9 @@ static int read_list(const struct dump *dump, const char *method, json_t *reques
     json_t *response = NULL;
     request = request != NULL ? request : json_object();
     json_object_set_new(request, "recursion", json_integer(1));
+    if (str_eq(field, "networks") || str_eq(field, "zones")) {
+        json_object_set_new(request, "reveal", json_string(dump->reveal));
+    }
     *out = json_array();
     if (client_call(dump->client, method, request, &response, err) != STATUS_OK) {
         return (int)err->code;
@@ -359,7 +364,10 @@ static int warn_of_server(const struct dump *dump, struct error *err)
     json_object_foreach(json_object_get(dump->preseed, "config"), key, value)
     {
         if (json_is_true(value)) {
-            fprintf(stderr, "Warning: the preseed leaves out the secret value of %s\n", key);
+            const struct config_key *row = key_find(&server_keys, NULL, key);
+            const bool is_readable = row != NULL && row->secrecy != KEY_WRITE_ONLY;
+            fprintf(stderr, "Warning: the preseed leaves out the secret value of %s%s\n", key,
+                    is_readable ? "; --show-secrets includes it" : "");
         }
     }
     if (dump->clustered) {
@@ -372,15 +380,17 @@ static int warn_of_server(const struct dump *dump, struct error *err)
     return warn_of_objects(dump, &groups, NULL, "server", "", err);
 }
 
-int preseed_dump(struct covey_client *client, json_t **preseed, struct error *err)
+int preseed_dump(struct covey_client *client, bool with_secrets, json_t **preseed, struct error *err)
 {
     json_t *server = NULL;
+    const char *reveal = with_secrets ? "*" : "";
     *preseed = NULL;
-    if (client_call(client, "Server/GetServer", NULL, &server, err) != STATUS_OK) {
+    if (client_call(client, "Server/GetServer", json_pack("{s:s}", "reveal", reveal), &server, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct dump dump = {
         .client = client,
+        .reveal = reveal,
         .preseed =
             json_pack("{s:{}, s:[], s:[], s:[], s:[]}", "config", "networks", "storage_pools", "profiles", "projects"),
         .clustered = json_is_true(json_object_get(json_object_get(server, "environment"), "server_clustered"))};

@@ -25,11 +25,11 @@ static bool names_instance(const char *arg)
     return *name && !strchr(name, '.') && !strchr(name, '=');
 }
 
-static int get_server_config(struct cli *cli, struct covey_client *client, json_t **config, struct error *err)
+static int get_server_config(struct cli *cli, struct covey_client *client, const char *reveal, json_t **config, struct error *err)
 {
     json_t *server;
     *config = NULL;
-    int status = cli_call(cli, client, "Server/GetServer", NULL, &server, err);
+    int status = cli_call(cli, client, "Server/GetServer", json_pack("{s:s*}", "reveal", reveal), &server, err);
     if (status)
         return status;
     json_t *found = json_object_get(server, "config");
@@ -85,7 +85,7 @@ int run_config_get(struct cli *cli, struct error *err)
         status = get_instance(cli, client, name, &instance, NULL, err);
         config = json_incref(json_object_get(instance, cli_switch(cli, "expanded") ? "expanded_config" : "config"));
     } else {
-        status = get_server_config(cli, client, &config, err);
+        status = get_server_config(cli, client, key, &config, err);
     }
     if (!status)
         print_value(json_object_get(config, key));
@@ -193,7 +193,7 @@ int run_config_show(struct cli *cli, struct error *err)
                               json_object_get(instance, "description"));
     } else {
         json_t *config;
-        status = get_server_config(cli, client, &config, err);
+        status = get_server_config(cli, client, NULL, &config, err);
         if (!status)
             shown = json_pack("{s:o}", "config", config);
     }
@@ -283,10 +283,11 @@ int run_trust_add(struct cli *cli, struct error *err)
     int status = cli_resolve(cli, remote, &client, NULL, err);
     if (status)
         return status;
-    mistake_warn_of_unrestricted_client(cli);
+    if (cli_flag(cli, "projects") != NULL && *cli_flag(cli, "projects") == '\0' && !cli_switch(cli, "restricted"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--projects is empty; name a project, or add --restricted for a client without projects");
     const char *type = cli_flag(cli, "certificate-type"), *name = cli_flag(cli, "name");
     json_t *request = json_pack("{s:s,s:s,s:b,s:o}", "type", type ? type : "client", "name", name ? name : "", "restricted",
-                                cli_switch(cli, "restricted"), "projects", cli_words(cli_flag(cli, "projects")));
+                                cli_switch(cli, "restricted") || cli_flag(cli, "projects") != NULL, "projects", cli_words(cli_flag(cli, "projects")));
     if (cli_flag(cli, "description"))
         json_object_set_new(request, "description", json_string(cli_flag(cli, "description")));
     if (!file)

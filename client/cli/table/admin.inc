@@ -4,7 +4,7 @@
  .description = "These commands need access to the daemon's socket or to its state directory."},
 {"admin init", "", "", 0, 0,
  "auto,minimal,preseed,dump,network-address,network-port,storage-backend,storage-create-device,storage-create-loop,"
- "storage-pool,trust-password",
+ "storage-pool,trust-password,show-secrets",
  "Set up this server, or join it to a cluster", run_admin_init,
  .description = "Asks about clustering, storage and networking, unless --auto, --minimal or --preseed is given.",
  .examples = "covey admin init --minimal\n"

@@ -56,7 +56,7 @@ async function serverSecrets(page) {
   await yaml.fill(`${text}  images.remote_cache_expiry: 3\n`);
   await screenshot(page, "settings-secrets");
   await save(page);
-  const { config } = await api("");
+  const { config } = await api("?reveal=*");
   assert.deepEqual(config, { ...config, ...SERVER_SECRETS, "images.remote_cache_expiry": "3" });
   assert.equal(await host("accepts_password"), true);
   await covey("config", "set", ...Object.keys(SERVER_SECRETS).map((key) => `${key}=`));
@@ -86,7 +86,7 @@ async function objectSecrets(page) {
   await hidesSecrets(page, "peers.one.key");
   await fillDialog(page, { Description: "edited" });
   await closed(page);
-  assert.equal((await api("/network-zones/lab.test")).config["peers.one.key"], `${SECRET}AA`);
+  assert.equal((await api("/network-zones/lab.test?reveal=*")).config["peers.one.key"], `${SECRET}AA`);
 }
 
 /** Answers with a value that no server sends. */

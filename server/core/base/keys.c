@@ -27,7 +27,7 @@ int config_key_refuse(const struct config_key *key, const char *value, const cha
     while (cut && shown > 0 && ((unsigned char)value[--shown] & 0xc0) == 0x80) {
     }
     const bool has_login = strstr(value, "://") != NULL && strchr(value, '@') != NULL; /* a URL with a password */
-    const bool secret = key->hidden || server_key_is_secret(key->name) || has_login;
+    const bool secret = key_is_secret(key, value) || has_login;
     const char *format = key->later ? "Cannot set \"%s\" to \"%.*s%s\": %s" : "cannot set '%s' to '%.*s%s': %s";
     return error_set(err, STATUS_INVALID_ARGUMENT, format, key->name, secret ? 0 : (int)shown, value,
                      secret || cut ? "..." : "", reason);

@@ -115,6 +115,14 @@ static bool follows_rule(const struct value_type *type, const char *value)
     return has_kind(type, value) && (type->accepts == NULL || type->accepts(value));
 }
 
+bool key_is_secret(const struct config_key *key, const char *value)
+{
+    if (key != NULL && key->secrecy == KEY_SECRET_WITH_LOGIN) {
+        return value != NULL && strchr(value, '@') != NULL;
+    }
+    return key != NULL && (key->secrecy == KEY_SECRET || key->secrecy == KEY_WRITE_ONLY);
+}
+
 enum key_verdict key_validate(const struct key_table *table, const char *variant, const char *name, const char *value,
                               const struct config_key **key, struct error *err)
 {
@@ -128,6 +136,11 @@ enum key_verdict key_validate(const struct key_table *table, const char *variant
     const struct value_type *type = (*key)->type;
     if (table->value_bytes_max != 0 && strlen(value) > table->value_bytes_max) {
         return KEY_TOO_LONG;
+    }
+    if ((*key)->secrecy >= KEY_SECRET && str_eq(value, SECRET_MASK)) { /* anybody could guess that secret */
+        error_set(err, STATUS_INVALID_ARGUMENT,
+                  "\"" SECRET_MASK "\" only stands for a hidden value; give the secret itself");
+        return KEY_CHECK_FAILED;
     }
     if (type->check != NULL && type->check(value, err) != STATUS_OK) {
         return KEY_CHECK_FAILED;

@@ -45,6 +45,18 @@ enum key_effect {
     KEY_REFUSED,     /* never: the feature is not implemented, and the key is refused so that nobody relies on it */
 };
 
+/* Who is shown a key's value. Every response, error and dump follows this attribute; see core/base/conceal.h. */
+enum key_secrecy {
+    KEY_PUBLIC,
+    KEY_PRIVATE,           /* a guest's data: shown to those who may change it, but not to viewers */
+    KEY_SECRET,            /* shown only to those who may change it, and only when they request it by name */
+    KEY_SECRET_WITH_LOGIN, /* a URL, which is a secret if it has a user name or a password */
+    KEY_WRITE_ONLY,        /* server: never shown; only the database has the value */
+};
+
+/* Stands for a secret in a response. In an update, it keeps the stored value. */
+#define SECRET_MASK "true"
+
 struct config_key {
     const char *name; /* one "*" may stand for any text */
     const struct value_type *type;
@@ -57,10 +69,10 @@ struct config_key {
     bool fixed;            /* cannot be changed after creation */
     bool instance_only;    /* instances: profiles cannot have it */
     bool overrides_server; /* projects: replaces the server key of the same name */
-    bool hidden;           /* server: stored hashed, and shown as true */
-    bool unhashed;         /* server: with `hidden`, stored as given; only the database has the value */
-    bool later;            /* server: newer than LXD 5.0, so errors have the wording of later releases */
-    int port;              /* server: the default port of an address; 0 means ADDRESS_PORT */
+    enum key_secrecy secrecy;
+    bool hashed; /* server: with KEY_WRITE_ONLY, only a hash is stored */
+    bool later;  /* server: newer than LXD 5.0, so errors have the wording of later releases */
+    int port;    /* server: the default port of an address; 0 means ADDRESS_PORT */
 };
 
 struct key_table {
@@ -98,6 +110,8 @@ enum key_verdict key_validate(const struct key_table *table, const char *variant
                               const struct config_key **key, struct error *err);
 bool key_has_variant(const struct config_key *key, const char *variant);
 bool key_is_local(const struct key_table *table, const char *name); /* false for an unknown key */
+/* Whether this value of the key is KEY_SECRET or KEY_WRITE_ONLY. `key` and `value` may be NULL. */
+bool key_is_secret(const struct config_key *key, const char *value);
 
 /* `value` unless it is empty or NULL; otherwise the key's default, which may be NULL. The table must have the key. */
 const char *key_value(const struct key_table *table, const char *name, const char *value);

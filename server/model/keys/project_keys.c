@@ -125,8 +125,9 @@ static const struct config_key rows[] = {
     {"limits.processes", &uint32, NULL, KEY_LIVE,
      "Maximum sum of the instances' `limits.processes`, which each must then have."},
     {"limits.virtual-machines", &uint32, NULL, KEY_LIVE, "Maximum number of virtual machines."},
-    {"restricted", &boolean, "false", KEY_LIVE,
-     "Block access to the host, except as the `restricted.*` keys allow it."},
+    {"restricted", &boolean, NULL, KEY_LIVE,
+     "Block access to the host, except as the `restricted.*` keys allow it. If unset, this applies to everyone but "
+     "administrators, and snapshots, backups and the choice of members stay free."},
     {"restricted.backups", &allow_or_block, "block", KEY_LIVE, "Whether to `allow` or `block` creating backups."},
     {"restricted.cluster.groups", &name_list, NULL, KEY_LIVE,
      "Comma-separated cluster groups in which instances may be placed."},

@@ -15,7 +15,7 @@ int server_key_check(const char *name, const char *value, struct error *err);
 int server_key_hint(const char *name, const char *value, struct error *err);
 /* Sets the reason for a value of a server key that got KEY_BREAKS_RULE. */
 int server_key_explain(const struct value_type *type, const char *value, struct error *err);
-/* Whether errors must not quote the key's value, although administrators can read it. */
+/* Whether every value of the key is a secret. */
 bool server_key_is_secret(const char *name);
 /* Whether a released version stored the key without effect. See server/services/config/watch.h. */
 bool server_key_was_ignored(const char *name);

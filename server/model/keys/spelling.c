@@ -204,7 +204,7 @@ const char *spelling_trim(const char *text, struct arena *arena)
 bool spelling_is_secret(const char *name)
 {
     const struct config_key *key = key_find(&server_keys, NULL, name);
-    return key != NULL && key->type->kind == VALUE_STRING && (key->unhashed || server_key_is_secret(key->name));
+    return key != NULL && key->type->kind == VALUE_STRING && key_is_secret(key, NULL) && !key->hashed;
 }
 
 static bool is_valid(const struct key_table *table, const char *name, const char *value)

@@ -108,7 +108,8 @@ static const struct config_key rows[] = {
     {"peers.*.address", &ip_address, NULL, KEY_LIVE,
      "IP address from which a secondary server may transfer the zone. It gets NOTIFY messages on port 53."},
     {"peers.*.key", &tsig_key, NULL, KEY_LIVE,
-     "TSIG key in base64 with which a secondary server must sign. The key's name is `ZONE_PEER.`."},
+     "TSIG key in base64 with which a secondary server must sign. The key's name is `ZONE_PEER.`.",
+     .secrecy = KEY_SECRET},
 };
 const struct key_table zone_keys = {KEY_ROWS(rows), .name_bytes_max = KEY_NAME_BYTES_MAX,
                                     .value_bytes_max = VALUE_BYTES_MAX};

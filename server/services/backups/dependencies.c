@@ -3,6 +3,7 @@
 #include "set.h"
 
 #include "earlier_project.h"
+#include "server/model/networks/zone_keys.h"
 #include <string.h>
 
 struct selection {
@@ -13,8 +14,8 @@ struct selection {
 
 static bool is_secret(const char *key)
 {
-    const char *last = strrchr(key, '.');
-    return str_eq(last, ".password") || str_eq(last, ".key");
+    return key_is_secret(key_find(&network_keys, NULL, key), NULL) ||
+           key_is_secret(key_find(&zone_keys, NULL, key), NULL);
 }
 
 /* Whoever gets the backup of an instance must not get the passwords of BGP peers or the TSIG keys of zones. */
@@ -25,7 +26,7 @@ static json_t *copy_without_secrets(const json_t *record)
     void *next = NULL;
     json_object_foreach_safe(config, next, key, value)
     {
-        if ((str_prefix(key, "bgp.") || str_prefix(key, "peers.")) && is_secret(key)) {
+        if (is_secret(key)) {
             json_object_del(config, key);
         }
     }

@@ -60,29 +60,37 @@ static int check_setting(const struct config_key *key, const char *name, const c
     }
     struct config_key named = *key;
     named.name = name;
-    named.hidden = key->hidden || server_key_is_secret(key->name);
     return config_key_refuse(&named, text, reason.text, err);
+}
+
+static bool has_secret(const json_t *config, const char *name)
+{
+    const json_t *value = json_object_get(config, name);
+    return value != NULL && key_is_secret(config_key_find(name), json_string_value(value));
 }
 
 /* One key; the whole refusal in err. */
 static int read_key(const char *name, const value_t *value, const json_t *now, struct config_change *out, struct error *err)
 {
     const struct config_key *key = config_key_find(name);
+    const bool write_only = key != NULL && key->secrecy == KEY_WRITE_ONLY;
     const char *text = NULL;
     bool null = value == NULL || value->kind_case == GOOGLE__PROTOBUF__VALUE__KIND_NULL_VALUE || value->kind_case == GOOGLE__PROTOBUF__VALUE__KIND__NOT_SET;
     if (null) {
         text = "";
     } else if (value->kind_case == GOOGLE__PROTOBUF__VALUE__KIND_STRING_VALUE) {
         text = value->string_value;
-        if (key != NULL && key->hidden && str_eq(text, "true")) { /* anybody could guess that secret */
+        if (write_only && str_eq(text, SECRET_MASK)) { /* anybody could guess that secret */
             error_set(err, STATUS_INVALID_ARGUMENT, "cannot set '%s' to 'true', which only stands for a hidden value; give the secret itself", name);
             return error_field(err, "config.%s", name);
         }
-    } else if (value->kind_case == GOOGLE__PROTOBUF__VALUE__KIND_BOOL_VALUE && key != NULL && !key->hidden) {
-        text = value->bool_value ? "true" : "false";
-    } else if (value->kind_case == GOOGLE__PROTOBUF__VALUE__KIND_BOOL_VALUE && key != NULL && key->hidden && value->bool_value) {
+    } else if (value->kind_case == GOOGLE__PROTOBUF__VALUE__KIND_BOOL_VALUE && value->bool_value && (write_only || has_secret(now, name))) {
         json_array_append_new(out->keep, json_string(name));
         return STATUS_OK;
+    } else if (value->kind_case == GOOGLE__PROTOBUF__VALUE__KIND_BOOL_VALUE && key != NULL && !key_is_secret(key, NULL)) {
+        text = value->bool_value ? "true" : "false";
+    } else if (value->kind_case == GOOGLE__PROTOBUF__VALUE__KIND_BOOL_VALUE && key != NULL && value->bool_value) {
+        text = SECRET_MASK; /* there is nothing to keep, so its validation fails */
     } else if (key != NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "cannot set '%s': invalid type %s", name, go_kind(value));
     }
@@ -125,7 +133,7 @@ void server__keep_shown(Google__Protobuf__Struct *config, const json_t *now)
         value_t *value = config->fields[i]->value;
         const bool shown = value != NULL && value->kind_case == GOOGLE__PROTOBUF__VALUE__KIND_STRING_VALUE &&
                            strcmp(value->string_value, "true") == 0;
-        if (shown && json_is_true(json_object_get(now, config->fields[i]->key))) {
+        if (shown && has_secret(now, config->fields[i]->key)) {
             value->kind_case = GOOGLE__PROTOBUF__VALUE__KIND_BOOL_VALUE;
             value->bool_value = true;
         }
@@ -181,6 +189,16 @@ int config_change_read(const Google__Protobuf__Struct *config, const json_t *now
     return server_key_hint(first_name, is_text ? first_value->string_value : "", err);
 }
 
+bool config_change_keeps(const struct config_change *change, const char *key)
+{
+    for (size_t i = 0; i < json_array_size(change->keep); i++) {
+        if (str_eq(json_string_value(json_array_get(change->keep, i)), key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void config_change_clear(struct config_change *change)
 {
     json_decref(change->global);
@@ -200,10 +218,10 @@ json_t *server__visible_config(const json_t *global, const json_t *local)
         json_object_foreach((json_t *)sources[i], name, value) {
             const struct config_key *key = config_key_find(name);
             const char *text = json_string_value(value);
-            if (str_empty(text) || (key != NULL && !key->hidden && str_eq(key->fallback, text))) {
+            if (str_empty(text) || (key != NULL && str_eq(key->fallback, text))) {
                 continue;
             }
-            if (key != NULL && key->hidden) {
+            if (key != NULL && key->secrecy == KEY_WRITE_ONLY) {
                 json_object_set_new(out, name, json_true());
             } else {
                 json_object_set_new(out, name, json_string(text));

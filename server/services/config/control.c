@@ -172,7 +172,7 @@ static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct 
         if (entry->value[0] != '\0' && check_members(key->name, entry->key, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (key->hidden && !key->unhashed && entry->value[0] != '\0') {
+        if (key->hashed && entry->value[0] != '\0') {
             char *hash = password_hash(entry->value);
             entry->value = arena_strdup(arena, hash);
             free(hash);

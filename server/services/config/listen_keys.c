@@ -38,12 +38,8 @@ static bool differs(const json_t *present, const char *key, const json_t *value)
 
 static bool is_kept(const struct config_change *change, const char *key)
 {
-    for (size_t i = 0; i < json_array_size(change->keep); i++) {
-        if (str_eq(json_string_value(json_array_get(change->keep, i)), key)) {
-            return true;
-        }
-    }
-    return json_object_get(change->global, key) != NULL || json_object_get(change->local, key) != NULL;
+    return config_change_keeps(change, key) || json_object_get(change->global, key) != NULL ||
+           json_object_get(change->local, key) != NULL;
 }
 
 /* Clients of LXD send all keys to change one. */

@@ -57,8 +57,9 @@ static json_t *describe_key(const struct key_section *section, const struct conf
     /* The first sentence is the summary, and the others are the details. */
     const char *end = strstr(key->description, ". ");
     const size_t summary = end != NULL ? (size_t)(end - key->description) : strlen(key->description) - strlen(".");
-    json_t *out = json_pack("{s:s%, s:s, s:b, s:b}", "shortdesc", key->description, summary, "longdesc",
-                            end != NULL ? end + strlen(". ") : "", "fixed", key->fixed, "secret", key->hidden);
+    json_t *out =
+        json_pack("{s:s%, s:s, s:b, s:b}", "shortdesc", key->description, summary, "longdesc",
+                  end != NULL ? end + strlen(". ") : "", "fixed", key->fixed, "secret", key_is_secret(key, NULL));
     describe_values(out, key->type, arena);
     set_text(out, "default", key->fallback);
     set_text(out, "defaultdesc", key->fallback != NULL ? arena_printf(arena, "`%s`", key->fallback) : NULL);

@@ -53,6 +53,7 @@ struct config_change {
 /* Reads and checks a request's `config`; all errors in one text. Free by config_change_clear, also after an error. Values that stand in `now` (as
  * server__visible_config() makes it, or NULL) are taken as they are: a full update brings all keys, and an older version may have stored what is refused now. */
 int config_change_read(const Google__Protobuf__Struct *config, const json_t *now, bool replace, struct config_change *out, struct error *err);
+bool config_change_keeps(const struct config_change *change, const char *key); /* its mask was sent back */
 void config_change_clear(struct config_change *change);
 /* Whether an update that names a key sets it. A full update (`replace`) also names the keys that it leaves alone. */
 bool server__sets_again(const char *stored, const char *value, bool replace);

@@ -90,10 +90,11 @@ static int get_server(struct rpc_call *call, const Covey__V1__GetServerRequest *
     }
     if (rpc_views_server(caller)) {
         json_t *config = visible_config();
-        if (caller->restricted) {
-            conceal_server_secrets(config);
+        if (caller->restricted) { /* the ETag would let a viewer test guesses */
+            conceal_server_config(config, (struct reader){0});
         }
         out->etag = server__config_etag(arena, config);
+        conceal_server_config(config, (struct reader){!caller->restricted, request->reveal});
         if (server__reads_texts_only(request->client)) {
             server__texts_only(config);
         }

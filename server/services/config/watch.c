@@ -39,7 +39,7 @@ static const char *or_default(const struct config_key *key, const char *value)
 const char *config_effective(const char *key, struct arena *arena)
 {
     const struct config_key *row = config_key_find(key);
-    covey_assert(row != NULL && !row->hidden);
+    covey_assert(row != NULL && row->secrecy != KEY_WRITE_ONLY);
     bool active = false;
     const char *stored = server__stored_value(row, &active, arena);
     return or_default(row, active ? stored : NULL);
@@ -52,7 +52,8 @@ static const char *value_after(const struct config_key *key, const struct config
     const char *stored = server__stored_value(key, &active, arena);
     const char *named = json_string_value(json_object_get(key->local ? change->local : change->global, key->name));
     if (named == NULL) {
-        return or_default(key, active && !change->replace ? stored : NULL);
+        const bool stays = !change->replace || config_change_keeps(change, key->name);
+        return or_default(key, active && stays ? stored : NULL);
     }
     return or_default(key, active || server__sets_again(stored, named, change->replace) ? named : NULL);
 }
@@ -64,7 +65,7 @@ static struct settings watched_values(const struct watch *watch, const struct co
     struct settings values = {0};
     for (size_t i = 0; i < server_keys.count; i++) {
         const struct config_key *key = &server_keys.keys[i];
-        if (str_prefix(key->name, watch->watcher->prefix) && !key->hidden) {
+        if (str_prefix(key->name, watch->watcher->prefix) && key->secrecy != KEY_WRITE_ONLY) {
             const char *value = change != NULL ? value_after(key, change, arena) : config_effective(key->name, arena);
             settings_set(&values, key->name, value, arena);
         }
@@ -76,7 +77,7 @@ static bool sets_hidden_key(const struct watch *watch, const struct config_chang
 {
     for (size_t i = 0; i < server_keys.count; i++) {
         const struct config_key *key = &server_keys.keys[i];
-        if (key->hidden && str_prefix(key->name, watch->watcher->prefix) &&
+        if (key->secrecy == KEY_WRITE_ONLY && str_prefix(key->name, watch->watcher->prefix) &&
             !str_empty(json_string_value(json_object_get(change->global, key->name)))) {
             return true;
         }

@@ -15,6 +15,7 @@
 #include "proto/core/hint.h"
 #include "proto/rpc/packed.h"
 #include "proto/rpc/response_warnings.h"
+#include "server/core/base/conceal.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/filter.h"
 #include "server/core/base/project.h"
@@ -81,6 +82,18 @@ static void conceal_health(const struct caller *caller, const char *project, Cov
     if (rpc_role_in(caller, project) < RPC_ROLE_OPERATOR) {
         state->health_detail = (char *)"";
     }
+}
+
+/* The instance as the caller is shown it. Filters and the ETag get the same, so they disclose no masked value. */
+static const struct instance *conceal_instance(const struct caller *caller, const struct instance *instance, struct arena *arena)
+{
+    if (rpc_role_in(caller, instance->project) >= RPC_ROLE_OPERATOR) {
+        return instance;
+    }
+    struct instance *shown = arena_memdup(arena, instance, sizeof *instance);
+    shown->own.config = conceal_settings(&instance_keys, &instance->own.config, (struct reader){0}, arena);
+    shown->expanded.config = conceal_settings(&instance_keys, &instance->expanded.config, (struct reader){0}, arena);
+    return shown;
 }
 
 static void show_ready(bool ready, Covey__V1__InstanceState *state)
@@ -285,7 +298,7 @@ static int read_snapshots(struct share *in, int64_t id, struct listed *out, stru
     const int status = snapshots_load(in->sql, &(struct snapshot_filter){.instance = id, .operation = ""}, &arena, &snapshots, &count, err);
     const size_t offset = in->bytes.len;
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        record_add_snapshot(&in->bytes, snapshot_show(&snapshots[i], &arena));
+        record_add_snapshot(&in->bytes, snapshot_show_to(in->listing->caller, out->summary.project, &snapshots[i], &arena));
     }
     out->snapshots = packed_since(&in->bytes, offset);
     arena_clear(&arena);
@@ -313,7 +326,7 @@ static int add_instance(struct share *in, const struct instance *instance, struc
     in->items[in->count++] = one;
     if (in->listing->settings) {
         const size_t offset = in->bytes.len;
-        record_add_settings(&in->bytes, instance);
+        record_add_settings(&in->bytes, conceal_instance(in->listing->caller, instance, &in->arena));
         one->settings = packed_since(&in->bytes, offset);
     }
     return in->listing->full ? read_snapshots(in, instance->id, one, err) : STATUS_OK;
@@ -642,7 +655,7 @@ int get_instance(struct rpc_call *call, const Covey__V1__GetInstanceRequest *req
             add_states(listing);
         }
         *response = show_listed(listing, listing->items[0], listing->full, rpc_arena(call));
-        (*response)->etag = instance_etag(in.instance, rpc_arena(call));
+        (*response)->etag = instance_etag(conceal_instance(listing->caller, in.instance, rpc_arena(call)), rpc_arena(call));
     }
     listing_clear(listing);
     return status;

@@ -34,7 +34,7 @@ struct lookup {
     struct arena *arena;
     const struct caller *caller;
     const char *name; /* NULL = all */
-    const char *project;
+    const char *project, *reveal;
     uint64_t target; /* 0 = the cluster's view of it */
     bool full, all_projects;
     char **names; /* sorted; only these are needed, unless there are none */
@@ -94,11 +94,14 @@ static int fill_network(struct sql *sql, struct lookup *in, int64_t id, Covey__V
     }
     if (!network_shows_config(in->caller, stored.project)) { /* addresses of the infrastructure are not a project's business */
         stored.config = (struct settings){0};
-    } else if (in->caller->restricted && (str_eq(stored.project, HOST_NETWORKS_PROJECT) || rpc_role_in(in->caller, stored.project) < RPC_ROLE_OPERATOR)) {
-        conceal_peer_secrets(&stored.config);
     }
-    network->config = settings_to_map(&stored.config, &covey__v1__network__config_entry__descriptor, &network->n_config, in->arena);
+    const struct reader reader = {
+        !in->caller->restricted || (!str_eq(stored.project, HOST_NETWORKS_PROJECT) && rpc_role_in(in->caller, stored.project) >= RPC_ROLE_OPERATOR), in->reveal};
+    const struct settings shown = conceal_settings(&network_keys, &stored.config, reader, in->arena);
+    /* The ETag changes with a secret, but must not let a viewer test guesses. */
+    network->config = settings_to_map(reader.may_change ? &stored.config : &shown, &covey__v1__network__config_entry__descriptor, &network->n_config, in->arena);
     network->etag = etag_make(in->arena, &network->base, "config,description");
+    network->config = settings_to_map(&shown, &covey__v1__network__config_entry__descriptor, &network->n_config, in->arena);
     return network_used_by(sql, &stored, in->caller, in->arena, &network->used_by, &network->n_used_by, err);
 }
 
@@ -163,7 +166,7 @@ static int read_networks(struct sql *sql, void *ud, struct error *err)
 static int read_managed(struct rpc_call *call, const Covey__V1__ReadNetworksRequest *request,
         Covey__V1__ListNetworksResponse **response, struct error *err, void *ud)
 {
-    struct lookup in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .name = str_empty(request->name) ? NULL : request->name, .project = request->project,
+    struct lookup in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .name = str_empty(request->name) ? NULL : request->name, .project = request->project, .reveal = request->reveal,
         .full = request->recursion != 0, .all_projects = request->all_projects};
     Covey__V1__ListNetworksResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__v1__list_networks_response__init(out);
@@ -221,6 +224,7 @@ static int list_managed(struct rpc_call *call, const Covey__V1__ListNetworksRequ
     read.project = request->all_projects ? read.project : (char *)project_or_default(request->project);
     read.all_projects = request->all_projects;
     read.target = request->target;
+    read.reveal = request->reveal;
     if (list_window_is_page(window)) {
         if (ask_leader(call, &read, out, err) != STATUS_OK) {
             return (int)err->code;
@@ -308,6 +312,7 @@ static int get_network(struct rpc_call *call, const Covey__V1__GetNetworkRequest
     read.name = request->name;
     read.project = (char *)project;
     read.target = request->target;
+    read.reveal = request->reveal;
     read.recursion = 1;
     int status = ask_leader(call, &read, &managed, err);
     if (status != STATUS_OK) {

@@ -11,6 +11,7 @@
 #include "server/services/networks/delivery/rules.h"
 
 #include "server/core/base/change.h"
+#include "server/core/base/conceal.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/rehearsal.h"
@@ -75,7 +76,7 @@ static int compose(struct update *in, struct error *err)
         copy(&in->next_local, &in->local, in->arena);
     }
     for (size_t i = 0; i < in->request->n_config; i++) {
-        const char *key = in->request->config[i]->key, *value = in->request->config[i]->value;
+        const char *key = in->request->config[i]->key, *value = conceal_resolve(&network_keys, &in->shared, key, in->request->config[i]->value);
         bool local = network_key_member(key) || overrides(in, key, value);
         const bool unchanged = str_eq(settings_get(&in->shared, key), value);
         if ((unchanged ? network_stored_key_check : network_key_check)(in->row.type_id, in->row.name, key, value, err) != STATUS_OK) {

@@ -12,6 +12,8 @@
 #include "server/services/instances/rules.h"
 #include "server/core/base/settings.h"
 #include "server/cluster/noun.h"
+#include "proto/rpc/roles.h"
+#include "server/core/base/conceal.h"
 #include "server/core/base/list_window.h"
 #include "server/services/snapshots/references.h"
 #include "server/services/volumes/devices.h"
@@ -22,7 +24,7 @@
 
 struct work {
     struct arena *arena;
-    const struct caller *caller; /* of reads */
+    const struct caller *caller;
     const char *project, *name, *new_name, *description;
     struct spec spec;
     bool full; /* objects, not only names */
@@ -76,10 +78,14 @@ void profile__show_settings(Covey__V1__Profile *profile, const struct spec *sett
     profile->etag = etag_make(arena, &profile->base, "config,description,devices");
 }
 
-static int fill_profile(struct sql *sql, struct arena *arena, int64_t id, const struct caller *caller, Covey__V1__Profile *profile, struct error *err)
+/* `project` uses the profile, but need not own it. */
+static int fill_profile(struct sql *sql, struct arena *arena, int64_t id, const char *project, const struct caller *caller, Covey__V1__Profile *profile, struct error *err)
 {
     struct spec spec = {0};
     int status = spec_load(sql, "profile", id, &spec, arena, err);
+    if (caller != NULL && rpc_role_in(caller, project) < RPC_ROLE_OPERATOR) {
+        spec.config = conceal_settings(&instance_keys, &spec.config, (struct reader){0}, arena);
+    }
     profile__show_settings(profile, &spec, arena);
     return status == STATUS_OK ? fill_used_by(sql, arena, id, caller, profile, err) : status;
 }
@@ -99,7 +105,7 @@ static int read_project(struct sql *sql, void *ud, int64_t project, const char *
         profile->description = arena_strdup(work->arena, sql_text(s, 2));
         profile->project = work->everywhere ? arena_strdup(work->arena, sql_text(s, 3)) : profile->project;
         if (work->full) {
-            status = fill_profile(sql, work->arena, sql_int(s, 0), work->caller, profile, err);
+            status = fill_profile(sql, work->arena, sql_int(s, 0), work->everywhere ? name : work->project, work->caller, profile, err);
         }
         work->profiles = arena_grow(work->arena, work->profiles, work->count, sizeof *work->profiles);
         work->profiles[work->count++] = profile;
@@ -166,7 +172,7 @@ static int get_profile(struct rpc_call *call, const Covey__V1__GetProfileRequest
 
 static struct work work_of(struct rpc_call *call, const char *project, const char *name)
 {
-    return (struct work){.arena = rpc_arena(call), .project = project_or_default(project), .name = name};
+    return (struct work){.arena = rpc_arena(call), .caller = rpc_caller(call), .project = project_or_default(project), .name = name};
 }
 
 int profile__find(struct sql *sql, const char *project, const char *name, int64_t *id, struct error *err)
@@ -192,7 +198,7 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
     }
     int64_t id = status == STATUS_OK ? sql_last_id(sql) : 0;
     static const struct spec none;
-    const struct profile_admission admission = {.project = work->project, .name = work->name, .now = &none, .next = &work->spec};
+    const struct profile_admission admission = {.project = work->project, .name = work->name, .now = &none, .next = &work->spec, .caller = work->caller};
     status = status == STATUS_OK ? project_id(sql, work->project, &project, err) : status;
     status = status == STATUS_OK ? volumes_resolve_sources(sql, project, &none.devices, &work->spec.devices, work->arena, err) : status;
     status = status == STATUS_OK ? admission_check_profile(sql, &admission, work->arena, err) : status;

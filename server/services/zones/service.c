@@ -25,7 +25,7 @@ typedef Covey__V1__NetworkZone Zone;
 struct zone_work {
     struct arena *arena;
     const struct caller *caller;
-    const char *project, *name, *description, *if_match;
+    const char *project, *name, *description, *if_match, *reveal;
     const char *action; /* of the event */
     const Google__Protobuf__FieldMask *mask;
     struct settings changes;
@@ -71,17 +71,18 @@ static int describe_zone(struct sql *sql, const struct zone_work *work, const st
     if (zone_load_config(sql, row->id, work->arena, &config, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (rpc_role_in(work->caller, row->project) < RPC_ROLE_OPERATOR) {
-        conceal_peer_secrets(&config);
-    }
+    const struct reader reader = {rpc_role_in(work->caller, row->project) >= RPC_ROLE_OPERATOR, work->reveal};
+    const struct settings shown = conceal_settings(&zone_keys, &config, reader, work->arena);
     Zone *zone = *out = arena_alloc(work->arena, sizeof *zone);
     covey__v1__network_zone__init(zone);
     zone->name = (char *)row->name;
     zone->project = (char *)row->project;
     zone->description = (char *)row->description;
-    zone->config = (Covey__V1__NetworkZone__ConfigEntry **)settings_to_map(
-        &config, &covey__v1__network_zone__config_entry__descriptor, &zone->n_config, work->arena);
+    /* The ETag changes with a secret, but must not let a viewer test guesses. */
+    const ProtobufCMessageDescriptor *entry = &covey__v1__network_zone__config_entry__descriptor;
+    zone->config = settings_to_map(reader.may_change ? &config : &shown, entry, &zone->n_config, work->arena);
     zone->etag = etag_make(work->arena, &zone->base, "config,description");
+    zone->config = settings_to_map(&shown, entry, &zone->n_config, work->arena);
     return fill_used_by(sql, work, zone, err);
 }
 
@@ -130,6 +131,7 @@ static int list_zones(struct rpc_call *call, const Covey__V1__ListNetworkZonesRe
 {
     struct zone_work work = work_of(call, request->project, NULL);
     work.all_projects = request->all_projects;
+    work.reveal = request->reveal;
     work.full = request->recursion != 0;
     work.window = list_window_of(call);
     work.list = arena_alloc(work.arena, sizeof *work.list);
@@ -149,6 +151,7 @@ static int get_zone(struct rpc_call *call, const Covey__V1__GetNetworkZoneReques
                     struct error *err, void *ud)
 {
     struct zone_work work = work_of(call, request->project, request->name);
+    work.reveal = request->reveal;
     const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_zone, &work, NULL, err);
     *response = work.zone;
     return status;
@@ -163,10 +166,13 @@ static void emit_event(struct rpc_call *call, const void *ud, const struct buf *
                      work->caller, NULL, NULL);
 }
 
-static int check_changes(const struct zone_work *work, struct error *err)
+/* Replaces each mask with the secret that `stored` has. */
+static int check_changes(struct zone_work *work, const struct settings *stored, struct error *err)
 {
     for (size_t i = 0; i < work->changes.count; i++) {
-        if (zone_key_check(work->name, work->changes.items[i].key, work->changes.items[i].value, err) != STATUS_OK) {
+        struct setting *change = &work->changes.items[i];
+        change->value = conceal_resolve(&zone_keys, stored, change->key, change->value);
+        if (zone_key_check(work->name, change->key, change->value, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -267,7 +273,7 @@ static int create_zone(struct rpc_call *call, const Covey__V1__CreateNetworkZone
     work.description = request->description;
     if (zone_name_check(work.name, err) != STATUS_OK ||
         zone_read_changes((void *)request->config, request->n_config, work.arena, &work.changes, err) != STATUS_OK ||
-        check_changes(&work, err) != STATUS_OK) {
+        check_changes(&work, &(struct settings){0}, err) != STATUS_OK) {
         return (int)err->code;
     }
     return change_start(call, &kind, &work, sizeof work, err);
@@ -276,7 +282,11 @@ static int create_zone(struct rpc_call *call, const Covey__V1__CreateNetworkZone
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct zone_work *work = ud;
-    if (read_zone(sql, work, err) != STATUS_OK || etag_check(work->if_match, work->zone->etag, err) != STATUS_OK) {
+    struct settings stored = {0};
+    if (read_zone(sql, work, err) != STATUS_OK ||
+        zone_load_config(sql, work->row.id, work->arena, &stored, err) != STATUS_OK ||
+        check_changes(work, &stored, err) != STATUS_OK ||
+        etag_check(work->if_match, work->zone->etag, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (mask_has(work->mask, "description") &&
@@ -284,10 +294,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
                  work->description) != STATUS_OK) {
         return (int)err->code;
     }
-    struct settings config = {0};
-    if (work->mask != NULL) {
-        settings_from_map(&config, (void *)work->zone->config, work->zone->n_config, work->arena);
-    }
+    struct settings config = work->mask != NULL ? stored : (struct settings){0};
     return mask_has(work->mask, "config") ? store_config(sql, work, &config, err) : STATUS_OK;
 }
 
@@ -300,8 +307,7 @@ static int update_zone(struct rpc_call *call, const Covey__V1__UpdateNetworkZone
     work.description = request->description;
     work.if_match = request->if_match;
     work.mask = request->update_mask;
-    if (zone_read_changes((void *)request->config, request->n_config, work.arena, &work.changes, err) != STATUS_OK ||
-        check_changes(&work, err) != STATUS_OK) {
+    if (zone_read_changes((void *)request->config, request->n_config, work.arena, &work.changes, err) != STATUS_OK) {
         return (int)err->code;
     }
     return change_start(call, &kind, &work, sizeof work, err);

@@ -32,7 +32,7 @@ def check_commands(member):
 
     robot = holder(member, "robot", None)
     auth("group", "create", "web", "--description", "Web team")
-    assert "not restricted" in auth("group", "permission", "add", "web", "project", "team", "operator").stderr
+    assert not auth("group", "permission", "add", "web", "project", "team", "operator").stderr
     assert not auth("group", "permission", "add", "web", "project", "other", "viewer").stderr
     auth("group", "permission", "remove", "web", "project", "other", "viewer")
     auth("identity-provider-group", "create", "/org/dev ops")
@@ -135,7 +135,7 @@ def check_server_viewer(cluster, auditor):
               "backups.unconfirmed_restore": '{"publish": [{"config": {"bgp.peers.a.password": "password5"}}]}'}
     admin.patch("/1.0", {"config": hidden | {"user.note": "shown"}})
     config = client.get("/1.0")["config"]
-    assert config["user.note"] == "shown" and {config[key] for key in hidden} == {"true"}, config
+    assert config["user.note"] == "shown" and {config[key] for key in hidden} == {True}, config
     admin.patch("/1.0", {"config": dict.fromkeys(hidden, "")})
     assert len(client.get("/1.0/instances?all-projects=true")) == 2
     for url in ("/1.0/projects", "/1.0/certificates", f"{GROUPS}?recursion=1",

@@ -9,7 +9,7 @@ from namespaces import inside
 
 def dump_without_host(member: Member) -> tuple[dict[str, object], str]:
     """Returns the preseed without the values that belong to one host, and the warnings."""
-    result = member.admin("init", "--dump")
+    result = member.admin("init", "--dump", "--show-secrets")
     preseed = yaml.safe_load(result.stdout)
     for key in ("core.https_address", "cluster.https_address", "core.trust_password"):
         preseed["config"].pop(key, None)

@@ -25,8 +25,9 @@ def check_zones(rest):
     rest.patch(ZONE, {"config": {"user.a": "", "peers.a.key": KEY}}, headers={"If-Match": etag})
     refused(412, "ETag doesn't match", rest.put, ZONE, {}, headers={"If-Match": etag})
     refused(400, 'configuration key "nope"', rest.put, ZONE, {"config": {"nope": "1"}})
-    assert rest.get(ZONE) == {"name": "c.test", "description": "d", "config": {"user.b": "2", "peers.a.key": KEY},
-                              "used_by": [], "project": "default"}
+    assert rest.get(f"{ZONE}?reveal=peers.a.key") == {
+        "name": "c.test", "description": "d", "config": {"user.b": "2", "peers.a.key": KEY}, "used_by": [],
+        "project": "default"}
     rest.put(ZONE, {})
     assert (rest.get(ZONE)["config"], rest.get(ZONE)["description"]) == ({}, "")
     rest.post(ZONES, {"name": "0/25.2.0.192.in-addr.arpa"})

@@ -591,7 +591,7 @@ def maas_keys():
     other = MaasServer("127.0.0.1", ["host1"])
     answers = maas_answers(server, "lo") | {"new local network bridge": "no"}
     answer_questions(member, [program("covey"), "admin", "init"], answers)
-    config = member.rest.get("/1.0")["config"]
+    config = member.rest.get("/1.0?reveal=maas.api.key")["config"]
     assert config == {"maas.api.url": server.url, "maas.api.key": KEY, "maas.machine": "host1"}, config
     assert member.rest.get("/1.0/profiles/default")["devices"]["eth0"] == NIC | {"parent": "lo"}
 
@@ -662,7 +662,7 @@ def maas_stored_values():
     wait_until(lambda: inactive() == {*stored, "maas.subnet.ipv4"}, 60, "warnings")
     member.lxc("config", "set", "user.note=1")  # sends all keys back
     create(member, "new", {"eth0": NIC | {"parent": "lo"}})
-    assert member.rest.get("/1.0")["config"] == stored | {"user.note": "1"}
+    assert member.rest.get("/1.0?reveal=*")["config"] == stored | {"user.note": "1"}
     assert not server.requests
 
     refused(400, "interface name", member.rest.patch, "/1.0", {"config": stored})

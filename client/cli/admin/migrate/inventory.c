@@ -273,8 +273,9 @@ static bool is_of_another_project(const struct item *place, const json_t *record
 static int read_collection(struct migration *run, struct server *server, const struct item *place, struct error *err)
 {
     const bool with_snapshots = place->kind == ITEM_INSTANCE && server == &run->source;
-    const char *path =
-        arena_printf(&run->arena, "%s&recursion=%d", item_path(run, server, place, NULL, NULL), with_snapshots ? 2 : 1);
+    const char *path = arena_printf(&run->arena, "%s&recursion=%d%s", item_path(run, server, place, NULL, NULL),
+                                    with_snapshots ? 2 : 1,
+                                    place->kind == ITEM_NETWORK || place->kind == ITEM_ZONE ? "&reveal=*" : "");
     json_t *records = migrate_get(run, server, path, err), *record = NULL;
     size_t i = 0;
     if (records == NULL) { /* some storage drivers have no buckets */

@@ -44,7 +44,7 @@ int restore_open(struct cli *cli, struct restore *run, struct error *err)
     }
     run->target = arena_strdup(&run->arena, target != NULL ? target : "");
     free(target);
-    run->server = restore_call(run, "Server/GetServer", NULL, err);
+    run->server = restore_call(run, "Server/GetServer", json_pack("{s:s}", "reveal", "*"), err);
     if (run->server == NULL) {
         return (int)err->code;
     }

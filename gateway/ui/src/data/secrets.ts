@@ -1,4 +1,4 @@
-/** Which values of configuration keys stay off the screen. The API returns them to clients that may change them. */
+/** Which values of configuration keys stay off the screen. The API masks only the secrets that it knows. */
 
 /** Stands for a secret, as in the API's backup targets and receivers of alerts. */
 export const HIDDEN = "(hidden)";

@@ -2,6 +2,8 @@
 #include "snapshots.h"
 
 #include "proto/core/url.h"
+#include "proto/rpc/roles.h"
+#include "server/core/base/conceal.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/features.h"
 #include "server/core/base/project.h"
@@ -172,6 +174,16 @@ Covey__V1__InstanceSnapshot *snapshot_show(const struct snapshot *snapshot, stru
     return out;
 }
 
+Covey__V1__InstanceSnapshot *snapshot_show_to(const struct caller *caller, const char *project,
+                                              const struct snapshot *snapshot, struct arena *arena)
+{
+    Covey__V1__InstanceSnapshot *out = arena_memdup(arena, snapshot_show(snapshot, arena), sizeof *out);
+    if (rpc_role_in(caller, project) < RPC_ROLE_OPERATOR) {
+        conceal_snapshot(out, arena);
+    }
+    return out;
+}
+
 char *snapshot_etag(const struct snapshot *snapshot, struct arena *arena)
 {
     return etag_make(arena, &snapshot_show(snapshot, arena)->base, "expires_at");
@@ -277,7 +289,7 @@ int list_instance_snapshots(struct rpc_call *call, const Covey__V1__ListInstance
     out->snapshots = arena_alloc(in.arena, (in.count + 1) * sizeof(void *));
     for (size_t i = 0; i < in.count; i++) {
         if (request->recursion != 0) {
-            out->snapshots[out->n_snapshots++] = snapshot_show(&in.list[i], in.arena);
+            out->snapshots[out->n_snapshots++] = snapshot_show_to(rpc_caller(call), in.project, &in.list[i], in.arena);
         }
         out->urls[out->n_urls++] = snapshot_url(in.project, in.instance, in.list[i].name, in.arena);
     }
@@ -295,7 +307,7 @@ int get_instance_snapshot(struct rpc_call *call, const Covey__V1__InstanceSnapsh
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_snapshots, &in, NULL, err) != STATUS_OK) {
         return err->code;
     }
-    Covey__V1__InstanceSnapshot *out = snapshot_show(in.list, in.arena);
+    Covey__V1__InstanceSnapshot *out = snapshot_show_to(rpc_caller(call), in.project, in.list, in.arena);
     out->etag = snapshot_etag(in.list, in.arena);
     *response = out;
     return STATUS_OK;

@@ -40,6 +40,9 @@ int snapshots_drop(struct sql *sql, const struct snapshot_filter *filter, int64_
 /* Returns the run under which the state of a stateful snapshot was saved, or NULL. */
 const char *snapshot_run(const struct snapshot *snapshot);
 Covey__V1__InstanceSnapshot *snapshot_show(const struct snapshot *snapshot, struct arena *arena);
+/* The same for a response, in which a viewer of the project gets masks. */
+Covey__V1__InstanceSnapshot *snapshot_show_to(const struct caller *caller, const char *project,
+                                              const struct snapshot *snapshot, struct arena *arena);
 char *snapshot_etag(const struct snapshot *snapshot, struct arena *arena);
 char *snapshot_url(const char *project, const char *instance, const char *name, struct arena *arena);
 Covey__Internal__V1__VolumeSpec *snapshot_volume(const char *volume, const Covey__Internal__V1__InstanceSpec *spec,
