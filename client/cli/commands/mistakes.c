@@ -146,14 +146,6 @@ void mistake_warn_of_filters(const struct cli *cli, const json_t *instances)
 
 /* ---- trusted clients ---- */
 
-void mistake_warn_of_unrestricted_client(const struct cli *cli)
-{
-    if (!cli_switch(cli, "restricted") && !str_empty(cli_flag(cli, "projects"))) {
-        line_fprintf(stderr, "Warning: --projects has no effect without --restricted, so this client gets access to "
-                             "all projects.\n");
-    }
-}
-
 void mistake_hint_client_name(const struct cli *cli, const char *file, struct error *err)
 {
     if (!cli_is_stock(cli) && strpbrk(file, "./") == NULL && access(file, F_OK) != 0) {

@@ -17,9 +17,6 @@ int mistake_check_snapshot_name(const struct cli *cli, const char *instance, con
  * `instances` are all. */
 void mistake_warn_of_filters(const struct cli *cli, const json_t *instances);
 
-/* For `config trust add`: a server ignores the projects of a client that is not restricted. Released programs rely on
- * that, so --projects cannot imply --restricted. */
-void mistake_warn_of_unrestricted_client(const struct cli *cli);
 /* These add a hint to the failure in `err`, if a client's name was given instead of its file or its fingerprint. */
 void mistake_hint_client_name(const struct cli *cli, const char *file, struct error *err);
 void mistake_hint_fingerprints(struct cli *cli, struct covey_client *client, const char *name, struct error *err);

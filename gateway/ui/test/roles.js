@@ -109,8 +109,6 @@ export async function rolesInTheBrowser(open, origin, admin) {
     await asServerViewer(page);
     await change("Withdraw", { Role: "viewer of the server" });
     await change("Grant", { Where: "team", Role: "admin" });
-    await sees(admin, "Project team is not restricted");
-    await button(admin, "Dismiss").click();
     await page.getByRole("link", { name: "Launch", exact: true }).waitFor();
     await follow(page, "Roles");
     await act(page, row(page, name), "Withdraw", { Role: "viewer of project team" });

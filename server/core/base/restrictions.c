@@ -2,6 +2,7 @@
 #include "restrictions.h"
 
 #include "project.h"
+#include "proto/core/hint.h"
 #include "server/model/keys/key_table.h"
 #include <string.h>
 
@@ -36,8 +37,28 @@ static int load_lans(struct sql *sql, int64_t project, struct restrictions *out,
     return sql_done(s, err);
 }
 
+static void imply_restrictions(struct restrictions *out, const struct settings *config, struct arena *arena)
+{
+    *out = (struct restrictions){.on = true, .implied = true, .keys = *config};
+    settings_set(&out->keys, "restricted.backups", "allow", arena);
+    settings_set(&out->keys, "restricted.snapshots", "allow", arena);
+    settings_set(&out->keys, "restricted.cluster.target", "allow", arena);
+    settings_set(&out->keys, "restricted.cluster.groups", NULL, arena);
+    /* The hosts confine a disk to these paths only in a restricted project. */
+    if (settings_get(&out->keys, "restricted.devices.disk.paths") != NULL &&
+        !restriction_blocks(out, "restricted.devices.disk")) {
+        settings_set(&out->keys, "restricted.devices.disk", "managed", arena);
+    }
+}
+
 int restrictions_load(struct sql *sql, int64_t project, struct restrictions *out, struct arena *arena,
                       struct error *err)
+{
+    return restrictions_load_for(sql, project, false, out, arena, err);
+}
+
+int restrictions_load_for(struct sql *sql, int64_t project, bool tenant, struct restrictions *out, struct arena *arena,
+                          struct error *err)
 {
     struct settings config = {0};
     struct sql_stmt *s = sql_query(
@@ -47,7 +68,11 @@ int restrictions_load(struct sql *sql, int64_t project, struct restrictions *out
     while (sql_next(s)) {
         settings_set(&config, sql_text(s, 0), sql_text(s, 1), arena);
     }
-    restrictions_from(out, &config, arena);
+    if (tenant && settings_get(&config, "restricted") == NULL) {
+        imply_restrictions(out, &config, arena);
+    } else {
+        restrictions_from(out, &config, arena);
+    }
     const int status = sql_done(s, err);
     if (status != STATUS_OK || !out->on) {
         return status;
@@ -63,6 +88,15 @@ int restrictions_load(struct sql *sql, int64_t project, struct restrictions *out
     return load_lans(sql, project, out, arena, err);
 }
 
+int restrictions_hint(const struct restrictions *restrictions, const char *project, struct error *err)
+{
+    if (!restrictions->implied || err->code != STATUS_PERMISSION_DENIED) {
+        return (int)err->code;
+    }
+    return error_hint(err, "an administrator can do this, or allow it with a restricted.* key of the project \"%s\"",
+                      project);
+}
+
 const char *restriction_value(const struct restrictions *restrictions, const char *key)
 {
     const char *value = key_value(&project_keys, key, settings_get(&restrictions->keys, key));
@@ -76,10 +110,15 @@ bool restriction_blocks(const struct restrictions *restrictions, const char *key
 
 int project_blocks(struct sql *sql, int64_t project, const char *key, bool *blocked, struct error *err)
 {
+    return project_blocks_for(sql, project, false, key, blocked, err);
+}
+
+int project_blocks_for(struct sql *sql, int64_t project, bool tenant, const char *key, bool *blocked, struct error *err)
+{
     struct restrictions restrictions;
     struct arena arena;
     arena_init(&arena);
-    int status = restrictions_load(sql, project, &restrictions, &arena, err);
+    int status = restrictions_load_for(sql, project, tenant, &restrictions, &arena, err);
     *blocked = restriction_blocks(&restrictions, key);
     arena_clear(&arena);
     return status;

@@ -7,6 +7,7 @@
 
 struct restrictions {
     bool on;              /* if false, everything is allowed */
+    bool implied;         /* only for this caller: see restrictions_load_for() */
     struct settings keys; /* the restricted.* keys that are set */
     /* The names of the project's own networks, separated by commas. Only restrictions_load() sets it; may be NULL. */
     const char *own_networks;
@@ -15,6 +16,12 @@ struct restrictions {
 
 int restrictions_load(struct sql *sql, int64_t project, struct restrictions *out, struct arena *arena,
                       struct error *err);
+/* The same for a request. In a project without the key `restricted`, a tenant (any caller who is no administrator) gets
+ * the restrictions that protect the hosts. Snapshots, backups and the choice of members stay free there. */
+int restrictions_load_for(struct sql *sql, int64_t project, bool tenant, struct restrictions *out, struct arena *arena,
+                          struct error *err);
+/* Adds the way out to a refusal by implied restrictions. Returns the error's code. */
+int restrictions_hint(const struct restrictions *restrictions, const char *project, struct error *err);
 /* from a project's configuration */
 void restrictions_from(struct restrictions *out, const struct settings *config, struct arena *arena);
 /* Value of a key such as "restricted.devices.nic", or its default. */
@@ -23,6 +30,8 @@ const char *restriction_value(const struct restrictions *restrictions, const cha
 bool restriction_blocks(const struct restrictions *restrictions, const char *key);
 /* The same for a single key, which it loads from the database. */
 int project_blocks(struct sql *sql, int64_t project, const char *key, bool *blocked, struct error *err);
+int project_blocks_for(struct sql *sql, int64_t project, bool tenant, const char *key, bool *blocked,
+                       struct error *err);
 /* Whether instances may use the network. `managed` is true for a covey network, and false for a host interface. */
 bool restriction_network(const struct restrictions *restrictions, const char *name, bool managed);
 /* Whether a list such as "a, b" contains the name. */

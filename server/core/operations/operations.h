@@ -92,6 +92,8 @@ void op_on_cancel(struct op *op, void (*fn)(struct op *op, void *ud), void *ud);
 void op_set_metadata(struct op *op, const char *key, json_t *value);
 /* On the leader: a copy of a string in any operation's metadata, or NULL. */
 const char *op_metadata_text(const char *uuid, const char *key, struct arena *arena);
+/* On the leader: follows a write that has changed a string in the stored metadata. */
+void op_metadata_stored(const char *uuid, const char *key, const char *text);
 /* Also changes resources (e.g. a name made up later). */
 void op_set_resources(struct op *op, const char *resources_json);
 /* A database step of this operation: key = "op/" uuid "/" step, which no request id can name. Lifecycle events that `run` has made before, outside of writes,

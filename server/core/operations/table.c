@@ -330,6 +330,20 @@ const char *op_metadata_text(const char *uuid, const char *key, struct arena *ar
     return copy;
 }
 
+void op_metadata_stored(const char *uuid, const char *key, const char *text)
+{
+    pthread_mutex_lock(&ops.lock);
+    struct op *op = op__find_locked(uuid);
+    if (op != NULL) {
+        op__ref_locked(op);
+    }
+    pthread_mutex_unlock(&ops.lock);
+    if (op != NULL) {
+        op_set_metadata(op, key, json_string(text));
+        op__unref(op);
+    }
+}
+
 void op_set_resources(struct op *op, const char *resources_json)
 {
     op = op->parent != NULL ? op->parent : op;

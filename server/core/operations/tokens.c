@@ -2,6 +2,7 @@
 #include "tokens.h"
 
 #include "operations.h"
+#include "server/core/base/keys.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -89,6 +90,8 @@ struct sweep {
     char uuids[SWEEP_MAX][37];
     size_t count;
     int64_t now_ns;
+    int64_t expires_ns; /* for tokens without an expiry */
+    char expires_text[48];
 };
 
 static int find_expired(struct sql *sql, void *ud, struct error *err)
@@ -112,11 +115,59 @@ static int drop_expired(struct sql *sql, void *ud, struct buf *result, struct er
     return status;
 }
 
+static int find_unlimited(struct sql *sql, void *ud, struct error *err)
+{
+    struct sweep *sweep = ud;
+    sweep->count = 0;
+    struct sql_stmt *s = sql_query(sql, "SELECT uuid FROM tokens WHERE expires_at = 0 AND kind = ?1", "i", (int64_t)TOKEN_CLIENT);
+    while (sweep->count < SWEEP_MAX && sql_next(s)) {
+        snprintf(sweep->uuids[sweep->count++], 37, "%s", sql_text(s, 0));
+    }
+    return sql_done(s, err);
+}
+
+static int store_expiry(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct sweep *sweep = ud;
+    for (size_t i = 0; i < sweep->count; i++) {
+        if (sql_exec(sql, err, "UPDATE tokens SET expires_at = ?2 WHERE uuid = ?1", "si", sweep->uuids[i], sweep->expires_ns) != STATUS_OK ||
+            sql_exec(sql, err, "UPDATE operations SET metadata = json_set(metadata, '$.expiresAt', ?2) WHERE uuid = ?1 AND json_valid(metadata)", "ss",
+                     sweep->uuids[i], sweep->expires_text) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* Versions before 0.6 issued client tokens that never expire. A schema step cannot date them, because each replica
+ * would read its own clock. */
+static int limit_old_tokens(struct daemon *daemon, struct sweep *sweep, struct error *err)
+{
+    const int status = daemon_read(daemon, DB_LOCAL, find_unlimited, sweep, NULL, err);
+    if (status != STATUS_OK || sweep->count == 0) {
+        return status;
+    }
+    char lifetime[64];
+    config_text("core.remote_token_expiry", lifetime, sizeof lifetime);
+    if (expiry_add(lifetime, sweep->now_ns, &sweep->expires_ns) != 0) {
+        return error_set(err, STATUS_INTERNAL, "core.remote_token_expiry: Invalid expiry expression");
+    }
+    time_rfc3339(sweep->expires_ns, sweep->expires_text, sizeof sweep->expires_text);
+    if (daemon_write(daemon, NULL, store_expiry, sweep, NULL, NULL, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < sweep->count; i++) {
+        op_metadata_stored(sweep->uuids[i], "expiresAt", sweep->expires_text);
+    }
+    return STATUS_OK;
+}
+
 int tokens_sweep(struct daemon *daemon, struct error *err)
 {
     struct sweep *sweep = xcalloc(1, sizeof *sweep);
     sweep->now_ns = time_unix_ns();
-    int status = daemon_read(daemon, DB_LOCAL, find_expired, sweep, NULL, err);
+    int status = limit_old_tokens(daemon, sweep, err);
+    status = status == STATUS_OK ? daemon_read(daemon, DB_LOCAL, find_expired, sweep, NULL, err) : status;
     if (status == STATUS_OK && sweep->count > 0) { /* an idle cluster writes nothing; more than SWEEP_MAX wait for the next sweep */
         status = daemon_write(daemon, NULL, drop_expired, sweep, NULL, NULL, NULL, err);
         for (size_t i = 0; i < sweep->count && status == STATUS_OK; i++) {

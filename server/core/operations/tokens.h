@@ -17,7 +17,7 @@ int token_insert(struct sql *sql, const char *uuid, enum token_kind kind, const 
 int token_take(struct sql *sql, enum token_kind kind, const char *name, const char *secret, int64_t now_ns, char uuid[37], char **request_json, struct error *err);
 /* It ends with its operation: used or revoked. */
 int token_drop(struct sql *sql, const char *uuid, bool used, struct error *err);
-/* Leader: removes expired tokens and ends their operations. */
+/* Leader: removes expired tokens and ends their operations. Gives an expiry to client tokens that lack one. */
 int tokens_sweep(struct daemon *daemon, struct error *err);
 
 /* Raw token text: Base64 of the JSON object (spec/cluster.md 4.2, api.md 2.2). All strings malloc'ed; name is server_name or client_name. */

@@ -224,7 +224,8 @@ int protection__plan(struct sql *sql, struct protection_plan *plan, struct error
         const struct admission admission = {.change = "instance update",
                                             .now = plan->steps[i].now.instance,
                                             .next = &next,
-                                            .admin = !plan->caller->restricted};
+                                            .admin = !plan->caller->restricted,
+                                            .tenant = plan->caller->restricted};
         if (admission_check(sql, &admission, plan->arena, err) != STATUS_OK) {
             return error_prefix(err, "Instance \"%s\"", next.name);
         }

@@ -227,6 +227,26 @@ static int check_own(const struct update *in, const Covey__V1__Certificate *now,
     return same ? STATUS_OK : error_set(err, STATUS_PERMISSION_DENIED, "Only the certificate can be changed");
 }
 
+int certificate_refuse_unrestricted(struct error *err)
+{
+    error_invalid(err, "restricted", "A client with projects must be restricted, because it would otherwise be an administrator");
+    return error_hint(err, "add --restricted or set \"restricted\" to true, or leave out the projects");
+}
+
+static bool adds_project(const Covey__V1__UpdateCertificateRequest *request, const Covey__V1__Certificate *now)
+{
+    for (size_t i = 0; mask_has(request->update_mask, "projects") && i < request->n_projects; i++) {
+        bool is_listed = false;
+        for (size_t k = 0; k < now->n_projects && !is_listed; k++) {
+            is_listed = str_eq(request->projects[i], now->projects[k]);
+        }
+        if (!is_listed) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct update *in = ud;
@@ -255,6 +275,9 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     bool member = strcmp(now->type, "server") == 0;
     if (member != (strcmp(type, "server") == 0) || (member && (strcmp(name, now->name) != 0 || restricted || in->pem != NULL))) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The certificate of a cluster member cannot be changed in the trust store");
+    }
+    if (!restricted && adds_project(request, now)) { /* lifting the restriction may leave the projects listed */
+        return certificate_refuse_unrestricted(err);
     }
     int64_t id = 0, taken = 0;
     status = sql_get_int(sql, &id, err, "SELECT id FROM certificates WHERE fingerprint = ?1", "s", now->fingerprint);

@@ -14,6 +14,7 @@ enum { CERTIFICATE_NAME_BYTES_MAX = 255 };
 int certificate_name_check(const char *name, struct error *err);
 const char *certificate_type_name(int64_t type);
 /* Replaces the projects that a certificate is limited to; `Project not found` names none. */
+int certificate_refuse_unrestricted(struct error *err); /* for projects without the restriction */
 int certificate_set_projects(struct sql *sql, int64_t id, char *const *projects, size_t count, struct error *err);
 void certificate_event(const char *action, const char *fingerprint, const struct caller *caller);
 Api_Certificates_CreateCertificate certificate_create;

@@ -99,10 +99,8 @@ static void issue_texts(const struct issue *issue, json_t *addresses, struct are
     json_t *request = request_to_json(issue->request);
     char *request_text = json_dumps(request, JSON_COMPACT);
     json_t *metadata = json_pack("{s:s, s:s, s:o, s:o}", "secret", issue->secret, "fingerprint", fingerprint, "addresses", addresses, "request", request);
-    if (issue->expires_ns != 0) {
-        time_rfc3339(issue->expires_ns, when, sizeof when);
-        json_object_set_new(metadata, "expiresAt", json_string(when));
-    }
+    time_rfc3339(issue->expires_ns, when, sizeof when);
+    json_object_set_new(metadata, "expiresAt", json_string(when));
     char *text = json_dumps(metadata, JSON_COMPACT);
     *metadata_json = arena_strdup(arena, text);
     *request_json = arena_strdup(arena, request_text);
@@ -123,6 +121,9 @@ static int issue_token(struct rpc_call *call, const Covey__V1__CreateCertificate
     if (!str_empty(request->certificate)) {
         return error_invalid(err, "certificate", "Can't use certificate if token is requested");
     }
+    if (request->n_projects > 0 && !request->restricted) {
+        return certificate_refuse_unrestricted(err);
+    }
     json_t *addresses = server_addresses();
     if (json_array_size(addresses) == 0) {
         json_decref(addresses);
@@ -133,7 +134,7 @@ static int issue_token(struct rpc_call *call, const Covey__V1__CreateCertificate
     struct issue *issue = arena_alloc(arena, sizeof *issue);
     *issue = (struct issue){.request = request};
     config_text("core.remote_token_expiry", expiry, sizeof expiry);
-    if (expiry[0] != '\0' && expiry_add(expiry, time_unix_ns(), &issue->expires_ns) != 0) {
+    if (expiry_add(expiry, time_unix_ns(), &issue->expires_ns) != 0) {
         json_decref(addresses);
         return error_set(err, STATUS_INTERNAL, "core.remote_token_expiry: Invalid expiry expression");
     }
@@ -249,6 +250,9 @@ static int add_write(struct sql *sql, void *ud, struct buf *result, struct error
     }
     if (!in->trusted) {
         return refuse(err);
+    }
+    if (in->request->n_projects > 0 && !in->request->restricted) {
+        return certificate_refuse_unrestricted(err);
     }
     const struct rights rights = {.type = certificate_type_of(in->request->type), .name = in->request->name, .restricted = in->request->restricted,
         .projects = in->request->projects, .project_count = in->request->n_projects, .description = in->request->description};

@@ -27,10 +27,11 @@ static void add_finding(struct findings *found, struct sql_stmt *row)
         .kind = WARNING_UNRESTRICTED_OPERATORS,
         .part = project,
         .by_leader = true,
-        .cause = arena_printf(arena,
-                              "Project %s is not restricted, so its operators, such as the group %s, can become root "
-                              "on the hosts",
-                              project, sql_text(row, 1)),
+        .cause =
+            arena_printf(arena,
+                         "Project %s has restricted=false, so its operators, such as the group %s, can become root "
+                         "on the hosts",
+                         project, sql_text(row, 1)),
         .fix = arena_printf(arena, "Run \"covey project set %s restricted=true\".", project_word(project, arena))};
 }
 
@@ -45,8 +46,8 @@ static int read_findings(struct sql *sql, void *ud, struct error *err)
                   " JOIN auth_groups g ON g.id = auth_group_id WHERE role >= ?1 GROUP BY p.id",
                   "i", (int64_t)RPC_ROLE_OPERATOR);
     while (sql_next(rows)) {
-        bool restricted = false;
-        if (parse_bool(sql_text(rows, 2), &restricted) != 0 || !restricted) {
+        bool restricted = true; /* without the key, operators get the host restrictions */
+        if (!str_empty(sql_text(rows, 2)) && parse_bool(sql_text(rows, 2), &restricted) == 0 && !restricted) {
             add_finding(found, rows);
         }
     }

@@ -12,8 +12,8 @@ static int read_trust(struct sql *sql, void *ud, struct error *err)
     bool is_blocked = true;
     if (sql_get_int(sql, &project, err, "SELECT coalesce((SELECT id FROM projects WHERE name = ?1), 0)", "s",
                     op_project(transfer->op)) != STATUS_OK ||
-        (project != 0 &&
-         project_blocks(sql, project, "restricted.containers.privilege", &is_blocked, err) != STATUS_OK)) {
+        (project != 0 && project_blocks_for(sql, project, op_requestor(transfer->op)->restricted,
+                                            "restricted.containers.privilege", &is_blocked, err) != STATUS_OK)) {
         return (int)err->code;
     }
     transfer->volume.target->allows_privileged = !is_blocked;

@@ -241,7 +241,7 @@ static int check_restrictions_of(struct sql *sql, const struct check *check, int
     *err = (struct error)ERROR_INIT;
     const struct volume_admission *in = check->in;
     struct restrictions restrictions;
-    if (restrictions_load(sql, project, &restrictions, check->arena, err) != STATUS_OK) {
+    if (restrictions_load_for(sql, project, is_tenant(in), &restrictions, check->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!restrictions.on) {

@@ -266,6 +266,9 @@ void translate_item(struct migration *run, struct item *item)
         char *der = cert_pem_to_base64_der(json_text(item->record, "certificate"));
         json_object_set_new(wanted, "certificate", json_string(der != NULL ? der : ""));
         free(der);
+        if (json_array_size(json_object_get(wanted, "projects")) > 0) { /* the source may ignore them */
+            json_object_set_new(wanted, "restricted", json_true());
+        }
     } else if (item->kind == ITEM_PROJECT && str_eq(item->name, "default")) { /* its features cannot be changed */
         const struct item *own = inventory_find(run, &run->destination, ITEM_PROJECT, "default", "", "default", NULL);
         const char *key = NULL;

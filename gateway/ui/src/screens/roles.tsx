@@ -5,11 +5,9 @@ import { useState } from "preact/hooks";
 import { Card, Notice, Page, ResourceTable, Search, Status, Tabs, Tags } from "../components/basics";
 import { CreateButton, NAME_FIELD } from "../components/collection";
 import { AskButton, DeleteButton } from "../components/dialog";
-import { notify } from "../components/feedback";
 import { Writable } from "../components/writable";
-import { apiUrl, change, get, segments, update } from "../data/api";
+import { apiUrl, change, segments, update } from "../data/api";
 import { command, plural, shortName } from "../data/format";
-import { isTrue } from "../data/keys";
 import { type Resource, useResource } from "../data/resource";
 import { administers, permission, projectOf, viewsServer } from "../data/roles";
 import { isAdministrator } from "../data/session";
@@ -67,12 +65,6 @@ function describe(one: Permission): string {
 
 async function grant(url: string, project: string, role: string): Promise<void> {
   await change<AuthGroupRequest>("PATCH", url, { permissions: [permission(project, role)] });
-  if (project && role !== "viewer") {
-    const { config } = await get<Project>(apiUrl(segments`/projects/${project}`));
-    if (!isTrue(config.restricted)) {
-      notify(`Project ${project} is not restricted, so its operators can become root on the hosts.`, "bad");
-    }
-  }
 }
 
 function withdraw(url: string, described: string): Promise<unknown> {

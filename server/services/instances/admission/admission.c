@@ -260,7 +260,7 @@ static int check_restrictions(const struct check *check, struct error *err)
     const struct spec *accepted = admission->now != NULL && check->enters_project ? &no_settings : check->accepted;
     if (restricted_check(&check->subject, check->enters_project ? NULL : check->expanded, next, err) != STATUS_OK ||
         restricted_check_new(&check->subject, &check->rules, accepted, next, err) != STATUS_OK) {
-        return (int)err->code;
+        return restrictions_hint(&check->rules, check->subject.project, err);
     }
     return check_snapshots(check, err);
 }
@@ -279,7 +279,7 @@ static int check_begin(struct sql *sql, const struct admission *admission, struc
         .enters_project = now == NULL || now->project_id != next->project_id,
         .subject = {.name = next->name, .project = next->project, .type = next->type, .rules = &check->rules}};
     check->accepted = check->expanded;
-    return restrictions_load(sql, next->project_id, &check->rules, arena, err);
+    return restrictions_load_for(sql, next->project_id, admission->tenant, &check->rules, arena, err);
 }
 
 /* Gives `next` settings of its own with the volatile keys that it must have, and expands them. */
@@ -324,7 +324,7 @@ int admission_check(struct sql *sql, const struct admission *admission, struct a
     }
     if (!admission->drops_volatile &&
         restricted_check_volatile(&check.subject, &check.own->config, &requested, err) != STATUS_OK) {
-        return (int)err->code;
+        return restrictions_hint(&check.rules, next->project, err);
     }
     const struct quota_claim claim = {.name = next->name,
                                       .type = next->type,
@@ -371,10 +371,10 @@ bool admission_reads_users(const struct spec *now, const struct spec *next)
            sets_other_rule_keys(&next->config, &now->config);
 }
 
-static int check_profile_user(struct sql *sql, const struct instance *now, struct instance *next, struct arena *arena,
-                              struct error *err)
+static int check_profile_user(struct sql *sql, const struct instance *now, struct instance *next, bool tenant,
+                              struct arena *arena, struct error *err)
 {
-    const struct admission admission = {.now = now, .next = next};
+    const struct admission admission = {.now = now, .next = next, .tenant = tenant};
     struct check check;
     if (!str_eq(root_pool(&now->expanded), root_pool(&next->expanded))) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
@@ -448,7 +448,8 @@ static int check_profile_users(struct sql *sql, const struct profile_admission *
         return (int)err->code;
     }
     for (size_t i = 0; i < users->count; i++) {
-        if (check_profile_user(sql, &users->before[i], &users->after[i], arena, err) != STATUS_OK) {
+        if (check_profile_user(sql, &users->before[i], &users->after[i], profile->caller->restricted, arena, err) !=
+            STATUS_OK) {
             return refuse_for_user(profile->caller, &users->before[i], err);
         }
     }
@@ -491,10 +492,14 @@ int admission_check_profile(struct sql *sql, const struct profile_admission *pro
         return (int)err->code;
     }
     if (check_profile_networks(sql, project, &now->devices, &changed, err) != STATUS_OK ||
-        restrictions_load(sql, project, &rules, arena, err) != STATUS_OK ||
-        restricted_check(&subject, now, next, err) != STATUS_OK ||
-        restricted_check_new(&subject, &rules, now, next, err) != STATUS_OK ||
-        check_profile_users(sql, profile, arena, err) != STATUS_OK) {
+        restrictions_load_for(sql, project, profile->caller->restricted, &rules, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (restricted_check(&subject, now, next, err) != STATUS_OK ||
+        restricted_check_new(&subject, &rules, now, next, err) != STATUS_OK) {
+        return restrictions_hint(&rules, profile->project, err);
+    }
+    if (check_profile_users(sql, profile, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     admission_audit_note(sql, NULL, arena);

@@ -24,6 +24,7 @@ struct admission {
      * and gives `own` the volatile keys that the request may not change. */
     struct instance *next;
     bool admin;
+    bool tenant; /* the caller is no administrator; the server's own changes are neither */
     /* The volatile keys come from a source or a snapshot: protected ones are dropped instead of refused. */
     bool drops_volatile;
     /* A copy may have the fixed addresses of its original; it is refused when it starts. */
@@ -48,7 +49,7 @@ struct profile_admission {
     const char *project, *name;
     const struct spec *now, *next;
     const struct change_plan *users; /* NULL for a new profile; may be empty unless admission_reads_users() */
-    const struct caller *caller;     /* errors name only the users that it sees; NULL sees all */
+    const struct caller *caller;     /* errors name only the users that it sees */
 };
 /* Whether the change of a profile can make one of its users invalid. */
 bool admission_reads_users(const struct spec *now, const struct spec *next);

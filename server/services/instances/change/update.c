@@ -162,8 +162,11 @@ static int begin_plan(struct sql *sql, const struct instance_update *update, str
 static int complete_plan(struct sql *sql, const struct instance_update *update, const struct change_plan *plan,
                          struct error *err)
 {
-    const struct admission admission = {
-        .change = "instance update", .now = plan->before, .next = plan->after, .admin = update->admin};
+    const struct admission admission = {.change = "instance update",
+                                        .now = plan->before,
+                                        .next = plan->after,
+                                        .admin = update->admin,
+                                        .tenant = !update->admin};
     if (check_preconditions(update, plan->before, err) != STATUS_OK ||
         plan_settings(sql, update, plan, err) != STATUS_OK ||
         plan_profiles(sql, update, plan->after, err) != STATUS_OK ||

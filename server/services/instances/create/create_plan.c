@@ -195,6 +195,7 @@ static int admit_settings(struct sql *sql, struct creation *work, struct error *
     const struct admission admission = {.change = "instance creation",
                                         .next = &next,
                                         .admin = work->admin,
+                                        .tenant = !work->admin,
                                         .drops_volatile = work->source->has_original,
                                         .is_copy = is_copy(work),
                                         .snapshots = work->snapshot_count,

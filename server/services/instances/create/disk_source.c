@@ -264,7 +264,7 @@ static int drop_low_level(struct sql *sql, struct creation *creation, struct err
     const char *rule = creation->type == INSTANCE_TYPE_MACHINE ? "restricted.virtual-machines.lowlevel"
                                                                : "restricted.containers.lowlevel";
     bool is_blocked = false;
-    if (project_blocks(sql, creation->project_id, rule, &is_blocked, err) != STATUS_OK) {
+    if (project_blocks_for(sql, creation->project_id, !creation->admin, rule, &is_blocked, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (is_blocked) {

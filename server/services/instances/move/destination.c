@@ -244,6 +244,7 @@ int destination_compose(struct sql *sql, const struct instance *now, const struc
     const struct admission admission = {.change = "instance move",
                                         .now = now,
                                         .next = there,
+                                        .tenant = to->tenant,
                                         .drops_volatile = !to->asked,
                                         .keeps_ports = to->restored || to->abandoned,
                                         .root_may_move = true,

@@ -16,7 +16,8 @@ struct destination {
     /* The virtual machine is running, and keeps running. After a failure, load the instance again:
      * it usually runs where it was, but the destination can also fail after the switch. */
     bool live;
-    bool asked; /* the request has just arrived: protected volatile keys in it are refused, not dropped */
+    bool asked;  /* the request has just arrived: protected volatile keys in it are refused, not dropped */
+    bool tenant; /* with `asked`: the caller is no administrator */
     const char *project, *name;                   /* NULL = unchanged */
     const Covey__Internal__V1__MoveRequest *more; /* pool, configuration, devices, profiles; NULL = unchanged */
     const struct spec *began; /* the expanded settings before the copy, or NULL; later changes outrank `more` */

@@ -133,6 +133,7 @@ static int plan_changes(struct sql *sql, struct new_move *move, bool leaves, str
     to.member = 0;
     to.leaves = leaves;
     to.asked = true;
+    to.tenant = !move->admin;
     if (move->request.has_changes &&
         destination_plan(sql, move->request.instance, &to, move->arena, &move->plan, err) != STATUS_OK) {
         return (int)err->code;

@@ -156,6 +156,7 @@ static int compose_restored(struct sql *sql, const struct instance *now, const C
                                         .now = now,
                                         .next = &then,
                                         .admin = admin,
+                                        .tenant = !admin,
                                         .drops_volatile = true,
                                         .inherited = &then.expanded};
     if (admission_check(sql, &admission, arena, err) != STATUS_OK) {

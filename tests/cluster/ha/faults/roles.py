@@ -5,7 +5,7 @@ from faults import Finding, fault, run_fix
 @fault("roles")
 def group_operates_an_unrestricted_project(cluster):
     member = cluster[1]
-    member.covey("project", "create", "unguarded")
+    member.covey("project", "create", "unguarded", "-c", "restricted=false")
     member.covey("auth", "group", "create", "tenants")
     member.covey("auth", "group", "permission", "add", "tenants", "project", "unguarded", "operator")
     for problem in (yield (Finding("roles", "unguarded", "tenants"),)):
