@@ -197,4 +197,9 @@ def formats_of_0_4():
     formats_open("format-9")
 
 
+@test(120)
+def formats_of_0_5():
+    formats_open("format-10")
+
+
 main()

@@ -1,4 +1,4 @@
-"""The protected clusters and the restic targets that versions 0.3 and 0.4 stored (tests/data) open completely."""
+"""The protected clusters and the restic targets that versions 0.3 to 0.5 stored (tests/data) open completely."""
 import lzma
 import os
 import pathlib
@@ -6,16 +6,20 @@ import re
 import subprocess
 import time
 
+import disks
 import harness
 import leftovers
 from alert_receivers import WebReceiver
 from harness import ROOT, Cluster, Member, Skip, main, needs_covey, test, wait_until
 from restic_program import use_restic
-from restic_targets import TARGET, directory_config
+from restic_targets import TARGET, back_up, directory_config, restore
 
 DATA = pathlib.Path(ROOT, "tests", "data", "format-8")
 DATA_OF_0_4 = DATA.with_name("format-9")
-STORED_TIMES = {DATA: 1798801875, DATA_OF_0_4: 1798801976}
+DATA_OF_0_5 = DATA.with_name("format-10")
+STORED_TIMES = {DATA: 1798801875, DATA_OF_0_4: 1798801976, DATA_OF_0_5: 1799492214}
+DISK_DIGESTS = ["88fcc16d9f9d151d95c6d9d4995575aed505008648cef1b28a1693d1bea27908",
+                "b971e01a9635b5c39a81e26ee41a14b2d1e1c62f87141e8e1bf50c07bd4d6833"]
 SECONDS = 120
 
 
@@ -46,6 +50,7 @@ class StoredCluster(Cluster):
                 f"UPDATE storage_pools_config SET value = '{top}/' || node_id || '/storage-pools/default' "
                 "WHERE key = 'source';\n"
                 f"UPDATE config SET value = '{top}/backups' WHERE key = 'backups.target.off.directory';\n"
+                f"UPDATE config SET value = '{top}/plain' WHERE key = 'backups.target.plain.directory';\n"
                 f"UPDATE config SET value = '{receiver.url}/ops' WHERE key = 'alerts.receiver.ops.url';\n")
             member.start(wait=False)
         for member in self:
@@ -117,6 +122,46 @@ def cluster_of_0_4_continues() -> None:
     assert {one["verdict"] for one in member.rest.get(f"{TARGET}/backups")} == {"good"}
     member.covey("replica", "update", "db", seconds=SECONDS)
     member.covey("replica", "verify", "db", seconds=SECONDS)
+
+
+@test(420, cost="costly")
+def cluster_of_0_5_continues() -> None:
+    """The changes that were stored for an absent member, the interrupted copy, the backups and the replicas."""
+    subprocess.run(["ip", "link", "add", "keptlan", "up", "type", "bridge"], check=True, timeout=SECONDS)
+    member = StoredCluster(WebReceiver(), DATA_OF_0_5)[1]
+    rest = member.rest
+    trusted = {one["name"]: one for one in rest.get("/1.0/certificates?recursion=1")}
+    assert trusted["alice"]["description"] == "the laptop of alice" and not trusted["admin"]["restricted"]
+    assert rest.get("/1.0/networks/lan")["status"] == "Created"
+    assert rest.get("/1.0/storage-pools/default/volumes/custom/sized")["config"]["size"] == "20MiB"
+    for table in "instances_pending_items", "instances_reserved_volumes", "nodes_stale_runs", "copied_sources":
+        wait_until(lambda: "| 0 " in member.admin("sql", "global", f"SELECT count(*) FROM {table}").stdout, SECONDS,
+                   f"the work in {table}")
+    assert rest.get("/1.0/instances/away")["config"]["limits.processes"] == "55"
+    member.covey("start", "twin", "idle")
+    assert rest.get("/1.0/instances/idle-lost")["location"] == "node3"
+    assert member.covey("file", "pull", "resting/note", "-").stdout == "pushed\n"
+    await_running(member, "db")
+    member.covey("backup", "recover", "off", "db", "copy", "--start", seconds=SECONDS)
+    assert notes(member, "copy") == ["third root", "third volume"]
+    member.covey("backup", "create", "off", "db", seconds=SECONDS)
+    member.covey("backup", "verify", "off", seconds=SECONDS)
+    for name in "db", "resting":
+        member.covey("replica", "update", name, seconds=SECONDS)
+        member.covey("replica", "verify", name, seconds=SECONDS)
+
+
+@test(300)
+def released_disk_backups_restore() -> None:
+    """The first backup has the disk as one file, and the second one has it in segments."""
+    unpack("disks.tar.xz", data=DATA_OF_0_5)
+    member = add_member(Cluster(0, formed=False), DATA_OF_0_5).start().bootstrap(directory_config())
+    keys = sorted(one["key"] for one in member.rest.get(f"{TARGET}/backups") if one["kind"] == "volume")
+    for number, key in enumerate(keys):
+        restore(member, key, f"copy{number}")
+    assert [disks.digest(disks.volume_disk(member, f"copy{number}")) for number in range(len(keys))] == DISK_DIGESTS
+    restore(member, back_up(member, "/1.0/storage-pools/default/volumes/custom/copy0"), "again")
+    assert disks.digest(disks.volume_disk(member, "again")) == DISK_DIGESTS[0]
 
 
 @test(300)
