@@ -61,11 +61,11 @@ static int connections_open(struct db *db, struct error *err)
 {
     int status = cache_remove(db->dir, err);
     if (status == STATUS_OK)
-        status = sql_open(db->path, SQL_CREATE | SQL_SYNC_OFF | SQL_ABSENT_TABLES, &db->exec, err);
+        status = sql_open(db->path, SQL_CREATE | SQL_SYNC_OFF, &db->exec, err);
     if (status == STATUS_OK)
         status = schema_create(db->exec, err);
     if (status == STATUS_OK)
-        status = sql_open(db->path, SQL_SYNC_OFF | SQL_ABSENT_TABLES, &db->replay, err);
+        status = sql_open(db->path, SQL_SYNC_OFF, &db->replay, err);
     if (status == STATUS_OK) /* rows were checked when they were executed, and triggers' rows are in the log themselves */
         status = sql_exec(db->replay, err, "PRAGMA foreign_keys=OFF", "");
     if (status == STATUS_OK)

@@ -83,7 +83,6 @@ void sql_quote(struct buf *out, const char *name); /* as an SQL identifier */
 /* ---- schema.c ---- */
 struct schema_step {
     const char *name;
-    bool additive; /* code that knows it may serve before it was applied */
     const char *text;
 };
 extern const struct schema_step schema__steps[]; /* generated from storage/schema/NNN_*.sql */

@@ -91,7 +91,7 @@ int db__confirm(struct db *db, struct error *err)
 static int reader_open(struct db *db, struct reader **out, struct error *err)
 {
     struct reader *reader = xcalloc(1, sizeof *reader);
-    int status = sql_open(db->path, SQL_READONLY | SQL_ABSENT_TABLES, &reader->sql, err);
+    int status = sql_open(db->path, SQL_READONLY, &reader->sql, err);
     if (status != STATUS_OK) {
         free(reader);
         reader = NULL;

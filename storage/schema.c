@@ -8,12 +8,12 @@
 
 enum { SCHEMA_BUMP_MAX = 100 };
 
-/* Steps of tests, beyond the real ones. A negative number imitates an older version. */
+/* Steps of tests, beyond the real ones. */
 static int bump(void)
 {
     int64_t count = 0;
     const char *text = getenv("COVEY_TEST_SCHEMA_LEVEL_BUMP");
-    return text && parse_i64(text, 1 - (int64_t)schema__step_count, SCHEMA_BUMP_MAX, &count) == 0 ? (int)count : 0;
+    return text && parse_i64(text, 0, SCHEMA_BUMP_MAX, &count) == 0 ? (int)count : 0;
 }
 
 struct schema_step schema_step(int version)
@@ -23,20 +23,12 @@ struct schema_step schema_step(int version)
     if (version <= (int)schema__step_count)
         return schema__steps[version - 1];
     snprintf(text, sizeof text, "CREATE TABLE test_level_%d (id INTEGER PRIMARY KEY NOT NULL)", version);
-    return (struct schema_step){"test", getenv("COVEY_TEST_SCHEMA_INCOMPATIBLE") == NULL, text};
+    return (struct schema_step){"test", text};
 }
 
 int db_schema_version(void)
 {
     return (int)schema__step_count + bump();
-}
-
-int db_schema_floor(void)
-{
-    int version = db_schema_version();
-    while (version > 1 && schema_step(version).additive)
-        version--;
-    return version;
 }
 
 void db_schema_allow(struct db *db, int version)

@@ -1,6 +1,5 @@
 /* SQLite with less ceremony: see sql.h. A connection keeps its prepared statements by their text, the one that was used last
  * longest. Thread: a connection and its statements belong to one thread at a time. Fails by status, never by abort. */
-#include "absent_tables.h"
 #include "db_private.h"
 #include "sql.h"
 
@@ -31,7 +30,6 @@ struct sql {
     size_t loose_count, loose_cap;
     sqlite3_stmt *controls[SQL_CONTROLS];
     const struct sql_observer *observer;
-    bool may_declare; /* absent_tables_declare() is wanted, and has not been needed yet */
 };
 
 int sql__status(sqlite3 *db, int rc)
@@ -89,7 +87,6 @@ int sql_open(const char *path, unsigned flags, struct sql **out, struct error *e
     pthread_once(&once, configure_sqlite);
     *out = NULL;
     struct sql *sql = xcalloc(1, sizeof *sql);
-    sql->may_declare = (flags & SQL_ABSENT_TABLES) != 0;
     int mode = flags & SQL_READONLY ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE;
     if (flags & SQL_CREATE)
         mode |= SQLITE_OPEN_CREATE;
@@ -174,11 +171,6 @@ static void stmt_prepare(struct sql_stmt *stmt, const char *text, unsigned flags
 {
     const char *tail = NULL;
     int rc = sqlite3_prepare_v3(stmt->sql->db, text, -1, flags, &stmt->stmt, &tail);
-    if (rc == SQLITE_ERROR && stmt->sql->may_declare) { /* perhaps a table is missing */
-        stmt->sql->may_declare = false;
-        absent_tables_declare(stmt->sql->db);
-        rc = sqlite3_prepare_v3(stmt->sql->db, text, -1, flags, &stmt->stmt, &tail);
-    }
     if (rc != SQLITE_OK) {
         stmt_fail(stmt, rc, sqlite3_errmsg(stmt->sql->db));
         return;

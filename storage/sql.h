@@ -13,7 +13,7 @@
 struct sql;
 struct sql_stmt;
 
-enum { SQL_READONLY = 1, SQL_CREATE = 2, SQL_SYNC_OFF = 4, SQL_ABSENT_TABLES = 8 /* see absent_tables.h */ };
+enum { SQL_READONLY = 1, SQL_CREATE = 2, SQL_SYNC_OFF = 4 };
 
 int sql_open(const char *path, unsigned flags, struct sql **out, struct error *err); /* WAL, foreign keys on, busy timeout 5 s */
 void sql_close(struct sql *sql);

@@ -81,6 +81,7 @@ const struct flag flag_table[] = {
     {"fast", "fast", 0, NULL, "Answer faster, by leaving out addresses and other live state"},
     {"timeout", "timeout", 0, "seconds", "Time limit in seconds"},
     {"timeout-t", "timeout", 't', "seconds", "Time limit in seconds (0 means no limit)"},
+    {"or-blocked", "or-blocked", 0, NULL, "Also return when the daemon waits for the upgrade of other members"},
     {"details", "details", 0, NULL, "Show all effects and steps of each incident"},
     {"all", "all", 0, NULL, "Apply to all instances"},
     {"all-warnings", "all", 'a', NULL, "Include all warnings, also acknowledged and resolved ones"},

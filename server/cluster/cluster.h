@@ -32,6 +32,7 @@ enum {
 enum { LEADERSHIP_TEXT_MAX = 48 };
 
 /* ---- view_build.c ---- */
+enum { VIEW_ACCESS_SCHEMA = 34 }; /* a leader builds views before the schema steps have run; an older schema has no tables for roles and logins */
 /* Makes a view from the database; UNAVAILABLE unless this member leads. The message lives in arena. */
 int view_build(struct sql *sql, struct daemon *daemon, struct arena *arena, Covey__Internal__V1__View **out, struct error *err);
 

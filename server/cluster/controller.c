@@ -98,6 +98,10 @@ static int build_view(struct sql *sql, void *ud, struct error *err)
     if (view_build(sql, build->daemon, &build->arena, &build->view, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (build->view->schema_applied < VIEW_ACCESS_SCHEMA) {
+        build->roles_position = VIEW_ROLES_NO_POSITION;
+        return STATUS_OK;
+    }
     const Covey__Internal__V1__View *last = build->base->message, *next = build->view;
     const bool continues = last->epoch == next->epoch && last->term == next->term && last->term == controller.roles_term &&
                            last->revision == controller.revision && last->schema_applied == next->schema_applied;

@@ -10,6 +10,7 @@ struct joining;
 struct noun {                             /* any hook may be NULL */
     void (*bind)(struct daemon *daemon);  /* binds methods and operation kinds at startup, before any listener opens */
     void (*ready)(struct daemon *daemon); /* called when this member starts to serve */
+    void (*blocked)(struct daemon *daemon); /* called when it begins to wait for the upgrade of other members */
     /* Called on the controller thread when this member has become leader, before it builds its first view. After an
      * error the hook is called again. */
     int (*lead)(struct daemon *daemon, struct error *err);

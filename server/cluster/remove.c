@@ -25,6 +25,7 @@
 #include "server/core/operations/operations.h"
 #include "server/core/operations/tokens.h"
 #include "server/core/warnings/warnings.h"
+#include "upgrade_wait.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -519,6 +520,18 @@ static int decide(struct rpc_call *call, struct removal *in, struct buf *result,
     return status;
 }
 
+/* Only a forced removal is possible while the upgrade waits, because it may wait for this member. */
+static int finish_upgrade(struct removal *in, struct error *err)
+{
+    if (!in->force) {
+        return error_set(err, STATUS_UNAVAILABLE, DAEMON_BLOCKED_TEXT);
+    }
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, find_read, in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return upgrade_finish_without(in->id, in->name, err);
+}
+
 int member_remove(struct rpc_call *call, const Covey__V1__RemoveMemberRequest *request, Covey__V1__Empty **response,
                   struct error *err, void *ud)
 {
@@ -528,8 +541,8 @@ int member_remove(struct rpc_call *call, const Covey__V1__RemoveMemberRequest *r
     if (!daemon_clustered(the_daemon)) {
         return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_INVALID_ARGUMENT, "Server is not clustered");
     }
-    if (!in.force && daemon_phase() == DAEMON_BLOCKED) {
-        return error_set(err, STATUS_UNAVAILABLE, DAEMON_BLOCKED_TEXT);
+    if (daemon_phase() == DAEMON_BLOCKED && finish_upgrade(&in, err) != STATUS_OK) {
+        return (int)err->code;
     }
     const int64_t began_ns = time_unix_ns();
     int status = decide(call, &in, &result, &replayed, err);

@@ -26,16 +26,15 @@ static atomic_bool view_seen;
 struct level_claim upgrade_claim(void)
 {
     static const char *const names[] = {"COVEY_TEST_API_LEVEL_BUMP", "LXD_ARTIFICIALLY_BUMP_API_EXTENSIONS"};
-    struct level_claim claim = {{db_schema_version(), COVEY_API_LEVEL}, {db_schema_floor(), COVEY_API_FLOOR}};
+    struct level level = {db_schema_version(), COVEY_API_LEVEL};
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         const char *text = getenv(names[i]);
         int64_t more = 0;
-        if (text != NULL && parse_i64(text, COVEY_API_FLOOR - COVEY_API_LEVEL, LEVEL_BUMP_MAX, &more) == 0) {
-            claim.level.api += more;
-            claim.floor.api = more > 0 ? claim.level.api : claim.floor.api; /* a negative number plays an older version */
+        if (text != NULL && parse_i64(text, 0, LEVEL_BUMP_MAX, &more) == 0) {
+            level.api += more;
         }
     }
-    return claim;
+    return (struct level_claim){.level = level, .floor = level};
 }
 
 void upgrade_view_seen(void)
@@ -69,7 +68,7 @@ static enum upgrade_state judge_member(const struct view *view, const Covey__Int
     if (self->state == STATE_PENDING || !level_claim_equal(claim, level_claim_of(self))) {
         return UPGRADE_UNKNOWN;
     }
-    return view->message->schema_applied < claim.floor.schema ? UPGRADE_BLOCKED : UPGRADE_SERVE;
+    return view->message->schema_applied < claim.level.schema ? UPGRADE_UNKNOWN : UPGRADE_SERVE;
 }
 
 enum upgrade_state upgrade_judge(struct daemon *daemon, struct error *err)
@@ -196,6 +195,18 @@ static int record_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (status == STATUS_OK && reached_together(&now, &reached)) { /* in the same transaction: nobody may go back once the others go on */
         status = sql_exec(sql, err, "UPDATE cluster SET schema = ?1, api_extensions = ?2 WHERE id = 1", "ii", reached.schema, reached.api);
     }
+    return status;
+}
+
+int upgrade_count_as_current(struct daemon *daemon, uint64_t member, struct error *err)
+{
+    struct recording *in = xcalloc(1, sizeof *in);
+    arena_init(&in->arena);
+    in->claims[in->count++] = (struct claimed){member, upgrade_claim()};
+    const int status = daemon_write(daemon, NULL, record_write, in, NULL, NULL, NULL, err);
+    arena_clear(&in->arena);
+    free(in);
+    controller_refresh_view(daemon);
     return status;
 }
 

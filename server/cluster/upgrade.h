@@ -5,14 +5,13 @@
 #include "cluster.h"
 #include "server/core/base/levels.h"
 
-/* What this process announces. COVEY_TEST_API_LEVEL_BUMP=<n> or LXD_ARTIFICIALLY_BUMP_API_EXTENSIONS=<n> in the environment raise the API level by n
- * incompatible steps, or lower it if n is negative. */
+/* What this process announces. COVEY_TEST_API_LEVEL_BUMP=<n> or LXD_ARTIFICIALLY_BUMP_API_EXTENSIONS=<n> in the environment raise the API level by n. */
 struct level_claim upgrade_claim(void);
 
 enum upgrade_state {
-    UPGRADE_UNKNOWN, /* no leader of this run has told the levels yet, or it has not written down this member's */
+    UPGRADE_UNKNOWN, /* no leader of this run has told the levels yet, it has not written down this member's, or the schema steps run */
     UPGRADE_SERVE,
-    UPGRADE_BLOCKED, /* another member must be upgraded first, or the schema */
+    UPGRADE_BLOCKED, /* another member must be upgraded first */
     UPGRADE_FATAL,   /* must not run; `err` says why */
 };
 enum upgrade_state upgrade_judge(struct daemon *daemon, struct error *err);
@@ -22,6 +21,8 @@ void upgrade_view_seen(void);
 
 /* Leader, controller thread: writes down what members announce and lets the schema follow. */
 void upgrade_record(struct daemon *daemon);
+/* Leader: gives the row of an absent member this member's level, so that the others no longer wait for it. */
+int upgrade_count_as_current(struct daemon *daemon, uint64_t member, struct error *err);
 /* Leader that is blocked, controller thread: hands leadership to a member that serves, if there is one. */
 void upgrade_yield(struct daemon *daemon);
 

@@ -170,13 +170,13 @@ int view_build(struct sql *sql, struct daemon *daemon, struct arena *arena, Cove
         status = build_certificates(sql, arena, view, err);
     }
     if (status == STATUS_OK) {
-        status = view_logins_build(sql, arena, view, err);
-    }
-    if (status == STATUS_OK) {
         status = build_config(sql, arena, view, err);
     }
     if (status == STATUS_OK) {
         status = build_levels(sql, view, err);
+    }
+    if (status == STATUS_OK && view->schema_applied >= VIEW_ACCESS_SCHEMA) {
+        status = view_logins_build(sql, arena, view, err);
     }
     *out = status == STATUS_OK ? view : NULL;
     return status;

@@ -19,11 +19,14 @@ enum { SQL_ROWS_MAX = 100000, SQL_STATEMENTS_MAX = 1000 };
 static int ready(struct rpc_call *call, const Covey__V1__Empty *request, Covey__V1__Empty **response, struct error *err,
                  void *ud)
 {
-    static const char *const texts[] = {[DAEMON_STARTING] = "LXD daemon not ready yet", [DAEMON_BLOCKED] = DAEMON_BLOCKED_TEXT, [DAEMON_REMOVED] = DAEMON_REMOVED_TEXT,
+    static const char *const texts[] = {[DAEMON_STARTING] = "LXD daemon not ready yet", [DAEMON_REMOVED] = DAEMON_REMOVED_TEXT,
                                         [DAEMON_STOPPING] = "LXD is shutting down"};
     enum daemon_phase now = daemon_phase();
     if (now == DAEMON_READY && (!gateway_serves() || leave_has_begun() || join_exchanging() || instances_starting())) {
         now = DAEMON_STARTING; /* scripts go on at once, with REST, with another cluster, or with what starts by itself */
+    }
+    if (now == DAEMON_BLOCKED) {
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_UNAVAILABLE, DAEMON_BLOCKED_TEXT);
     }
     /* Who was removed will not be ready: nobody needs to wait. */
     return now == DAEMON_READY ? STATUS_OK : error_set(err, now == DAEMON_REMOVED ? STATUS_PERMISSION_DENIED : STATUS_UNAVAILABLE, "%s", texts[now]);

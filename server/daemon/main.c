@@ -15,6 +15,7 @@
 #include "server/cluster/connections.h"
 #include "server/cluster/host_names.h"
 #include "server/cluster/upgrade.h"
+#include "server/cluster/upgrade_wait.h"
 #include "server/core/events/events.h"
 #include "server/services/bgp/speaker.h"
 #include "server/services/instances/instance.h"
@@ -297,6 +298,10 @@ static int wait_ready(struct daemon *daemon, sigset_t *signals, struct error *er
         if (state == UPGRADE_BLOCKED && daemon_phase() == DAEMON_STARTING) {
             log_warn("daemon.blocked", "text=\"" DAEMON_BLOCKED_TEXT "\"");
             daemon_set_phase(DAEMON_BLOCKED);
+            nouns_blocked(daemon);
+        }
+        if (state == UPGRADE_BLOCKED) {
+            upgrade_report_wait(time_mono_ms() - daemon->started_ms);
         }
         seen = state_wait_change(seen, state == UPGRADE_BLOCKED ? BLOCKED_POLL_MS : START_POLL_MS);
         struct timespec now = {0, 0};
@@ -468,6 +473,7 @@ int main(int argc, char **argv)
     }
     int ended = wait_ready(the_daemon, &signals, &err);
     if (ended == 0) {
+        upgrade_report_wait(0);
         daemon_set_phase(DAEMON_READY);
         log_info("daemon.ready", "id=%llu ms=%lld", (unsigned long long)daemon_id(the_daemon), (long long)(time_mono_ms() - the_daemon->started_ms));
         nouns_ready(the_daemon);

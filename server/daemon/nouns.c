@@ -60,6 +60,15 @@ void nouns_bind(struct daemon *daemon)
     }
 }
 
+void nouns_blocked(struct daemon *daemon)
+{
+    for (size_t i = 0; nouns()[i] != NULL; i++) {
+        if (nouns()[i]->blocked != NULL) {
+            nouns()[i]->blocked(daemon);
+        }
+    }
+}
+
 void nouns_ready(struct daemon *daemon)
 {
     for (size_t i = 0; nouns()[i] != NULL; i++) {

@@ -4,7 +4,8 @@
 
 #include "server/core/base/daemon.h"
 
-void nouns_bind(struct daemon *daemon);  /* at startup, before any server listens */
+void nouns_bind(struct daemon *daemon); /* at startup, before any server listens */
+void nouns_blocked(struct daemon *daemon);
 void nouns_ready(struct daemon *daemon); /* when this member starts to serve */
 
 #endif

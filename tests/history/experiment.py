@@ -9,14 +9,14 @@ import checker
 import harness
 import record
 from faults import FAULTS
-from lab import MEMBERS, RECOVERY_SECONDS, Lab
+from lab import RECOVERY_SECONDS, Lab
 from workload import Workload
 
 HOLD_SECONDS = (1.5, 5)
 LONG_HOLD_SECONDS = 13  # longer than the offline threshold, and than a member's search for the leader
 LONG_HOLD_SHARE = 0.1
 CALM_SECONDS = 1
-SECONDS_PER_MIXED_FAULT = 400  # of the run's length, for each fault between two upgrades
+SECONDS_PER_MIXED_FAULT = 400  # of the run's length, for each fault before the upgrade
 # No server can join while versions differ. Version 4c64193 cannot step its clock, and aborts if its disk fills up
 # during a checkpoint.
 AFTER_UPGRADE = ("leave", "replace", "clock", "full-disk")
@@ -38,8 +38,7 @@ def schedule(seed, seconds, names):
     required = []
     if "upgrade" in names:
         mixed = _decks(generator, [name for name in repeatable if name not in AFTER_UPGRADE])
-        for _ in range(MEMBERS):
-            required += [*itertools.islice(mixed, max(1, int(seconds / SECONDS_PER_MIXED_FAULT))), "upgrade"]
+        required += [*itertools.islice(mixed, max(1, int(seconds / SECONDS_PER_MIXED_FAULT))), "upgrade"]
     missing = [name for name in repeatable if name not in required]
     required += generator.sample(missing, len(missing))
     added = [name for name in ADDED if name in names]

@@ -301,17 +301,18 @@ def voters(lab, random, leader):
 
 @fault
 def upgrade(lab, random, leader):
-    """Upgrades one member. Without an older version to start from, the new one has an additional schema step."""
-    member = _victim(random, leader, (one for one in lab if not one.upgraded))
-    member.stop()
-    yield _names([member], leader)
-    simulated = member.prefix == lab.last_prefix
-    if simulated:
-        member.extra_environment["COVEY_TEST_SCHEMA_LEVEL_BUMP"] = "1"
-    member.prefix, member.upgraded = lab.last_prefix, True
-    member.start(wait=False).wait_ready(RECOVERY_SECONDS)
-    program = os.readlink(f"/proc/{member.process.pid}/exe")
-    assert program.startswith(lab.last_prefix + os.sep), f"{member.name} runs {program}"
-    if all(one.upgraded for one in lab):
-        wait_until(lambda: all(one["message"] == "Fully operational" for one in member.members().values())
-                   and (not simulated or member.schema() > lab.first_schema), RECOVERY_SECONDS, "the upgrade completes")
+    """Upgrades the members in turn. Without an older version to start from, the new one has one more schema step."""
+    order = random.sample(lab.members, len(lab.members))
+    order[0].stop()
+    yield _names(order, leader)
+    simulated = order[0].prefix == lab.last_prefix
+    for member in order:
+        member.stop()
+        if simulated:
+            member.extra_environment["COVEY_TEST_SCHEMA_LEVEL_BUMP"] = "1"
+        member.prefix = lab.last_prefix
+        member.start(wait=False).admin("waitready", "--or-blocked", f"--timeout={RECOVERY_SECONDS}")
+        program = os.readlink(f"/proc/{member.process.pid}/exe")
+        assert program.startswith(lab.last_prefix + os.sep), f"{member.name} runs {program}"
+    wait_until(lambda: all(one["message"] == "Fully operational" for one in member.members().values())
+               and (not simulated or member.schema() > lab.first_schema), RECOVERY_SECONDS, "the upgrade completes")

@@ -36,7 +36,6 @@ class LabMember(NetworkMember):
     def __init__(self, *arguments):
         super().__init__(*arguments)
         self.prefix = os.environ["COVEY_PREFIX"]  # of its next start
-        self.upgraded = False
         self.clock_file = self.dir + ".clock"
         with open(self.clock_file, "wb") as file:
             file.write(struct.pack("q", 0))

@@ -1,4 +1,4 @@
-"""A machine that version 0.2 has started on Ceph, through a rolling upgrade. vm/ceph_raw_upgrade runs this."""
+"""A machine that version 0.2 has started on Ceph, through an upgrade of all hosts. vm/ceph_raw_upgrade runs this."""
 import os
 from unittest import mock
 
@@ -15,10 +15,6 @@ class Host(Member):
     def start(self, *arguments, **options):
         with mock.patch.dict(os.environ, COVEY_PREFIX=self.prefix):
             return super().start(*arguments, **options)
-
-    def upgrade(self):
-        self.prefix = os.environ["COVEY_PREFIX"]
-        self.restart()
 
 
 class Hosts(Cluster):
@@ -41,10 +37,12 @@ def earlier_machine_on_ceph_keeps_working():
     first, second = cluster
     ceph_machines.create_pool(cluster)
     machines.launch(first, "v1", "--target", second.name, "--storage", POOL, "-d", "root,size=512MiB")
-    first.upgrade()
-    cluster.wait_online()
-    assert not gets_raw_image(first, "early")
-    second.upgrade()
+    for member in cluster:
+        member.stop().prefix = os.environ["COVEY_PREFIX"]
+    for member in cluster:
+        member.start(wait=False)
+    for member in cluster:
+        member.wait_ready()
     cluster.wait_online()
     wait_until(lambda: gets_raw_image(first, "late"), SECONDS, "raw images", every=1)
 

@@ -51,6 +51,8 @@ int run_admin_waitready(struct cli *cli, struct error *err)
         struct covey_options options = {.timeout_ms = left < READY_CALL_MS ? (left > 1 ? left : 1) : READY_CALL_MS};
         if (!cli_local(cli, &client, &last) && !client_call_options(client, "Admin/Ready", NULL, NULL, NULL, &options, &last))
             return STATUS_OK;
+        if (last.cause == CAUSE_UPGRADE_PENDING && cli_switch(cli, "or-blocked"))
+            return STATUS_OK;
         if (last.code == STATUS_PERMISSION_DENIED || last.code == STATUS_UNIMPLEMENTED) {
             *err = last; /* waiting will not help */
             return (int)last.code;

@@ -9,7 +9,7 @@
  .description = "Asks about clustering, storage and networking, unless --auto, --minimal or --preseed is given.",
  .examples = "covey admin init --minimal\n"
              "covey admin init --preseed < preseed.yaml"},
-{"admin waitready", "", "", 0, 0, "timeout-t",
+{"admin waitready", "", "", 0, 0, "timeout-t,or-blocked",
  "Wait until the daemon is ready for requests", run_admin_waitready,
  .examples = "covey admin waitready --timeout 60"},
 {"admin shutdown", "", "", 0, 0, "timeout-t,force",

@@ -12,7 +12,7 @@ struct level {
 
 struct level_claim { /* what a member announces */
     struct level level;
-    struct level floor; /* the lowest level of another member beside which it can serve */
+    struct level floor; /* the lowest level of another member beside which it can serve: below `level` only in 0.5 and earlier */
 };
 
 enum level_order { LEVEL_EQUAL, LEVEL_LOWER, LEVEL_HIGHER, LEVEL_MIXED };

@@ -33,7 +33,7 @@ int rehearsal_begin(struct error *err)
         return error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED, "More than %d rehearsals are running",
                              REHEARSALS_MAX);
     }
-    if (sql_open(":memory:", SQL_CREATE | SQL_ABSENT_TABLES, &memory, err) != STATUS_OK ||
+    if (sql_open(":memory:", SQL_CREATE, &memory, err) != STATUS_OK ||
         daemon_read(the_daemon, DB_LINEARIZABLE, load_copy, memory, NULL, err) != STATUS_OK) {
         sql_close(memory);
         atomic_fetch_sub(&running, 1);

@@ -92,7 +92,7 @@ static void check_roles(bool asked, struct arena *arena)
     static int64_t report_ms = INT64_MAX;
     const int64_t now_ms = time_mono_ms();
     struct findings findings = {.arena = arena};
-    check_roles_and_levels(&findings);
+    check_voters(&findings);
     if (findings.count == 0) {
         report_ms = INT64_MAX;
     } else if (asked || report_ms == INT64_MAX) {

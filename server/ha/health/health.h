@@ -36,7 +36,7 @@ int check_machines(struct sql *sql, struct findings *findings, struct error *err
 int check_lost_copies(struct sql *sql, struct findings *findings, struct error *err);
 int check_errored(struct sql *sql, struct findings *findings, struct error *err);
 /* On the leader. */
-void check_roles_and_levels(struct findings *findings);
+void check_voters(struct findings *findings);
 /* Only the pools that are missing or short of space, without their largest users. Never blocks. */
 void check_surveyed_answers(struct findings *findings, const struct survey *survey);
 void check_surveyed_pools(struct findings *findings, struct survey *survey);

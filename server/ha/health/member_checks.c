@@ -195,7 +195,7 @@ bool check_quorum(size_t voters, size_t answering, struct condition *out, struct
     return out->cause != NULL;
 }
 
-void check_roles_and_levels(struct findings *findings)
+void check_voters(struct findings *findings)
 {
     const struct view *view = view_get();
     const Covey__Internal__V1__ViewMember *self = view_member_by_id(view, daemon_id(the_daemon));
@@ -209,16 +209,6 @@ void check_roles_and_levels(struct findings *findings)
         members++;
         voters += member->raft_role == ROLE_VOTER;
         answering += member->raft_role == ROLE_VOTER && member->online;
-        const enum level_order order = level_compare(level_claim_of(member).level, level_claim_of(self).level);
-        if (order != LEVEL_EQUAL) {
-            const char *relation = order == LEVEL_LOWER ? "an earlier" : order == LEVEL_HIGHER ? "a later" : "another";
-            findings_add(findings,
-                         (struct condition){.kind = WARNING_VERSION,
-                                            .member = member->id,
-                                            .cause = arena_printf(findings->arena,
-                                                                  "It runs %s version than %s, which runs covey %s.",
-                                                                  relation, self->name, COVEY_VERSION)});
-        }
     }
     view_unref(view);
     /* A single server promises no reserve. */

@@ -4,6 +4,7 @@
 #include "covey/v1/storage.pb-c.h"
 #include "proto/rpc/roles.h"
 #include "server/cluster/noun.h"
+#include "server/cluster/upgrade_wait.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/phase.h"
@@ -368,6 +369,10 @@ static const char *describe_gaps(const Covey__V1__ClusterStatus *status, const s
     const struct name_list late = list_late(glances);
     if (daemon_phase() == DAEMON_STARTING) {
         return arena_printf(glances->arena, "%s is still starting, and refuses other requests.", status->answered_by);
+    }
+    const char *upgrade = upgrade_describe(glances->arena);
+    if (upgrade != NULL) {
+        return upgrade;
     }
     if (late.count > 0) {
         return arena_printf(glances->arena, "No answer has come from %s, so the numbers may be incomplete.",

@@ -51,19 +51,13 @@ int shared_list(struct sql *sql, uint64_t member, bool gone, struct arena *arena
                 struct error *err);
 /* Gives the leader an instance for which no member is suitable, so that it is not deleted with its member. */
 int shared_keep(int64_t instance, struct error *err);
+/* The transaction that gives an instance in a shared pool to `heir`. */
+int shared_reassign(struct sql *sql, int64_t instance, uint64_t heir, struct error *err);
 /* Closes the pools to the member and adopts its custom volumes. */
 int shared_fence(uint64_t member, bool gone, struct arena *arena, struct error *err);
-/* The same for a removal while no operation can run. Only rows change; members start the instances once they serve. */
-int shared_take_blocked(uint64_t member, struct arena *arena, struct error *err);
-/* The transaction of shared_take_blocked(): gives the member's instances in shared pools to `heir`. */
-int shared_reassign(struct sql *sql, uint64_t member, uint64_t heir, struct arena *arena, struct error *err);
 
 /* ---- reclaim.c ---- */
 void reclaim_register(void);
-
-/* ---- blocked.c ---- */
-/* A failover while an upgrade blocks the cluster. The instances are switched, and start once their members serve. */
-int failover_while_blocked(const Covey__Internal__V1__TakeOverRequest *request, struct arena *arena, struct error *err);
 
 /* ---- failover_switch.c ---- */
 struct failover_switch {

@@ -276,18 +276,13 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
     request.member = member;
     request.gone = true;
     request.only_bar = left.count + left.shared == 0; /* others adopt the volumes that it still had to remove */
-    /* no operation runs, and this removal may be what unblocks the cluster */
-    if (daemon_phase() == DAEMON_BLOCKED) {
-        failover_while_blocked(&request, &arena, &why);
-    } else {
-        const struct self_request asked = {
-            .service = "covey.internal.v1.Replicas",
-            .method = "TakeOver",
-            .request = &request.base,
-            .key = arena_printf(&arena, "removal %" PRIu64 " %" PRId64, member, time_unix_ns()),
-            .wait_ms = TAKEN_MS};
-        self_request_send(&asked, &arena, &why);
-    }
+    const struct self_request asked = {.service = "covey.internal.v1.Replicas",
+                                       .method = "TakeOver",
+                                       .request = &request.base,
+                                       .key =
+                                           arena_printf(&arena, "removal %" PRIu64 " %" PRId64, member, time_unix_ns()),
+                                       .wait_ms = TAKEN_MS};
+    self_request_send(&asked, &arena, &why);
     arena_clear(&arena);
     const int status = daemon_read(daemon, DB_LINEARIZABLE, count_left, &left, NULL, err);
     if (status != STATUS_OK || left.count + left.shared == 0) {
@@ -303,16 +298,7 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
                          "has set up, \"covey ceph status\" names the steps",
                          why.text);
     }
-    if (daemon_phase() != DAEMON_BLOCKED) {
-        return check_replicas_unneeded(member, &why, err);
-    }
-    /* Nothing else can change an instance now. */
-    return error_set(err, STATUS_FAILED_PRECONDITION,
-                     "%" PRId64
-                     " instances of the member have replicas elsewhere that cannot start yet%s%s; covey admin "
-                     "sql global \"DELETE FROM instances_replicas WHERE instance_id IN (SELECT id FROM instances WHERE "
-                     "node_id = %" PRIu64 ")\" gives them up",
-                     left.count, why.code != STATUS_OK ? ": " : "", why.text, member);
+    return check_replicas_unneeded(member, &why, err);
 }
 
 void failover_register(void)

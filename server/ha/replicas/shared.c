@@ -117,42 +117,13 @@ int shared_fence(uint64_t member, bool gone, struct arena *arena, struct error *
     return fence_pools(&(struct taking){.arena = arena, .member = member, .gone = gone}, err);
 }
 
-static int reassign_instance(struct sql *sql, int64_t instance, uint64_t heir, struct error *err)
+int shared_reassign(struct sql *sql, int64_t instance, uint64_t heir, struct error *err)
 {
     if (sql_exec(sql, err, "UPDATE instances SET node_id = ?2 WHERE id = ?1", "ii", instance, (int64_t)heir) !=
         STATUS_OK) {
         return (int)err->code;
     }
     return instance_nics_hook(sql, NIC_MOVE, instance, err);
-}
-
-int shared_reassign(struct sql *sql, uint64_t member, uint64_t heir, struct arena *arena, struct error *err)
-{
-    int64_t *ids = NULL;
-    size_t count = 0;
-    if (shared_list(sql, member, true, arena, &ids, &count, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < count; i++) {
-        if (reassign_instance(sql, ids[i], heir, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    return STATUS_OK;
-}
-
-static int write_all_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    const struct taking *in = ud;
-    return shared_reassign(sql, in->member, daemon_id(the_daemon), in->arena, err);
-}
-
-int shared_take_blocked(uint64_t member, struct arena *arena, struct error *err)
-{
-    struct taking in = {.arena = arena, .member = member, .gone = true};
-    return fence_pools(&in, err) == STATUS_OK
-               ? daemon_write(the_daemon, NULL, write_all_kept, &in, NULL, NULL, NULL, err)
-               : (int)err->code;
 }
 
 int shared_list(struct sql *sql, uint64_t member, bool gone, struct arena *arena, int64_t **ids, size_t *count,
@@ -177,7 +148,7 @@ static int write_kept(struct sql *sql, void *ud, struct buf *result, struct erro
     if (due_start_delete(sql, instance, err) != STATUS_OK) { /* placement has not chosen this member */
         return (int)err->code;
     }
-    return reassign_instance(sql, instance, daemon_id(the_daemon), err);
+    return shared_reassign(sql, instance, daemon_id(the_daemon), err);
 }
 
 int shared_keep(int64_t instance, struct error *err)

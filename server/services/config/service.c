@@ -343,4 +343,10 @@ static void start_serving(struct daemon *daemon)
     server__review_local_inactive();
 }
 
-const struct noun config_noun = {.bind = bind_methods, .ready = start_serving};
+/* BGP and the name server must run on a blocked member too. */
+static void start_waiting(struct daemon *daemon)
+{
+    server__watch_ready();
+}
+
+const struct noun config_noun = {.bind = bind_methods, .ready = start_serving, .blocked = start_waiting};

@@ -607,5 +607,5 @@ static void ready(struct daemon *daemon)
     networks_sync(daemon);
 }
 
-const struct noun networks_noun = {.bind = bind, .ready = ready, .tick = tick, .led = networks_sync_within,
+const struct noun networks_noun = {.bind = bind, .ready = ready, .blocked = ready, .tick = tick, .led = networks_sync_within,
     .joining = &networks_joining};

@@ -183,21 +183,21 @@ def alerts_and_doctor_report_faults():
         expect_alerts("CoveyFrequentLeaderChanges")
 
         leader = cluster.leader()
-        newer, other = [one for one in cluster if one is not leader]
-        newer.extra_environment = {"COVEY_TEST_CLOCK_OFFSET_S": "60", "COVEY_TEST_SCHEMA_LEVEL_BUMP": "1"}
-        newer.restart()
-        expect_problems(other, f"[clock] {newer.name}: Its clock is", f"[version] {newer.name}")
-        expect_problems(newer, f"[clock] .*{other.name}.*: Its clock is", f"[version] .*{other.name}")
+        ahead, other = [one for one in cluster if one is not leader]
+        ahead.extra_environment = {"COVEY_TEST_CLOCK_OFFSET_S": "60"}
+        ahead.restart()
+        expect_problems(other, f"[clock] {ahead.name}: Its clock is")
+        expect_problems(ahead, f"[clock] .*{other.name}.*: Its clock is")
         expect_alerts("CoveyWarning")
         other.covey("storage", "create", "broken", "dir", f"source={other.dir}/missing", "--target", other.name)
-        for member in (leader, newer):
+        for member in (leader, ahead):
             other.covey("storage", "create", "broken", "dir", "--target", member.name)
         other.covey("storage", "create", "broken", "dir", check=False)
         expect_alerts("CoveySevereProblem")
         check_dashboard(query)
 
-        newer.kill()
-        expect_problems(other, f"[member] {newer.name}", "[quorum] The quorum has no reserve")
+        ahead.kill()
+        expect_problems(other, f"[member] {ahead.name}", "[quorum] The quorum has no reserve")
         expect_alerts("CoveyMemberDown", "CoveyMemberOffline", "CoveyQuorumWithoutReserve")
         expect_readiness(other, 200)
         leader.kill()

@@ -40,12 +40,15 @@ def join_is_not_disturbed():
 
     upgraded = next(one for one in (leader, target) if one is not cluster.leader())
     upgraded.extra_environment["COVEY_TEST_SCHEMA_LEVEL_BUMP"] = "1"
-    upgraded.restart()
+    upgraded.stop().start(wait=False)
+    upgraded.admin("waitready", "--or-blocked", f"--timeout={WAIT_SECONDS}")
     levels = "SELECT count(DISTINCT schema) FROM nodes"
     wait_until(lambda: "| 2 " in upgraded.admin("sql", "global", levels).stdout, WAIT_SECONDS, "the upgrade is known")
     joiner.start()
     wait_until(lambda: logged(joiner, "join.done") or logged(joiner, "join.abandon"), WAIT_SECONDS, "the join ends")
     assert not logged(joiner, "join.abandon"), joiner.log_tail()
+    upgraded.extra_environment.clear()
+    upgraded.restart()
     cluster.wait_online(WAIT_SECONDS)
 
 

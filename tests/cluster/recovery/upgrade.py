@@ -1,5 +1,5 @@
-"""Members of different versions: who serves, who waits, who must not run. A version is made by the environment, which raises the API level (a change
-that cannot be shared) or adds schema steps (shared, or not)."""
+"""Members of different versions: who serves, who waits, who must not run. A version is made by the environment, which raises the API level or
+adds schema steps."""
 import os
 import time
 
@@ -13,15 +13,13 @@ BEHIND = "this node's version is behind, please upgrade"
 READY_SECONDS = 30
 
 
-def version(member, api=0, schema=0, incompatible=False):
+def version(member, api=0, schema=0):
     """The version that the member's next start pretends to be."""
     member.extra_environment = {}
     if api:
         member.extra_environment["LXD_ARTIFICIALLY_BUMP_API_EXTENSIONS"] = str(api)
     if schema:
         member.extra_environment["COVEY_TEST_SCHEMA_LEVEL_BUMP"] = str(schema)
-    if incompatible:
-        member.extra_environment["COVEY_TEST_SCHEMA_INCOMPATIBLE"] = "1"
     return member
 
 
@@ -268,27 +266,27 @@ def schema_rows(member):
 
 @test(240, cost="slow")
 def schema_update():
-    """An additive update keeps all serving and is applied once when the last member knows it; an incompatible one blocks; kill -9 meanwhile; then the
-    old code must not run."""
+    """A step is applied once, when the last member knows it, also with kill -9 meanwhile; then the old code must not run."""
     cluster = Cluster(3)
     before = schema_rows(cluster[1])
     for member in (cluster[1], cluster[2]):
-        change(member, wait=True, schema=1)
-        serves(cluster, *cluster)
+        blocked(change(member, schema=1))
+        serves(cluster, cluster[3])
         assert schema_rows(member) == before, "applied though not all know it"
-    assert shown(cluster[3], cluster[1]) == ("Online", NEWER) and shown(cluster[1], cluster[3]) == ("Online", OLDER)
+    assert shown(cluster[3], cluster[1]) == ("Blocked", NEWER) and shown(cluster[1], cluster[3]) == ("Online", OLDER)
     change(cluster[3], wait=True, schema=1)
+    all_ready(cluster)
     after = wait_until(lambda: schema_rows(cluster[1]) != before and schema_rows(cluster[1]), READY_SECONDS, "the update")
     cluster.assert_equal_state()
 
-    change(cluster[1], schema=2, incompatible=True)
+    change(cluster[1], schema=2)
     blocked(cluster[1])
     serves(cluster, cluster[2], cluster[3])
     for _ in range(2):
-        change(cluster[2], kill=True, schema=2, incompatible=True)
+        change(cluster[2], kill=True, schema=2)
     assert schema_rows(cluster[3]) == after
     for _ in range(3):
-        change(cluster[3], kill=True, schema=2, incompatible=True)
+        change(cluster[3], kill=True, schema=2)
         time.sleep(0.3)  # dies in the midst of it, at another step each time
     all_ready(cluster)
     serves(cluster, *cluster)
@@ -303,7 +301,7 @@ def schema_update():
     assert old.process.wait(READY_SECONDS) == 1
     with open(old.stderr, encoding="utf-8") as file:
         assert BEHIND in file.read()
-    version(old, schema=2, incompatible=True).start()
+    version(old, schema=2).start()
     cluster.wait_online()
 
 

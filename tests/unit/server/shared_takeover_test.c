@@ -38,14 +38,11 @@ static void assert_location(struct sql *sql, int64_t instance, int64_t member)
 static void nics_follow_their_instances(void **state)
 {
     struct sql *sql = open_memory_database(rows);
-    struct arena arena;
-    arena_init(&arena);
     assert_int_equal(instance_nics_hook(sql, NIC_CREATE, IN_SHARED_POOL, ERROR_IGNORED), STATUS_OK);
     assert_int_equal(instance_nics_hook(sql, NIC_CREATE, IN_LOCAL_POOL, ERROR_IGNORED), STATUS_OK);
-    assert_int_equal(shared_reassign(sql, LOST, HEIR, &arena, ERROR_IGNORED), STATUS_OK);
+    assert_int_equal(shared_reassign(sql, IN_SHARED_POOL, HEIR, ERROR_IGNORED), STATUS_OK);
     assert_location(sql, IN_SHARED_POOL, HEIR);
     assert_location(sql, IN_LOCAL_POOL, LOST);
-    arena_clear(&arena);
     sql_close(sql);
 }
 

@@ -850,11 +850,7 @@ static void schema_gate(void **state)
 {
     struct error err = ERROR_INIT;
     int64_t step = 0;
-    int floor = db_schema_floor();
     setenv("COVEY_TEST_SCHEMA_LEVEL_BUMP", "1", 1);
-    assert_int_equal(db_schema_floor(), floor); /* an additive one */
-    setenv("COVEY_TEST_SCHEMA_INCOMPATIBLE", "1", 1);
-    assert_int_equal(db_schema_floor(), db_schema_version());
     struct world *world = world_open();
     assert_int_equal(write_surely(world, NULL, set_key, "first", NULL), STATUS_OK);
     struct db *db = world->members[1].db;
@@ -868,7 +864,6 @@ static void schema_gate(void **state)
     assert_int_equal(step, 101 * db_schema_version());
     ok(db_schema_check(db, &err));
     unsetenv("COVEY_TEST_SCHEMA_LEVEL_BUMP");
-    unsetenv("COVEY_TEST_SCHEMA_INCOMPATIBLE");
     assert_int_equal(db_schema_check(db, &err), STATUS_FAILED_PRECONDITION);
     char text[80];
     snprintf(text, sizeof text, "schema version '%d' is more recent than expected '%d'", db_schema_version() + 1, db_schema_version());

@@ -166,51 +166,11 @@ static void or_rollback(void **state)
     ok(sql_script(sql, "COMMIT", &err));
 }
 
-static int64_t count_zones(struct sql *sql)
-{
-    struct error err = ERROR_INIT;
-    int64_t count = -1;
-    ok(sql_get_int(sql, &count, &err, "SELECT count(*) FROM networks_zones WHERE name <> ''", ""));
-    return count;
-}
-
-/* A table of a later schema step is empty until another connection creates it. Other names are still errors. */
-static void absent_tables(void **state)
-{
-    struct error err = ERROR_INIT;
-    struct sql *replay = NULL, *writer = NULL, *reader = NULL;
-    char directory[] = "/tmp/covey-sql-XXXXXX", path[64];
-    assert_non_null(mkdtemp(directory));
-    snprintf(path, sizeof path, "%s/db", directory);
-    ok(sql_open(path, SQL_CREATE | SQL_SYNC_OFF, &replay, &err));
-    ok(sql_open(path, SQL_SYNC_OFF | SQL_ABSENT_TABLES, &writer, &err));
-    ok(sql_open(path, SQL_READONLY | SQL_ABSENT_TABLES, &reader, &err));
-    assert_int_equal(sql_exec(replay, &err, "DELETE FROM networks_zones", ""), STATUS_INTERNAL);
-    assert_int_equal(count_zones(reader), 0);
-    ok(sql_exec(writer, &err, "DELETE FROM networks_zones WHERE name = 'a'", ""));
-    ok(sql_exec(writer, &err, "UPDATE networks_zones SET name = 'b'", ""));
-    assert_int_equal(sql_exec(writer, &err, "INSERT INTO networks_zones (name) VALUES ('a')", ""), STATUS_FAILED_PRECONDITION);
-    assert_int_equal(sql_exec(writer, &err, "DELETE FROM network_zones", ""), STATUS_INTERNAL);
-    assert_int_equal(sql_exec(writer, &err, "UPDATE networks_zones SET nam = 'b'", ""), STATUS_INTERNAL);
-
-    ok(sql_script(replay, "CREATE TABLE networks_zones (name TEXT); INSERT INTO networks_zones VALUES ('a'), ('c')", &err));
-    assert_int_equal(count_zones(reader), 2);
-    ok(sql_exec(writer, &err, "DELETE FROM networks_zones WHERE name = 'a'", ""));
-    assert_int_equal(count_zones(reader), 1);
-    ok(sql_exec(writer, &err, "INSERT INTO networks_zones (name) VALUES ('a')", ""));
-    assert_int_equal(count_zones(reader), 2);
-    sql_close(reader);
-    sql_close(writer);
-    sql_close(replay);
-    assert_int_equal(unlink(path), 0);
-    assert_int_equal(rmdir(directory), 0);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(types, setup, teardown), cmocka_unit_test_setup_teardown(errors, setup, teardown),
-        cmocka_unit_test_setup_teardown(nested_and_cached, setup, teardown), cmocka_unit_test(read_only), cmocka_unit_test(absent_tables),
+        cmocka_unit_test_setup_teardown(nested_and_cached, setup, teardown), cmocka_unit_test(read_only),
         cmocka_unit_test_setup_teardown(or_rollback, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -75,11 +75,21 @@ def evacuation_leaves_an_instance_stopped(cluster):
     first.covey("delete", "--force", "fixed", "unused")
 
 
-@fault("clock", "version")
-def other_clock_and_version(cluster):
+@fault("clock")
+def other_clock(cluster):
     member = next(one for one in reversed(cluster.members) if one is not cluster.leader())
-    member.extra_environment = {"COVEY_TEST_CLOCK_OFFSET_S": "60", "COVEY_TEST_SCHEMA_LEVEL_BUMP": "1"}
+    member.extra_environment = {"COVEY_TEST_CLOCK_OFFSET_S": "60"}
     member.restart()
-    yield Finding("clock", "ahead of", member=member), Finding("version", "covey 0.", member=member)
+    yield Finding("clock", "ahead of", member=member)
+    member.extra_environment = {}
+    member.restart()
+
+
+@fault("version")
+def unfinished_upgrade(cluster):
+    member = next(one for one in reversed(cluster.members) if one is not cluster.leader())
+    member.extra_environment = {"COVEY_TEST_API_LEVEL_BUMP": "1", "COVEY_TEST_SPEEDUP": "1000"}
+    member.stop().start(wait=False)
+    yield Finding("version", "more than an hour", member=member)
     member.extra_environment = {}
     member.restart()
