@@ -137,8 +137,7 @@ int host_run_command(struct host *host, struct rpc_call *call, const Covey__Inte
     if (check_input(first, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const unsigned options = str_empty(first->cwd) ? 0 : EXEC_NEEDS_CWD; /* many images lack the default directory */
-    struct exec_session *session = exec__begin_call(host, call, command, options, err);
+    struct exec_session *session = exec__begin_call(host, call, command, err);
     if (session == NULL) {
         return (int)err->code;
     }

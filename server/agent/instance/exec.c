@@ -67,8 +67,7 @@ struct exec_session *exec__find(struct host *host, const char *operation)
 }
 
 /* The first line for the helper. Streams wait only briefly for their session, so this must not use the pool, which may hang. */
-static char *helper_line(struct host *host, const struct runtime *runtime, const Covey__Internal__V1__ExecRequest *request, const char *key, bool console,
-                         bool needs_cwd)
+static char *helper_line(struct host *host, const struct runtime *runtime, const Covey__Internal__V1__ExecRequest *request, const char *key, bool console)
 {
     json_t *command = json_array(), *environment = json_array();
     const char *cwd = request->cwd;
@@ -84,7 +83,7 @@ static char *helper_line(struct host *host, const struct runtime *runtime, const
     json_t *root = json_pack("{s:o, s:o, s:I, s:I, s:s, s:b, s:I, s:I, s:b, s:b}", "command", command,
                              "environment", environment, "uid", (json_int_t)request->user, "gid", (json_int_t)request->group, "cwd",
                              str_empty(cwd) ? "/" : cwd, "pty", request->interactive ? 1 : 0, "width", (json_int_t)request->width, "height",
-                             (json_int_t)request->height, "console", console, "needs_cwd", needs_cwd);
+                             (json_int_t)request->height, "console", console, "needs_cwd", request->needs_cwd);
     if (root && request->wait_for_streams && !request->interactive)
         json_object_set_new(root, "holds_input", json_true());
     if (root)
@@ -169,7 +168,7 @@ static struct exec_session *session_new(struct host *host, const Covey__Internal
         return NULL;
     char *key = instances__key(request->spec->project, request->spec->name);
     s->runtime = instances__runtime(host, key);
-    s->line = helper_line(host, s->runtime, request, key, console != NULL, options & EXEC_NEEDS_CWD);
+    s->line = helper_line(host, s->runtime, request, key, console != NULL);
     free(key);
     s->force = options & EXEC_FORCE;
     s->screen = options & EXEC_SCREEN;
@@ -408,12 +407,12 @@ static struct exec_session *session_start(struct host *host, struct exec_session
     return mine;
 }
 
-struct exec_session *exec__begin_call(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, unsigned options,
+struct exec_session *exec__begin_call(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request,
                                       struct error *err)
 {
     if (check_request(host, request, true, err) || check_state(host, request, err))
         return NULL;
-    struct exec_session *mine = session_new(host, request, NULL, options, err);
+    struct exec_session *mine = session_new(host, request, NULL, 0, err);
     if (!mine)
         return NULL;
     mine->call = rpc_call_ref(call);

@@ -95,7 +95,6 @@ struct exec_table {
 enum exec_option {
     EXEC_FORCE = 1 << 0,
     EXEC_SCREEN = 1 << 1,
-    EXEC_NEEDS_CWD = 1 << 2, /* a command that cannot enter its directory fails, instead of running in "/" */
 };
 
 /* Returns a session without streams and with one reference, or NULL. */
@@ -104,7 +103,7 @@ struct exec_session *exec__new(struct host *host, const char *operation, struct 
 int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, const char *console, unsigned options,
                 Covey__Internal__V1__ExecResponse **response, struct error *err);
 /* Starts the session of a RunCommand call, and returns it with a reference for the caller; or NULL. */
-struct exec_session *exec__begin_call(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, unsigned options,
+struct exec_session *exec__begin_call(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request,
                                       struct error *err);
 /* What stream__send() and stream__finish_all() do for such a session. */
 int command_call__send(struct exec_session *session, int stream, const void *data, size_t len);

@@ -82,9 +82,8 @@ def check_directories(api):
     assert run(api, ["test", "-e", "/tmp/ran"])[2].exit_status == 1
     assert run(api, ["sh", "-c", "pwd -P"], cwd="link")[0] == b"/tmp\n"
     assert run(api, ["pwd"], environment={"HOME": "/absent"})[0] == b"/\n"
-    released = api.call("Instances/ExecInstance", name="c1", command=["sh", "-c", '[ "$PWD" = / ]'], cwd="/absent")
-    result = api.wait(released).result
-    assert result.HasField("exit_status") and result.exit_status == 0, result
+    ended = api.wait(api.call("Instances/ExecInstance", name="c1", command=touch, cwd="/absent"))
+    assert "(cwd): No such file" in ended.err and run(api, ["test", "-e", "/tmp/ran"])[2].exit_status == 1, ended
 
 
 def check_controls(api):

@@ -77,7 +77,9 @@ def check_run_command(member):
     assert b"".join(part.stdout for part in run("pwd", cwd="/tmp")) == b"/tmp\n"
     assert b"".join(part.stdout for part in run("pwd", environment={"HOME": "/absent"})) == b"/\n"
     call_fails("INVALID_ARGUMENT", "(cwd): No such file", list, run("touch /tmp/ran", cwd="/absent"))
-    assert execute(member.rest, "v1", ["sh", "-c", "pwd; test -e /tmp/ran"], cwd="/absent")[:2] == (1, b"/\n")
+    assert "(cwd): No such file" in member.covey("exec", "v1", "--cwd", "/absent", "--", "touch", "/tmp/ran",
+                                                 check=False).stderr
+    assert execute(member.rest, "v1", ["test", "-e", "/tmp/ran"])[0] == 1
     responses = run("sleep 1001 & echo $!; wait")
     program = f"/proc/{int(next(responses).stdout)}/exe"
     responses.cancel()

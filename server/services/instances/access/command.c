@@ -69,6 +69,7 @@ void command_describe(const Covey__V1__ExecInstanceRequest *request, const Covey
     out->height = request->height;
     out->user = request->user;
     out->group = request->group;
+    out->needs_cwd = !str_empty(request->cwd); /* many images lack the default directory */
     out->cwd = !str_empty(request->cwd) ? request->cwd : (char *)(home != NULL ? home : "/");
     out->environment = settings_to_map(&environment, &covey__internal__v1__exec_request__environment_entry__descriptor,
                                        &out->n_environment, arena);
