@@ -2,6 +2,7 @@
 #include "rehearse_run.h"
 
 #include "server/cluster/agents.h"
+#include "server/core/operations/warn.h"
 #include "server/model/instances/oci_rules.h"
 #include "server/model/keys/key_table.h"
 #include <inttypes.h>
@@ -21,8 +22,9 @@ struct check {
     const char *command; /* NULL: none is given */
     bool only_runs;      /* the command is "none" */
     int64_t timeout_s, started_ms, until_ms;
-    int64_t retry_ms;    /* when the command may run again */
-    struct error reason; /* why the check has not passed so far */
+    int64_t retry_ms;                  /* when the command may run again */
+    struct error reason;               /* why the check has not passed so far */
+    char output[OUTPUT_BYTES_MAX + 1]; /* the end of the last check's output */
 };
 
 /* ---- the settings ---- */
@@ -100,13 +102,24 @@ static const char *end_of_log(const struct check *check, const char *file, struc
     return line;
 }
 
-/* The copy is about to be deleted with its logs. Viewers may read operations, but not consoles. */
-static void log_console(const struct check *check)
+static void keep_output(struct check *check, const char *output)
+{
+    snprintf(check->output, sizeof check->output, "%s", output);
+}
+
+/* The copy is about to be deleted with its logs. Viewers may read the errors of operations, but neither consoles nor
+ * the output of commands, so those go to the log and to a warning, which viewers do not receive. */
+static void report_output(const struct check *check)
 {
     struct arena arena;
     arena_init(&arena);
     struct buf text = {0};
     buf_json_string(&text, end_of_log(check, "console.log", &arena));
+    buf_puts(&text, " output=");
+    buf_json_string(&text, check->output);
+    if (check->output[0] != '\0') {
+        op_warn(check->run->op, "The output of the check ends with: %s", check->output);
+    }
     log_warn("backup.rehearsal", "instance=%s project=%s console=%s", check->copy->name, check->run->source_project,
              text.data);
     buf_free(&text);
@@ -134,7 +147,7 @@ static int start_command(const struct check *check, Covey__V1__Operation **out, 
     return rehearse__call("covey.v1.Instances", "ExecInstance", &request.base, out, arena, err);
 }
 
-static int read_exit_status(const struct check *check, const Covey__V1__Operation *ended, struct arena *arena,
+static int read_exit_status(struct check *check, const Covey__V1__Operation *ended, struct arena *arena,
                             struct error *err)
 {
     json_t *metadata = rehearse__metadata(ended);
@@ -151,8 +164,8 @@ static int read_exit_status(const struct check *check, const Covey__V1__Operatio
     if (*output == '\0') {
         output = end_of_log(check, arena_printf(arena, "exec_%s.stdout", ended->id), arena);
     }
-    return error_set(err, STATUS_FAILED_PRECONDITION, "The command has exited with status %d%s%s", exit_status,
-                     *output != '\0' ? ": " : "", output);
+    keep_output(check, output);
+    return error_set(err, STATUS_FAILED_PRECONDITION, "The command has exited with status %d", exit_status);
 }
 
 /* A failure of the command only sets check->reason, because a service needs time to start. */
@@ -199,7 +212,9 @@ static int examine(struct check *check, const char **passed, struct arena *arena
                    : error_set(err, STATUS_FAILED_PRECONDITION, "The instance has stopped");
     }
     const bool is_machine = check->copy->type == INSTANCE_TYPE_MACHINE;
-    const char *detail = str_empty(state->health_detail) ? "" : arena_printf(arena, ": %s", state->health_detail);
+    if (check->command == NULL && !str_empty(state->health_detail)) {
+        keep_output(check, state->health_detail);
+    }
     bool succeeded = false;
     if (!code_alive(state->status_code) || state->status_code == CODE_FROZEN) {
         error_set(&check->reason, STATUS_UNAVAILABLE, "The instance is in the state %s", state->status);
@@ -212,9 +227,9 @@ static int examine(struct check *check, const char **passed, struct arena *arena
         }
         *passed = succeeded ? "The command has succeeded" : NULL;
     } else if (!check->only_runs && str_eq(state->health, "unhealthy")) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The application is unhealthy%s", detail);
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The application is unhealthy");
     } else if (!check->only_runs && !str_empty(state->health)) {
-        error_set(&check->reason, STATUS_UNAVAILABLE, "The application is not healthy yet%s", detail);
+        error_set(&check->reason, STATUS_UNAVAILABLE, "The application is not healthy yet");
         *passed = str_eq(state->health, "healthy") ? "The health check has passed" : NULL;
     } else if (is_machine && !check->only_runs) {
         *passed = "The guest agent has answered";
@@ -283,7 +298,7 @@ int rehearse__start_and_check(struct rehearsal_run *run, struct error *err)
     check.until_ms = check.started_ms + check.timeout_s * 1000;
     const int status = wait_for_check(&check, err);
     if (status == STATUS_FAILED_PRECONDITION) {
-        log_console(&check);
+        report_output(&check);
     }
     return status;
 }

@@ -167,9 +167,10 @@ def rehearsal_is_isolated():
         refused(400, field, member.rest.post, REHEARSE, {"instance": "web", field: value})
     fails(member, "no backup", "absent")
     assert not conditions(member)
-    fails(member, "status 3: no such table", "web", "--timeout", "3", "--command",
+    fails(member, "ends with: no such table", "web", "--timeout", "3", "--command",
           "sh -c 'echo no such table >&2; exit 3'")
-    assert "no such table" in conditions(member)[0] and "no such table" in member.admin("doctor", check=False).stdout
+    assert "status 3" in conditions(member)[0] and "status 3" in member.admin("doctor", check=False).stdout
+    assert "no such table" not in conditions(member)[0], "viewers can read that"
     fails(member, "has not ended", "web", "--timeout", "1", "--command", "sleep 600")
     volume_backup, = directory.glob("*/volume/*/*/data/*")
     sealed = volume_backup.read_bytes()
