@@ -13,6 +13,7 @@
 
 #include "backup_identity.h"
 #include "covey/internal/v1/departure.rpc.h"
+#include "server/agent/ceph/config.h"
 #include "server/agent/host.h"
 #include "server/core/base/identity.h"
 #include "server/core/base/phase.h"
@@ -224,6 +225,9 @@ int leave_finish(struct daemon *daemon, struct error *err)
     const Covey__Internal__V1__LeaveRequest *request = pending(daemon, &arena, &any);
     if (request != NULL && request->clear_host) {
         host_clear(daemon->host, request); /* what cannot be removed is logged and stays: the server must be usable */
+        if (!str_empty(request->cluster_id) && str_eq(ceph_config_owner(&arena), request->cluster_id)) {
+            ceph_config_remove(); /* its key opens all of the cluster's data */
+        }
     }
     arena_clear(&arena);
     if (!any) {

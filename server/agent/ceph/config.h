@@ -39,7 +39,7 @@ const char *ceph_config_choose_address(const struct ceph_self *self, const char 
 int ceph_config_read(struct arena *arena, CephAccess *out, struct error *err);
 /* Creates the files, or updates the names and addresses in them. FAILED_PRECONDITION if they belong to another Ceph. */
 int ceph_config_write(const struct ceph_self *self, const CephAccess *access, struct arena *arena, struct error *err);
-/* After a failed join. Keeps the files if the host has daemons. */
+/* After a failed join, and when this server leaves its cluster. Keeps the files if the host has daemons. */
 void ceph_config_remove(void);
 
 #endif

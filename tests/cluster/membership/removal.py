@@ -1,6 +1,8 @@
 """Members leave: cleanly, by force, the leader itself, the last but one; and nothing is half done when somebody dies meanwhile."""
 import os
+import pathlib
 import random
+import re
 import shutil
 import tempfile
 import threading
@@ -8,6 +10,7 @@ import time
 
 from namespaces import NetworkCluster
 from harness import Cluster, RestError, main, needs_covey, peer_is_lxd, refused, test, wait_until
+from hidden_files import in_mounts_of
 
 CLUSTER_FILES = ("cluster.crt", "cluster.key", "cluster.ca")
 
@@ -512,6 +515,25 @@ def killed_during_removal():
         leaver.join(asked)
         cluster.wait_online()
     cluster.assert_equal_state()
+
+
+@test(120)
+def removed_member_forgets_key_of_ceph():
+    needs_covey("LXD does not set up Ceph")
+    cluster = Cluster(1, formed=False)
+    cluster.add(start=False).launcher = ("unshare", "--mount", "--propagation", "slave")
+    cluster[2].start()
+    cluster.form()
+    owner, = re.findall(r"\w[\w-]{35}", cluster[1].admin("sql", "global", "SELECT uuid FROM cluster").stdout)
+    os.makedirs("/etc/ceph", exist_ok=True)
+    in_mounts_of(cluster[2], "mount", "-t", "tmpfs", "none", "/etc/ceph")  # the leader would ask Ceph
+    directory = pathlib.Path(f"/proc/{cluster[2].process.pid}/root/etc/ceph")
+    config, key = directory / "ceph.conf", directory / "ceph.client.admin.keyring"
+    config.write_text(f"# Managed by the covey cluster {owner}\n", encoding="ascii")
+    key.write_text("secret", encoding="ascii")
+    cluster[1].covey("cluster", "remove", "node2")
+    standalone(cluster[2])
+    assert not list(directory.iterdir())
 
 
 main()
