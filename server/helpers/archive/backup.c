@@ -99,11 +99,13 @@ static int write_index(const json_t *in, int stream, struct error *err)
     return status;
 }
 
-static int write_volume(const json_t *volume, int64_t map_size, int stream, struct confined_result *result,
+static int write_volume(const json_t *in, const json_t *volume, int stream, struct confined_result *result,
                         struct error *err)
 {
-    const struct backup_place place = {helper__text(volume, "prefix"), helper__text(volume, "folder"),
-                                       .machine = json_is_true(json_object_get(volume, "machine"))};
+    const struct backup_place place = {
+        helper__text(volume, "prefix"), helper__text(volume, "folder"),
+        .machine = json_is_true(json_object_get(volume, "machine")),
+        .refuses_acls = str_eq(helper__text(json_object_get(in, "compression"), "filter"), "squashfs")};
     const char *path = helper__text(volume, "volume");
     if (*helper__text(volume, "stream") != '\0') {
         return write_stream(helper__text(volume, "stream"), place.prefix, stream, result, err);
@@ -111,7 +113,7 @@ static int write_volume(const json_t *volume, int64_t map_size, int stream, stru
     if (json_is_true(json_object_get(volume, "disk"))) {
         return write_disk(path, place.prefix, stream, result, err);
     }
-    if (helper__pack_place(path, map_size, &place, stream, result, err) != STATUS_OK) {
+    if (helper__pack_place(path, helper__number(in, "size", 0), &place, stream, result, err) != STATUS_OK) {
         return (int)err->code;
     }
     return place.machine ? write_disk(path, place.prefix, stream, result, err) : STATUS_OK;
@@ -147,7 +149,7 @@ static int write_all(const json_t *in, int stream, struct confined_result *resul
         if (json_object_get(in, "repository") != NULL && restic__restore_for_export(in, volume, err) != STATUS_OK) {
             return (int)err->code;
         }
-        status = write_volume(volume, helper__number(in, "size", 0), stream, &one, err);
+        status = write_volume(in, volume, stream, &one, err);
         result->entries += one.entries;
         result->bytes += one.bytes;
         result->omitted |= one.omitted;

@@ -19,7 +19,8 @@ struct backup_place {
     /* The volume is a machine's. Its state is stored beside its metadata, and its disk beside the directory. A restore
      * puts all but the disk into `folder`. */
     bool machine;
-    bool stable; /* whether equal files must give equal archives */
+    bool stable;       /* whether equal files must give equal archives */
+    bool refuses_acls; /* the archive becomes a squashfs, which cannot store them */
 };
 /* Gives an entry of the volume ("./x") its name in the archive. Returns false if it is left out. */
 bool helper__place_entry(struct archive_entry *entry, const struct backup_place *place);

@@ -134,8 +134,12 @@ static int pack_entry(void *ud, struct archive_entry *entry, int file, struct er
     result->omitted |= helper__filter_attributes(entry, true, true);
     if (!transfer->place)
         helper__subvolume_mark(entry);
+    const bool has_acl = archive_entry_acl_types(entry) != 0;
     if (transfer->place && !helper__place_entry(entry, transfer->place))
         return STATUS_OK;
+    if (has_acl && transfer->place && transfer->place->refuses_acls)
+        return error_set(err, STATUS_FAILED_PRECONDITION, "A squashfs cannot store the ACL of \"%.200s\"; use another compression, such as zstd",
+                         archive_entry_pathname(entry));
     if (transfer->place && transfer->place->stable) {
         archive_entry_unset_atime(entry);
         archive_entry_unset_ctime(entry);
