@@ -55,14 +55,14 @@ static int given_attributes(const struct cli *cli, json_t *attributes, struct er
     return number_flag(cli, "file-mode", OCTAL, attributes, err);
 }
 
-/* In a volume, the flags also apply to a file that exists. They apply before the write, so that the new content never
- * has the old permissions. For instances, released commands keep the file's attributes. */
+/* The flags also apply to a file that exists. They apply before the write, so that the new content never has the old
+ * permissions. */
 static int change_existing_file(const struct cli *cli, const struct file_place *place, const char *path,
                                 struct error *err)
 {
     json_t *given = json_object();
     int status = given_attributes(cli, given, err);
-    if (status == STATUS_OK && cli->pool != NULL && json_object_size(given) > 0) {
+    if (status == STATUS_OK && json_object_size(given) > 0) {
         status = file_attributes_change(cli, place, path, given, err);
     }
     json_decref(given);
