@@ -500,13 +500,42 @@ static json_t *without_zones(const json_t *networks)
     return list;
 }
 
+static bool has_project(const json_t *certificate, const json_t *project)
+{
+    size_t index;
+    const json_t *one;
+    json_array_foreach(json_object_get(certificate, "projects"), index, one)
+        if (json_equal(one, project))
+            return true;
+    return false;
+}
+
+/* Whether the trusted certificate gives more access than the preseed's entry asks for. */
+static bool gives_more_access(const json_t *trusted, const json_t *item)
+{
+    size_t index;
+    const json_t *project;
+    if (str_eq(json_text(item, "type"), "metrics") && !str_eq(json_text(trusted, "type"), "metrics"))
+        return true;
+    if (!json_is_true(json_object_get(item, "restricted")) && !json_array_size(json_object_get(item, "projects")))
+        return false;
+    json_array_foreach(json_object_get(trusted, "projects"), index, project)
+        if (!has_project(item, project))
+            return true;
+    return !json_is_true(json_object_get(trusted, "restricted"));
+}
+
 /* A certificate that is trusted already stays as it is. */
 static int apply_certificate(struct apply *apply, const json_t *item, struct error *err)
 {
     char fingerprint[FINGERPRINT_SIZE];
     if (cert_fingerprint(json_text(item, "certificate"), fingerprint, err))
         return (int)err->code;
-    int status = client_call(apply->client, "Certificates/GetCertificate", json_pack("{s:s}", "fingerprint", fingerprint), NULL, err);
+    json_t *trusted = NULL;
+    int status = client_call(apply->client, "Certificates/GetCertificate", json_pack("{s:s}", "fingerprint", fingerprint), &trusted, err);
+    if (!status && gives_more_access(trusted, item))
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "It is trusted already, with more access than the preseed gives it; change that with \"covey config trust edit %.12s\"", fingerprint);
+    json_decref(trusted);
     if (status != STATUS_NOT_FOUND)
         return status;
     char *der = cert_pem_to_base64_der(json_text(item, "certificate"));

@@ -240,4 +240,12 @@ def form_with_mirrors():
         assert [disk.content("UUID") for disk in pair] == [source] * 2
 
 
+@test(120)
+def form_keeps_no_overlay_in_clear_against_the_preseed():
+    member = HostCluster(1, formed=False)[1]
+    member.covey("network", "create", "coveynet0")
+    path = write_preseed([{"name": "node1"}], network={"config": {"overlay.encryption": "true"}})
+    Form(member, "--preseed", path).ends(1, "is not encrypted")
+
+
 main()

@@ -52,6 +52,9 @@ def check_sections_of_incus(member: Member) -> None:
         member.preseed(yaml.safe_dump(preseed | {"certificates": [trusted]}))
     assert [(one["description"], one["restricted"], one["projects"])
             for one in member.rest.get("/1.0/certificates?recursion=1")] == [("CI", True, ["team"])]
+    for less in {"projects": []}, {"type": "metrics"}:
+        result = member.preseed(yaml.safe_dump({"certificates": [trusted | less]}), check=False)
+        assert "with more access than the preseed" in result.stderr, result
     member.rest.patch("/1.0", {"config": {"core.https_address": member.core_address}})  # the preseed had none
     with inside(member):
         assert member.tls(certificate).get("/1.0/projects") == ["/1.0/projects/team"]

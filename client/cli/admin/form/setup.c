@@ -173,6 +173,13 @@ static int survey_network(struct form *form, const json_t *profile, struct plan 
     plan->overlay = plan->create_network || str_eq(json_text(config, "bridge.mode"), "overlay");
     plan->network_config = exists ? NULL : config;
     int status = survey_tunnel(form, config, plan, err);
+    bool wants_encryption = false;
+    (void)parse_bool(json_text(preseed_field(form, "network", "config"), "overlay.encryption"), &wants_encryption);
+    if (status == STATUS_OK && wants_encryption && !plan->encrypted)
+        status = error_set(err, STATUS_FAILED_PRECONDITION,
+                           "The preseed has overlay.encryption=true, but the existing network \"%s\" is not encrypted; "
+                           "first run \"covey network set %s overlay.encryption=true\"",
+                           plan->network, plan->network);
     json_decref(network);
     return status;
 }
