@@ -218,6 +218,12 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                               .name = "Stored value is no longer valid",
                               .fix = "Correct or unset the named key.",
                               .severity = WARNING_LOW},
+    [WARNING_SIZE_IGNORED] =
+        {.check = "size-ignored",
+         .name = "Sizes have no effect",
+         .fix = "Move them to a pool that enforces sizes, such as one with the driver btrfs, or remove their sizes.",
+         .severity = WARNING_LOW,
+         .periodic = true},
     [WARNING_PENDING_OPTION] = {.check = "pending-option",
                                 .name = "Option takes effect at the next start",
                                 .fix =

@@ -361,6 +361,8 @@ def result_of(run, line, name, names):
         text = re.sub(r"\n(health|usage):(\n  .*)+", "", text)
     if words.startswith("network acl show"):
         text = text.removesuffix("\nproject: default")  # lxc 5.0.2 does not know this field
+    if " -- find " in words:
+        text = "\n".join(sorted(text.splitlines()))  # btrfs lists files in the order of their creation
     if words.startswith("file push") or (words.startswith("file ") and said.returncode):
         text = "in words of its own"
     return said.returncode, VOLATILE.sub(r"\1: ...", re.sub(r"q[ab]\b", "X", text))
@@ -430,7 +432,7 @@ def verbs_alike():
     needs_covey("it compares two clients")
     cluster = Cluster(1, formed=False)
     member = cluster[1]
-    member.preseed({"storage_pools": [{"name": "default", "driver": "dir"}],
+    member.preseed({"storage_pools": [{"name": "default", "driver": "btrfs"}],
                     "profiles": [{"name": "default", "devices": {"root": {"path": "/", "pool": "default", "type": "disk"}}}]})
     for name in ("cqa", "cqb"):
         member.rest.post("/1.0/instances", {"name": name, "source": {"type": "none"}})

@@ -11,7 +11,8 @@ from harness import Cluster, main, test
 @test(600, cost="long")
 def web_ui_tasks():
     """Sizes, pickers, schedules, copies from snapshots, a restore in place, and actions on many instances."""
-    cluster = Cluster(3)
+    cluster = Cluster(3, formed=False)
+    cluster.form(driver="btrfs")
     cluster.import_image()
     host, member = Host(cluster), cluster[1]
     member.covey("backup", "target", "add", "nas", host.directory(), "format=archive")

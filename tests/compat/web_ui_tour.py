@@ -20,7 +20,8 @@ class TourHost(Host):
 
 def start_cluster():
     speed_up()
-    cluster = OverlayCluster(3, config=SHORT_OFFLINE)
+    cluster = OverlayCluster(3, formed=False)
+    cluster.form(config=SHORT_OFFLINE, driver="btrfs")
     cluster.outside.run("ip", "addr", "add", "192.0.2.200/24", "dev", "bridge0")
     for number, one in enumerate(cluster, 11):
         one.shell("ip", "addr", "add", f"192.0.2.{number}/24", "dev", "eth0")

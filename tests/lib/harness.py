@@ -398,12 +398,12 @@ class Member:
 
     # --- forming ------------------------------------------------------------------------------------------------------------------
 
-    def bootstrap(self, config=None, pool=True):
+    def bootstrap(self, config=None, pool=True, driver="dir"):
         document = {"config": {"core.https_address": self.core_address, "core.trust_password": PASSWORD, **(config or {})}}
         if self.core_address != self.address:
             document["config"]["cluster.https_address"] = self.address
         if pool:
-            document["storage_pools"] = [{"name": "default", "driver": "dir"}]
+            document["storage_pools"] = [{"name": "default", "driver": driver}]
             document["profiles"] = [{"name": "default", "devices": {"root": {"path": "/", "pool": "default", "type": "disk"}}}]
         document["cluster"] = {"server_name": self.name, "enabled": True}
         self.preseed(document)
@@ -474,8 +474,9 @@ class Cluster:
         self.members.append(member)
         return member.start() if start else member
 
-    def form(self, how="password", config=None):
-        self[1].bootstrap(config)
+    def form(self, how="password", config=None, driver="dir"):
+        """`driver` is that of the pool "default". Only "btrfs" enforces sizes on the test host."""
+        self[1].bootstrap(config, driver=driver)
         if self.single:
             return
         for member in self.members[1:]:

@@ -138,6 +138,8 @@ static void *probe_main(void *ud)
         if (failure != 0) {
             probe->result.failure = (char *)strerrordesc_np(failure);
         }
+        probe->result.is_examined = true;
+        probe->result.ignores_sizes = pool__ignores_sizes(&probe->pool);
         measure_volumes(probe, COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_ROOT);
         measure_volumes(probe, COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM);
     }

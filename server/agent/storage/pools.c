@@ -10,6 +10,7 @@
 #include "server/agent/storage/drivers/disks.h"
 #include "server/agent/storage/drivers/nfs.h"
 #include "server/agent/storage/drivers/path_lock.h"
+#include "server/agent/storage/drivers/project_quota.h"
 #include "server/agent/system/files.h"
 #include "server/agent/system/host_context.h"
 #include "shared_uses.h"
@@ -176,6 +177,11 @@ bool pool__clones(const struct pool *pool)
     return pool->driver->volume_clone && (!pool->driver->clones || pool->driver->clones(pool));
 }
 
+bool pool__ignores_sizes(const struct pool *pool)
+{
+    return pool->driver->volume_resize == project_quota_set && !project_quota_is_enforced(pool->folder);
+}
+
 bool pool__clones_files(const struct pool *pool)
 {
     return pool->driver->volume_clone_pass != NULL;
@@ -284,6 +290,7 @@ int pools__create(struct host *host, const PoolSpec *spec, struct arena *arena, 
         status = (int)err->code;
     } else {
         *out = build_response(answer, arena);
+        (*out)->ignores_sizes = pool__ignores_sizes(&pool);
     }
     for (size_t i = 0; i < POOL_ANSWER_KEYS; i++)
         free(answer[i].value);

@@ -13,6 +13,8 @@ void pool__close(struct pool *pool);
 int pool__there(const struct pool *pool, struct error *err);
 /* Whether copies within the pool are clones. */
 bool pool__clones(const struct pool *pool);
+/* Whether it would not enforce the size of a container or a file system volume. */
+bool pool__ignores_sizes(const struct pool *pool);
 /* Whether it clones file by file. The writers of the volume must then be paused, and the clone has other inodes. */
 bool pool__clones_files(const struct pool *pool);
 

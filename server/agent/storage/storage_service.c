@@ -6,8 +6,6 @@
 #include "proto/core/cleanup.h"
 #include "proto/rpc/response_warnings.h"
 #include "proto/rpc/rpc.h"
-#include "server/agent/storage/drivers/project_quota.h"
-#include "server/model/storage/xfs_pools.h"
 #include "storage.h"
 #include "volume_access.h"
 #include "volume_descriptions.h"
@@ -33,24 +31,12 @@ static void warn_of_oversized_loop_file(struct rpc_call *call, const struct host
     }
 }
 
-static void warn_of_missing_quotas(struct rpc_call *call, struct host *host, const PoolSpec *spec)
-{
-    AUTO(free_memory) char *directory = pool_dir__default(host, spec->name);
-    if (pool_is_xfs(spec) && !project_quota_is_on(directory)) {
-        rpc_warn(call,
-                 "This host's kernel has no XFS quotas (CONFIG_XFS_QUOTA), so storage pool \"%s\" does not enforce the "
-                 "size of containers and file system volumes.",
-                 spec->name);
-    }
-}
-
 static int create_pool(struct rpc_call *call, const PoolSpec *request, Covey__Internal__V1__PoolResponse **response,
                        struct error *err, void *ud)
 {
     const int status = pools__create(ud, request, rpc_arena(call), response, err);
     if (status == STATUS_OK) {
         warn_of_oversized_loop_file(call, ud, request);
-        warn_of_missing_quotas(call, ud, request);
     }
     return status;
 }

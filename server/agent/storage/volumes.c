@@ -55,7 +55,8 @@ static char *temporary_path(const char *path, const char *prefix)
     return xasprintf("%.*s/%s%s", (int)(strrchr(path, '/') - path), path, prefix, hex);
 }
 
-/* Without quota support the volume has no limit, as in LXD; its size then only counts for its project. */
+/* Without quota support the volume has no limit. The leader refuses new sizes then, and reports the stored ones
+ * (services/pools/size_limits.h), which must not prevent a start, a failover or a restore. */
 int volumes__set_limit(const struct pool *pool, const char *path, int64_t size, struct error *err)
 {
     struct error why = ERROR_INIT;

@@ -177,7 +177,8 @@ static int check_cluster(struct error *err)
 
 int checks_run_probes(struct error *err)
 {
-    static const enum warning_kind kinds[] = {WARNING_POOL_UNWRITABLE, WARNING_VOLUME_FULL, WARNING_FORWARDING, 0};
+    static const enum warning_kind kinds[] = {WARNING_POOL_UNWRITABLE, WARNING_VOLUME_FULL, WARNING_FORWARDING,
+                                              WARNING_SIZE_IGNORED, 0};
     /* A silent member delays each round, so rounds overlap instead of queuing, and the one that began last counts. */
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     static int64_t newest_ms;

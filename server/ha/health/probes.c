@@ -15,7 +15,9 @@
 #include "server/services/networks/addresses/proxy_ports.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/pools/pools.h"
+#include "server/services/pools/size_limits.h"
 #include "server/services/volumes/volumes.h"
+#include "size_checks.h"
 
 #define SHORTAGE(name) COVEY__INTERNAL__V1__VOLUME_SHORTAGE__SHORTAGE_##name
 #define HOST_PART "host" /* begins the part of a condition in which the host itself forwards nothing */
@@ -314,6 +316,18 @@ static int read_findings(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
+static int record_size_limits(const struct round *round, struct error *err)
+{
+    for (size_t i = 0; i < round->count; i++) {
+        const struct probe *probe = &round->probes[i];
+        if (probe->storage != NULL && probe->storage->is_examined &&
+            size_limits_record(probe->pool->name, probe->member, probe->storage->ignores_sizes, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int run_probes(struct findings *findings, bool only_outages, struct error *err)
 {
     struct round round = {.findings = findings, .only_outages = only_outages};
@@ -321,6 +335,7 @@ static int run_probes(struct findings *findings, bool only_outages, struct error
         return (int)err->code;
     }
     members_each(round.count, run_probe, &round);
+    (void)record_size_limits(&round, ERROR_IGNORED); /* the next round repeats it; a full disk must not end this one */
     const int status = daemon_read(the_daemon, DB_LOCAL, read_findings, &round, NULL, err);
     for (size_t i = 0; i < round.count; i++) {
         arena_clear(&round.probes[i].arena);
@@ -333,7 +348,8 @@ static int run_probes(struct findings *findings, bool only_outages, struct error
 
 int check_by_probes(struct findings *findings, struct error *err)
 {
-    if (run_probes(findings, false, err) != STATUS_OK) {
+    if (run_probes(findings, false, err) != STATUS_OK ||
+        daemon_read(the_daemon, DB_LOCAL, check_ineffective_sizes, findings, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     return daemon_read(the_daemon, DB_LOCAL, check_proxy_ports, findings, NULL, err);

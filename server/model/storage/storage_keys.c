@@ -145,7 +145,8 @@ static const struct config_key pool_rows[] = {
     {"size", &byte_size, NULL, KEY_LIVE,
      "Size of the loop file that is created without a `source`. A `dir` pool has one only with `dir.filesystem`.",
      .only = "btrfs dir lvm zfs", .local = true},
-    {"rsync.bwlimit", &byte_size, NULL, KEY_IGNORED, "Accepted but ignored.", .only = "dir btrfs lvm zfs cephfs"},
+    {"rsync.bwlimit", &byte_size, NULL, KEY_IGNORED,
+     "Accepted but ignored, and only from an administrator's REST client.", .only = "dir btrfs lvm zfs cephfs"},
     {"rsync.compression", &boolean, NULL, KEY_IGNORED, "Accepted but ignored.", .only = "dir btrfs lvm zfs cephfs"},
     {"volume.size", &byte_size, NULL, KEY_AT_CREATION,
      "Default `size` of new volumes. Without it, volumes on block devices have 10GiB."},
@@ -392,4 +393,22 @@ static int check_volume_setting(const char *name, const char *value, struct erro
 int volume_key_check(const char *name, const char *value, struct error *err)
 {
     return check_volume_setting(name, value, err) == STATUS_OK ? STATUS_OK : error_field(err, "config.%s", name);
+}
+
+int storage_key_check_effect(const char *name, const char *value, struct error *err)
+{
+    int64_t bytes = 0;
+    bool is_on = true;
+    if (str_empty(value)) {
+        return STATUS_OK;
+    }
+    if (str_eq(name, "rsync.bwlimit") && size_parse(value, &bytes) == 0 && bytes > 0) {
+        return error_invalid(err, "config.rsync.bwlimit",
+                             "rsync.bwlimit would have no effect, because covey does not limit the rate of copies");
+    }
+    if (words_contain("zfs.use_refquota volume.zfs.use_refquota", name) && parse_bool(value, &is_on) == 0 && !is_on) {
+        return error_invalid(err, "config",
+                             "%s=false would have no effect, because snapshots never count towards a size", name);
+    }
+    return STATUS_OK;
 }

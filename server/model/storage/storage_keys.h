@@ -22,5 +22,7 @@ bool pool_key_member(const char *name); /* whether each member has its own value
 int pool_key_check(const char *driver, const char *name, const char *value, struct error *err);
 /* Accepts the keys of every driver, because a volume keeps its keys when it moves to another pool. */
 int volume_key_check(const char *name, const char *value, struct error *err);
+/* Refuses a limit of a pool or a volume that is valid, but that covey does not apply. */
+int storage_key_check_effect(const char *name, const char *value, struct error *err);
 
 #endif

@@ -3,6 +3,9 @@
 #include "newer_keys.h"
 #include "pools.h"
 #include "remote.h"
+#include "server/core/base/strictness.h"
+#include "server/model/sql_values.h"
+#include "size_limits.h"
 
 #include "proto/rpc/response_warnings.h"
 #include "server/cluster/agents.h"
@@ -27,6 +30,7 @@ static int create_on_member(struct phased_task *task, struct settings *found, st
     if (status == STATUS_OK) {
         settings_from_map(found, made->config, made->n_config, arena);
         rpc_relay_warnings(task->call, &made->base);
+        status = size_limits_record(spec->name, task->member, made->ignores_sizes, err);
     }
     return status;
 }
@@ -161,30 +165,21 @@ static int prepare_nfs(struct phased_request *in, struct arena *arena, struct er
                : error_invalid(err, "config", "An nfs pool needs source=HOST:/PATH, or nfs.host and nfs.path");
 }
 
-struct size_check {
-    const char *pool;
-    int64_t is_ignored;
-};
-
-static int read_ignored_size(struct sql *sql, void *ud, struct error *err)
+/* Checks a request for a dir pool that does not name a file system. The members' sizes are stored before the request
+ * that completes the pool, so only that one can be refused. */
+static int check_ignored_size(struct sql *sql, void *ud, struct error *err)
 {
-    struct size_check *check = ud;
-    return sql_get_int(sql, &check->is_ignored, err,
-                       "SELECT coalesce(max(key = 'size') > max(key = ?2), 0) FROM storage_pools_config"
-                       " WHERE storage_pool_id = (SELECT id FROM storage_pools WHERE name = ?1) AND value <> ''",
-                       "ss", check->pool, POOL_FILE_SYSTEM);
-}
-
-/* The members' sizes are stored before the request that names the file system. They cannot be refused then, because
- * earlier versions have stored sizes for plain dir pools too. */
-static void warn_of_ignored_size(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest *request)
-{
-    struct size_check check = {.pool = request->name};
-    if (str_eq(request->driver, "dir") &&
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_ignored_size, &check, NULL, ERROR_IGNORED) == STATUS_OK &&
-        check.is_ignored != 0) {
-        rpc_warn(call, "The key size has no effect, because a dir pool has a size only with " POOL_FILE_SYSTEM "=xfs.");
+    const struct phased_request *in = ud;
+    int64_t is_ignored = 0;
+    if (sql_get_int(sql, &is_ignored, err,
+                    "SELECT (?3 OR coalesce(max(key = 'size' AND state <> " SQL_PHASED_CREATED "), 0)) >"
+                    " coalesce(max(key = ?2), 0) FROM storage_pools_config JOIN storage_pools p"
+                    " ON p.id = storage_pool_id WHERE name = ?1 AND value <> ''",
+                    "ssi", in->name, POOL_FILE_SYSTEM,
+                    (int64_t)!str_empty(settings_get(&in->local, "size"))) != STATUS_OK) {
+        return (int)err->code;
     }
+    return is_ignored != 0 ? error_invalid(err, "config.size", POOL_SIZE_NEEDS_XFS) : STATUS_OK;
 }
 
 int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest *request, Covey__V1__Empty **response,
@@ -204,7 +199,8 @@ int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest
     for (size_t i = 0; i < request->n_config; i++) {
         const char *key = request->config[i]->key, *value = request->config[i]->value;
         if (pool_key_check_request(request->driver, key, value, err) != STATUS_OK ||
-            spelling_check_unit(NULL, key, value, err) != STATUS_OK) {
+            spelling_check_unit(NULL, key, value, err) != STATUS_OK ||
+            (call_is_strict(call) && storage_key_check_effect(key, value, err) != STATUS_OK)) {
             return err->code;
         }
         settings_set(pool_key_member(key) ? &in.local : &in.shared, key, value, arena);
@@ -214,9 +210,10 @@ int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest
     }
     if (str_eq(request->driver, "dir")) {
         in.needs_no_first_phase = !str_empty(settings_get(&in.shared, POOL_FILE_SYSTEM));
-        const bool is_complete = !request->recreate && (in.target == 0 || !daemon_clustered(the_daemon));
-        if (is_complete && !in.needs_no_first_phase && !str_empty(settings_get(&in.local, "size"))) {
-            return error_invalid(err, "config.size", POOL_SIZE_NEEDS_XFS);
+        const bool is_complete = request->recreate || in.target == 0 || !daemon_clustered(the_daemon);
+        if (is_complete && !in.needs_no_first_phase &&
+            daemon_read(the_daemon, DB_LINEARIZABLE, check_ignored_size, &in, NULL, err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
     const char *source = settings_get(&in.local, "source");
@@ -224,11 +221,7 @@ int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest
         settings_set(&in.local, "volatile.initial_source", source, arena);
     }
     if (request->recreate) {
-        if (pool_recreate(call, &in, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        warn_of_ignored_size(call, request);
-        return STATUS_OK;
+        return pool_recreate(call, &in, err);
     }
     if (pool_driver_remote(request->driver) && in.target == 0 && add_owner_id(&in, arena, err) != STATUS_OK) {
         return err->code;
@@ -236,7 +229,6 @@ int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest
     int status = phased_create(call, &in, err);
     if (status == STATUS_OK && in.target == 0) {
         view_propagate(the_daemon); /* joining servers must now give its member keys */
-        warn_of_ignored_size(call, request);
     }
     return status;
 }

@@ -1,5 +1,6 @@
 /* covey.v1.StoragePools: reading, changing keys, usage of the disk; create.c makes and removes. All handlers run on the leader, on worker threads. */
 #include "hidden.h"
+#include "server/core/base/strictness.h"
 #include "sizes.h"
 #include "usage.h"
 #include "newer_keys.h"
@@ -163,7 +164,7 @@ struct update {
     const Covey__V1__UpdateStoragePoolRequest *request;
     struct arena *arena;
     uint64_t target;
-    bool patch, has_config, has_description;
+    bool patch, has_config, has_description, strict;
     struct phased_row row;
     int64_t local_state;
     struct error down; /* a member is missing; found out before, since the transaction may not ask */
@@ -209,6 +210,9 @@ static int check_keys(const struct update *in, uint64_t member, struct error *er
         const char *key = in->request->config[i]->key, *value = in->request->config[i]->value;
         bool local = pool_key_member(key), same = str_eq(settings_get(local ? &in->local : &in->shared, key), value);
         if (!same && (pool_key_check_request(in->row.type, key, value, err) != STATUS_OK || spelling_check_unit(NULL, key, value, err) != STATUS_OK)) { /* what an earlier version took stays */
+            return err->code;
+        }
+        if (!same && in->strict && storage_key_check_effect(key, value, err) != STATUS_OK) {
             return err->code;
         }
         if (!same && str_empty(value) && str_eq(key, "nfs.host")) {
@@ -409,7 +413,7 @@ static void updated(struct rpc_call *call, const void *ud, const struct buf *res
 int pool_update(struct rpc_call *call, const Covey__V1__UpdateStoragePoolRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
     struct update in = {.request = request, .arena = rpc_arena(call), .patch = request->update_mask != NULL, .has_config = mask_has(request->update_mask, "config"),
-        .has_description = mask_has(request->update_mask, "description")};
+        .has_description = mask_has(request->update_mask, "description"), .strict = call_is_strict(call)};
     if (target_resolve(the_daemon, request->target, &in.target, err) != STATUS_OK) {
         return err->code;
     }

@@ -11,6 +11,7 @@
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/base/rehearsal.h"
+#include "server/core/base/strictness.h"
 #include "server/services/guest/deferred_events.h"
 #include "server/services/guest/profile_events.h"
 #include "server/services/instances/admission/admission.h"
@@ -31,6 +32,7 @@ static const char update_step[] = "update";
 struct profile_update {
     const Covey__V1__UpdateProfileRequest *request;
     const struct caller *caller;
+    bool strict;
     const char *project;
     struct spec given;       /* the request's keys and devices */
     struct settings changes; /* its keys again, with the empty values that remove keys */
@@ -132,7 +134,8 @@ static int admit(struct sql *sql, const struct profile_update *update, struct er
                                                 .now = &update->before,
                                                 .next = &update->after,
                                                 .users = &update->users,
-                                                .caller = update->caller};
+                                                .caller = update->caller,
+                                                .strict = update->strict};
     return admission_check_profile(sql, &admission, update->arena, err);
 }
 
@@ -435,6 +438,7 @@ int profile__update(struct rpc_call *call, const Covey__V1__UpdateProfileRequest
                                             .detour = update_with_hosts};
     struct profile_update update = {.request = request,
                                     .caller = rpc_caller(call),
+                                    .strict = call_is_strict(call),
                                     .project = project_or_default(request->project),
                                     .is_checked = rehearsal_active(),
                                     .arena = rpc_arena(call)};

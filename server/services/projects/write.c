@@ -6,8 +6,10 @@
 #include "server/cluster/members.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/keys.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
+#include "server/core/base/strictness.h"
 #include "server/core/events/events.h"
 #include "server/core/operations/operations.h"
 #include "server/model/keys/key_table.h"
@@ -24,6 +26,7 @@ struct project_change {
     const char *name, *new_name, *if_match;
     const char *description; /* NULL keeps the description */
     bool merge;              /* PATCH: keys that are not named stay */
+    bool strict;
     struct settings config;
 };
 
@@ -284,6 +287,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
                         projects__feature(&after, "features.profiles", false), err) != STATUS_OK ||
         store_config(sql, id, &before, &after, err) != STATUS_OK ||
         admission_check_project(sql, in->name, &before, &after, in->arena, err) != STATUS_OK ||
+        (in->strict && admission_check_disk_limits(sql, in->name, &before, &after, in->arena, err) != STATUS_OK) ||
         (changes_network_rules(&before, &after) && ovn_check_project(sql, id, in->arena, err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -306,6 +310,7 @@ int projects__update(struct rpc_call *call, const Covey__V1__UpdateProjectReques
                                 .name = request->name,
                                 .if_match = request->if_match,
                                 .merge = request->update_mask != NULL,
+                                .strict = call_is_strict(call) && !config_restore_unconfirmed(),
                                 .description =
                                     mask_has(request->update_mask, "description") ? request->description : NULL};
     if (admission_check_size(request->n_config, NULL, 0, 0, err) != STATUS_OK) {

@@ -4,6 +4,8 @@
 #include "nfs.h"
 #include "proto/core/hint.h"
 #include "server/core/base/features.h"
+#include "server/model/storage/storage_keys.h"
+#include "server/services/pools/size_limits.h"
 #include "server/services/snapshots/names.h"
 
 #include "server/cluster/members.h"
@@ -122,6 +124,34 @@ static int check_content_type(const struct check *check, struct error *err)
     return STATUS_OK;
 }
 
+static int check_keys_have_effect(const struct check *check, struct error *err)
+{
+    for (size_t i = 0; i < check->changed.count && check->in->strict; i++) {
+        const struct setting *item = &check->changed.items[i];
+        if (storage_key_check_effect(item->key, item->value, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (check->in->current != NULL && str_prefix(item->key, "initial.") && !str_empty(item->value)) {
+            error_invalid(err, "config", "%s would have no effect, because it applies only to a new volume", item->key);
+            return error_hint(err, "run chown or chmod in an instance that attaches the volume");
+        }
+    }
+    return STATUS_OK;
+}
+
+static int check_size_has_effect(struct sql *sql, const struct check *check, struct error *err)
+{
+    const struct volume_admission *in = check->in;
+    const struct volume *now = in->current, *next = in->next;
+    const bool arrives = now != NULL ? now->pool_id != next->pool_id || now->project_id != next->project_id
+                                     : !in->is_copy_in_pool || is_tenant(in);
+    if (next->block || !(in->strict || is_tenant(in))) {
+        return STATUS_OK;
+    }
+    return size_limits_check(sql, next->pool_id, "size",
+                             settings_get(arrives ? &next->config : &check->changed, "size"), err);
+}
+
 static int check_validity(struct sql *sql, const struct check *check, struct error *err)
 {
     const struct volume_admission *in = check->in;
@@ -132,7 +162,8 @@ static int check_validity(struct sql *sql, const struct check *check, struct err
     }
     if (volume_config_check(&check->changed, err) != STATUS_OK ||
         volume_config_fits(&check->changed, check->stored, check->driver, err) != STATUS_OK ||
-        check_content_type(check, err) != STATUS_OK || volume_admit_nfs(sql, in, check->driver, err) != STATUS_OK) {
+        check_content_type(check, err) != STATUS_OK || volume_admit_nfs(sql, in, check->driver, err) != STATUS_OK ||
+        check_size_has_effect(sql, check, err) != STATUS_OK || check_keys_have_effect(check, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (volume_flag(&next->config, VOLUME_SHIFTED) && volume_flag(&next->config, VOLUME_UNMAPPED)) {

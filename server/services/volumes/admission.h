@@ -19,6 +19,8 @@ struct volume_admission {
     bool external;               /* the files come from a backup, another server or another project */
     bool source_unmapped;        /* the files come from an unmapped volume of another project */
     bool is_empty;               /* the request creates the volume without a source */
+    bool strict;                 /* call_is_strict(): a new size that would have no effect is refused */
+    bool is_copy_in_pool;        /* within one project, so that the size has the same effect as before */
     bool from_backup;            /* an administrator may import what earlier versions accepted */
 };
 

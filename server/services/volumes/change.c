@@ -8,12 +8,14 @@
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
+#include "server/core/base/strictness.h"
 #include "server/model/keys/spelling.h"
 #include <string.h>
 
 struct volume_change {
     struct arena *arena;
     const struct caller *requestor;
+    bool strict;
     struct volume_filter filter;
     struct volume *volume;
     /* update */
@@ -70,8 +72,11 @@ static int plan_update(struct sql *sql, void *ud, struct error *err)
     settings_from_map(&in->next, request->config, request->n_config, in->arena);
     struct volume next = *in->volume;
     next.config = in->next;
-    const struct volume_admission admission = {
-        .next = &next, .current = in->volume, .project = in->filter.project, .caller = in->requestor};
+    const struct volume_admission admission = {.next = &next,
+                                               .current = in->volume,
+                                               .project = in->filter.project,
+                                               .caller = in->requestor,
+                                               .strict = in->strict};
     if (volume_admit(sql, &admission, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -218,6 +223,7 @@ int update_storage_volume(struct rpc_call *call, const Covey__V1__UpdateStorageV
     struct volume_change in = {
         .arena = rpc_arena(call),
         .requestor = rpc_caller(call),
+        .strict = call_is_strict(call),
         .request = request,
         .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->name}};
     bool restores = !str_empty(request->restore);

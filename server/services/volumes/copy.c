@@ -3,6 +3,7 @@
 #include "handlers.h"
 #include "nfs.h"
 #include "server/core/base/features.h"
+#include "server/core/base/strictness.h"
 #include "serving.h"
 #include "task.h"
 
@@ -22,6 +23,7 @@ struct copying {
     struct arena *arena;
     const Request *request;
     const struct caller *caller;
+    bool strict;
     const Covey__V1__StorageVolumeSource *from; /* the real source, if the request presents an offer (offer.c) */
     bool offered;
     char offer[37]; /* the operation of that offer */
@@ -90,8 +92,10 @@ static int admit_copy(struct sql *sql, const struct copying *in, const struct vo
     struct volume_admission admission = {.inherited = inherited,
                                          .project = project_or_default(in->request->project),
                                          .caller = in->caller,
+                                         .strict = in->strict,
                                          .targeted = in->member != 0 && in->member != source->member};
     admission.external = source->project_id != in->task.project;
+    admission.is_copy_in_pool = !admission.external && source->pool_id == in->task.pool;
     admission.source_unmapped = admission.external && volume_flag(inherited, VOLUME_UNMAPPED);
     admission.source_unmapped |= volume_has_directory(source) && in->caller->restricted;
     if (in->task.snapshot == 0 && !in->task.volume_only && in->task.refreshed == 0 &&
@@ -231,8 +235,11 @@ static const struct op_kind copy_kind = {.type = KIND_VOLUME_COPY,
 
 int volume_copy(struct rpc_call *call, const Request *request, Covey__V1__Operation **out, struct error *err)
 {
-    struct copying in = {
-        .arena = rpc_arena(call), .request = request, .caller = rpc_caller(call), .from = request->source};
+    struct copying in = {.arena = rpc_arena(call),
+                         .request = request,
+                         .caller = rpc_caller(call),
+                         .strict = call_is_strict(call),
+                         .from = request->source};
     in.offered = strcmp(in.from->type, "migration") == 0;
     if (str_empty(in.from->name) && !in.offered) {
         return error_invalid(err, "source.name", "No source volume name supplied");

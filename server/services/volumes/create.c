@@ -6,6 +6,7 @@
 #include "handlers.h"
 #include "nfs.h"
 #include "replica_parts.h"
+#include "server/core/base/strictness.h"
 #include "shown_users.h"
 
 #include "proto/core/hint.h"
@@ -38,6 +39,7 @@ struct volume_creation {
     int64_t term, found; /* `found`: the term in the row of an earlier try; -1 = no such row */
     bool done;           /* by an earlier try */
     const struct caller *requestor;
+    bool strict;
 };
 
 int volume_store_config(struct sql *sql, int64_t id, const struct settings *config, struct error *err)
@@ -105,6 +107,7 @@ static int admit_creation(struct sql *sql, struct volume_creation *in, const str
                                                .inherited = &defaults,
                                                .project = project_or_default(in->request->project),
                                                .caller = in->requestor,
+                                               .strict = in->strict,
                                                .is_empty = true,
                                                .targeted = !str_empty(in->request->target)};
     if (volume_add_defaults(sql, &in->volume, pool->type, in->arena, &defaults, err) != STATUS_OK ||
@@ -339,6 +342,7 @@ int create_storage_volume(struct rpc_call *call, const Covey__V1__CreateStorageV
         .request = request,
         .volume = {.name = request->name, .pool = request->pool, .description = request->description},
         .term = (int64_t)daemon_term(the_daemon),
+        .strict = call_is_strict(call),
         .requestor = rpc_caller(call)};
     Covey__V1__CreateStorageVolumeResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__v1__create_storage_volume_response__init(out);

@@ -3,6 +3,7 @@
  * changes only the project copies no data. */
 #include "handlers.h"
 #include "server/core/base/features.h"
+#include "server/core/base/strictness.h"
 #include "shown_users.h"
 #include "task.h"
 
@@ -210,6 +211,7 @@ struct moving {
     struct arena *arena;
     const Request *request;
     const struct caller *caller;
+    bool strict;
     const char *operation; /* "" before it exists */
     struct volume_filter filter;
     uint64_t member; /* 0 = the same */
@@ -255,6 +257,7 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     const struct volume_admission admission = {.project = str_empty(request->to_project) ? in->filter.project
                                                                                          : request->to_project,
                                                .caller = in->caller,
+                                               .strict = in->strict,
                                                .targeted = in->member != 0 && in->member != volume->member};
     if (volume_name_free(sql, &there, err) != STATUS_OK) {
         return (int)err->code;
@@ -326,8 +329,12 @@ static const struct op_kind move_kind = {.type = KIND_VOLUME_MOVE,
 int volume_move(struct rpc_call *call, const Request *request, const struct volume_filter *filter,
                 Covey__V1__Operation **out, struct error *err)
 {
-    struct moving in = {
-        .arena = rpc_arena(call), .request = request, .caller = rpc_caller(call), .operation = "", .filter = *filter};
+    struct moving in = {.arena = rpc_arena(call),
+                        .request = request,
+                        .caller = rpc_caller(call),
+                        .strict = call_is_strict(call),
+                        .operation = "",
+                        .filter = *filter};
     const char *project = str_empty(request->to_project) ? filter->project : request->to_project;
     if (target_resolve(the_daemon, request->to_member, &in.member, err) != STATUS_OK ||
         volume_default_member(call, project, &in.asked, err) != STATUS_OK) {

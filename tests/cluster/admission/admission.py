@@ -233,9 +233,9 @@ def import_asks_the_host(admin):
 def admission_on_every_path():
     needs_covey("its own rules")
     cluster = Cluster(2, formed=False)
-    admin = cluster[1].bootstrap().rest
+    admin = cluster[1].bootstrap(driver="btrfs").rest
     admin.post("/1.0/networks", {"name": "admit0", "config": {"ipv4.address": "none", "ipv6.address": "none"}})
-    admin.post("/1.0/storage-pools", {"name": "other", "driver": "dir"})
+    admin.post("/1.0/storage-pools", {"name": "other", "driver": "btrfs"})
     admin.post("/1.0/projects", {"name": "t", "config": LIMITED})
     admin.post("/1.0/projects", {"name": "free"})
     admin.put("/1.0/profiles/default?project=free", {"devices": {"root": ROOT_DISK}})

@@ -194,7 +194,8 @@ def check_all_projects(paths, member):
 @test(240, cost="slow")
 def volume_admission():
     needs_covey("rules that LXD does not have")
-    cluster = Cluster(2)
+    cluster = Cluster(2, formed=False)
+    cluster.form(driver="btrfs")
     other = cluster.add()
     other.bootstrap()
     admin = cluster[1].rest

@@ -87,9 +87,10 @@ def check_refusals(member):
     assert "at least one second" in failure(member, "launch", "app", "b", "--wait", "--timeout", "0")
     assert "override" not in failure(member, "launch", "app", "b", "--project", "none", "--volume", "d:/data")
     member.covey("project", "create", "small", "-c", "features.images=false", "-c", "limits.disk=1GiB")
-    message = failure(member, "launch", "app", "b", "--project", "small", "-s", "default", "-d", "root,size=100MiB",
+    member.covey("storage", "create", "sized", "btrfs", "size=300MiB")
+    message = failure(member, "launch", "app", "b", "--project", "small", "-s", "sized", "-d", "root,size=100MiB",
                       "--volume", "d:/data")
-    assert "storage volume create default d size=" in message, message
+    assert "storage volume create sized d size=" in message, message
 
 
 def check_waiting(member):

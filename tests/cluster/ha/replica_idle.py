@@ -99,7 +99,7 @@ def idle_replica_misses_no_change() -> None:
         assert on_host(holder, pool, kind, name).read_text() == "six\n"
     home.covey("storage", "volume", "snapshot", "default", "data", "v0")
     notices(holder, "a snapshot")
-    home.covey("storage", "volume", "set", "default", "data", "size=50MiB")
+    home.lxc("storage", "volume", "set", "default", "data", "size=50MiB")
     notices(holder, "the size of the volume")
     home.admin("sql", "global", "DELETE FROM instances_replicas_digests")
     notices(holder, "that the replica cannot be verified")

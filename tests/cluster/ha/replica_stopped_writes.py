@@ -108,8 +108,10 @@ def each_write_to_a_stopped_instance_suspends_its_failover() -> None:
         "file create db/directory/", "file delete db/kept", "storage volume file push - default data/more",
         "storage volume file delete default data/more", "config template create db extra", "config metadata edit db",
         "config template delete db extra", "snapshot restore db before", "storage volume restore default data before",
-        "storage volume set default data size=50MiB", "storage volume copy default/spare default/data --refresh",
-        "config device override db root size=1GiB")
+        "storage volume copy default/spare default/data --refresh")
+    for command in "storage volume set default data size=50MiB", "config device override db root size=1GiB":
+        with watch.notices(command):
+            first.lxc(*command.split())  # covey refuses these sizes, because the pool has no quotas
     first.covey("snapshot", "delete", "db", "before")
     watch.notices_commands("rebuild busybox db")
     with watch.notices("a write while the volume was detached"):

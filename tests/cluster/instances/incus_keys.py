@@ -196,10 +196,13 @@ def swap_has_a_size() -> None:
 
 @test(300, cost="long")
 def projects_limit_each_pool() -> None:
-    member = start_cluster()[1]
+    needs_covey("LXD 5.0 lacks these keys")
+    cluster = Cluster(1, formed=False)
+    cluster.form(driver="btrfs")
+    member = cluster[1]
     key, project = "limits.disk.pool.fast", ("--project", "shop")
     for pool in ("fast", "closed"):
-        member.covey("storage", "create", pool, "dir")
+        member.covey("storage", "create", pool, "btrfs", "size=1GiB")
     fails(member, "Storage pool not found", "project", "create", "shop", "-c", "limits.disk.pool.typo=1GiB")
     member.covey("project", "create", "shop", "-c", f"{key}=100MiB", "-c", "limits.disk.pool.closed=0")
 

@@ -69,7 +69,7 @@ def stuck_device_holds_up_no_other():
         member.covey("config", "device", "add", "c1", "own", "disk", "source=tmpfs:", "path=/mnt/own")
         member.covey("config", "device", "set", "c1", "eth9", "connected=false")
         assert member.covey("exec", "c1", "--", "sh", "-c", "cat /sys/class/net/eth9/carrier || echo 0").stdout == "0\n"
-        member.covey("config", "device", "override", "c1", "root", "size=1GiB")
+        member.lxc("config", "device", "override", "c1", "root", "size=1GiB")
         assert "An earlier change" in member.covey("profile", "device", "remove", "default", "old").stderr
         assert effective(member).mounts == ["new", "own"]
 

@@ -70,13 +70,14 @@ def xfs_pool_limits_shares_and_grows() -> None:
     member = cluster[1]
     cluster.import_image()
     check_refusals(member)
-    said = member.covey("storage", "create", "fast", "dir", XFS, "size=500MiB").stderr
+    member.covey("storage", "create", "fast", "dir", XFS, "size=500MiB")
     has_quotas = os.path.exists("/proc/fs/xfs/xqm")  # vm/xfs_quotas has such a kernel
-    assert ("does not enforce the size" in said) != has_quotas, said
     member.covey("storage", "unset", "fast", "dir.filesystem")  # like the source, it stays
     assert "state: " in member.covey("storage", "info", "fast").stdout
     member.covey("launch", "busybox", "db", "--storage", "fast", "-c", "boot.host_shutdown_timeout=1")
-    member.covey("storage", "volume", "create", "fast", "data", "size=60MiB")
+    member.covey("storage", "volume", "create", "fast", "data")
+    said = member.covey("storage", "volume", "set", "fast", "data", "size=60MiB", check=has_quotas).stderr
+    assert ("cannot enforce" in said) != has_quotas, said
     member.covey("storage", "volume", "attach", "fast", "data", "db", "/data")
     said = shell(member, "db", "dd if=/dev/zero of=/data/more bs=1M count=70 2>&1; rm /data/more")
     assert ("No space left" in said) == has_quotas, said
@@ -250,7 +251,7 @@ def replicate(cluster: Cluster) -> pathlib.Path:
     home = cluster[1]
     create_pool(cluster, "fast", "xfs", "500MiB")
     create(home, "db", "--storage", "fast", "-c", "volumes.follow=true", count=0)
-    home.covey("storage", "volume", "create", "fast", "data", "size=100MiB")
+    home.lxc("storage", "volume", "create", "fast", "data", "size=100MiB")  # covey refuses it without XFS quotas
     home.covey("storage", "volume", "attach", "fast", "data", "db", "/data")
     home.covey("start", "db")
     shell(home, "db", "head -c 33554432 /dev/urandom >/data/table; echo the only copy of this line >/data/note")

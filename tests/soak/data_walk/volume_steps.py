@@ -107,7 +107,7 @@ def grow_volume(walk, instance):
     require(volume.block or volume.pool != CEPH)
     size = walk.rest.get(volume.url())["config"].get("size", "32MiB")
     mib = int(size.removesuffix("MiB")) if size.endswith("MiB") else int(size.removesuffix("B")) >> 20
-    walk.covey(f"storage volume set {volume} size={mib + 1}MiB")
+    walk.request("PATCH", volume.url(), {"config": {"size": f"{mib + 1}MiB"}})  # REST accepts it in every pool
 
 
 @step(5, atomic=True, degraded=True)

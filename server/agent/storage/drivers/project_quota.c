@@ -5,6 +5,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/dqblk_xfs.h>
 #include <linux/fs.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -24,7 +25,7 @@ enum {
     DEPTH_MAX = 500, /* each level needs a descriptor */
 };
 
-static int control_quota(int fd, int command, uint32_t id, struct dqblk *values)
+static int control_quota(int fd, int command, uint32_t id, void *values)
 {
     return (int)syscall(SYS_quotactl_fd, fd, QCMD((unsigned)command, PROJECT_QUOTAS), id, values);
 }
@@ -121,6 +122,14 @@ bool project_quota_is_on(const char *path)
     AUTO(close_descriptor) const int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     return fd >= 0 &&
            (control_quota(fd, Q_GETQUOTA, 0, &(struct dqblk){0}) == 0 || (errno != ENOSYS && errno != ESRCH));
+}
+
+/* ext4 counts without enforcing if it lacks the mount option `prjquota`, and so does XFS with `pqnoenforce`. */
+bool project_quota_is_enforced(const char *path)
+{
+    AUTO(close_descriptor) const int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    struct fs_quota_statv state = {.qs_version = FS_QSTATV_VERSION1};
+    return fd >= 0 && control_quota(fd, Q_XGETQSTATV, 0, &state) == 0 && (state.qs_flags & FS_QUOTA_PDQ_ENFD) != 0;
 }
 
 /* XFS never frees the record of an ID, so the IDs come from a range that is little larger than their number. */

@@ -10,7 +10,9 @@
 /* Gives the directory and its existing files a new project ID. Does nothing if the file system has no project quotas.
  */
 int project_quota_begin(const char *path, struct error *err);
+/* Whether the file system counts the usage of projects, and whether it also applies their limits. */
 bool project_quota_is_on(const char *path);
+bool project_quota_is_enforced(const char *path);
 /* project_quota_begin() for an empty directory on a file system with project quotas that only this daemon uses. */
 int project_quota_begin_own(const char *path, struct error *err);
 /* 0 means no limit. Returns UNIMPLEMENTED if the file system has no project quotas. */

@@ -4,6 +4,8 @@
 
 #include "admission_audit.h"
 #include "by_type.h"
+#include "effects.h"
+#include "ineffective_sizes.h"
 #include "newer_settings.h"
 #include "nics.h"
 #include "proto/core/hint.h"
@@ -228,7 +230,8 @@ static int check_validity(struct sql *sql, const struct check *check, struct err
         config_check_new(&check->accepted->config, &next->expanded.config, err) != STATUS_OK ||
         device_set_supported(&check->accepted->devices, &next->expanded.devices, err) != STATUS_OK ||
         without_quorum_admit(sql, admission, check->arena, err) != STATUS_OK ||
-        check_references(sql, check, err) != STATUS_OK) {
+        check_references(sql, check, err) != STATUS_OK ||
+        effects_check(sql, admission, check->accepted, check->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (admission->is_copy || (admission->now != NULL && spec_same(check->expanded, &next->expanded))) {
@@ -371,10 +374,11 @@ bool admission_reads_users(const struct spec *now, const struct spec *next)
            sets_other_rule_keys(&next->config, &now->config);
 }
 
-static int check_profile_user(struct sql *sql, const struct instance *now, struct instance *next, bool tenant,
-                              struct arena *arena, struct error *err)
+static int check_profile_user(struct sql *sql, const struct profile_admission *profile, const struct instance *now,
+                              struct instance *next, struct arena *arena, struct error *err)
 {
-    const struct admission admission = {.now = now, .next = next, .tenant = tenant};
+    const struct admission admission = {
+        .now = now, .next = next, .tenant = profile->caller->restricted, .strict = profile->strict};
     struct check check;
     if (!str_eq(root_pool(&now->expanded), root_pool(&next->expanded))) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
@@ -448,8 +452,7 @@ static int check_profile_users(struct sql *sql, const struct profile_admission *
         return (int)err->code;
     }
     for (size_t i = 0; i < users->count; i++) {
-        if (check_profile_user(sql, &users->before[i], &users->after[i], profile->caller->restricted, arena, err) !=
-            STATUS_OK) {
+        if (check_profile_user(sql, profile, &users->before[i], &users->after[i], arena, err) != STATUS_OK) {
             return refuse_for_user(profile->caller, &users->before[i], err);
         }
     }
@@ -535,6 +538,30 @@ static int check_project_profiles(struct sql *sql, const char *project, const st
         }
     }
     return sql_done(s, err);
+}
+
+int admission_check_disk_limits(struct sql *sql, const char *project, const struct settings *before,
+                                const struct settings *after, struct arena *arena, struct error *err)
+{
+    for (size_t i = 0; i < after->count; i++) {
+        const char *key = after->items[i].key, *pool = quota_pool_of(key);
+        struct ineffective_size *list = NULL;
+        size_t count = 0;
+        if ((pool != NULL || quota_of(key) == QUOTA_DISK) && settings_get(before, key) == NULL &&
+            ineffective_sizes_find(sql, project, arena, &list, &count, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        for (size_t k = 0; k < count; k++) {
+            if (pool == NULL || str_eq(pool, list[k].pool)) {
+                error_set(
+                    err, STATUS_FAILED_PRECONDITION,
+                    "%.128s would have no effect, because storage pool \"%s\" cannot enforce the size of %s \"%s\"",
+                    key, list[k].pool, list[k].is_volume ? "volume" : "instance", list[k].name);
+                return error_hint(err, "first move that to a pool with the driver btrfs, lvm or zfs");
+            }
+        }
+    }
+    return STATUS_OK;
 }
 
 int admission_check_project(struct sql *sql, const char *project, const struct settings *before,

@@ -25,6 +25,7 @@ struct admission {
     struct instance *next;
     bool admin;
     bool tenant; /* the caller is no administrator; the server's own changes are neither */
+    bool strict; /* call_is_strict(): new limits that would have no effect are refused */
     /* The volatile keys come from a source or a snapshot: protected ones are dropped instead of refused. */
     bool drops_volatile;
     /* A copy may have the fixed addresses of its original; it is refused when it starts. */
@@ -50,12 +51,16 @@ struct profile_admission {
     const struct spec *now, *next;
     const struct change_plan *users; /* NULL for a new profile; may be empty unless admission_reads_users() */
     const struct caller *caller;     /* errors name only the users that it sees */
+    bool strict;                     /* as in struct admission */
 };
 /* Whether the change of a profile can make one of its users invalid. */
 bool admission_reads_users(const struct spec *now, const struct spec *next);
 /* A profile, and every instance that uses it. */
 int admission_check_profile(struct sql *sql, const struct profile_admission *profile, struct arena *arena,
                             struct error *err);
+/* Refuses a new limit on a project's disks if one of its containers or volumes has a size without effect. */
+int admission_check_disk_limits(struct sql *sql, const char *project, const struct settings *before,
+                                const struct settings *after, struct arena *arena, struct error *err);
 /* The instances and profiles of a project whose configuration changes from `before` to `after`. */
 int admission_check_project(struct sql *sql, const char *project, const struct settings *before,
                             const struct settings *after, struct arena *arena, struct error *err);

@@ -12,6 +12,7 @@
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/quota.h"
+#include "server/core/base/strictness.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/apply/change_job.h"
@@ -39,7 +40,7 @@ enum host_contact {
 struct instance_update {
     const Covey__V1__UpdateInstanceRequest *request;
     const char *project;
-    bool admin;
+    bool admin, strict;
     struct arena *arena;
 
     /* Set before the commit. */
@@ -166,7 +167,8 @@ static int complete_plan(struct sql *sql, const struct instance_update *update, 
                                         .now = plan->before,
                                         .next = plan->after,
                                         .admin = update->admin,
-                                        .tenant = !update->admin};
+                                        .tenant = !update->admin,
+                                        .strict = update->strict};
     if (check_preconditions(update, plan->before, err) != STATUS_OK ||
         plan_settings(sql, update, plan, err) != STATUS_OK ||
         plan_profiles(sql, update, plan->after, err) != STATUS_OK ||
@@ -523,6 +525,7 @@ int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceReques
     struct instance_update update = {.request = request,
                                      .project = project_or_default(request->project),
                                      .admin = !rpc_caller(call)->restricted,
+                                     .strict = call_is_strict(call),
                                      .arena = rpc_arena(call)};
     Covey__V1__UpdateInstanceResponse *out = arena_alloc(update.arena, sizeof *out);
     covey__v1__update_instance_response__init(out);

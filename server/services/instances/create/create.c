@@ -8,6 +8,7 @@
 #include "server/cluster/cluster.h"
 #include "server/core/base/project.h"
 #include "server/core/base/rehearsal.h"
+#include "server/core/base/strictness.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/handlers.h"
 #include "server/services/instances/rules.h"
@@ -191,6 +192,7 @@ static struct creation creation_of(struct rpc_call *call, const Covey__V1__Creat
                              .project = project_or_default(request->project),
                              .clustered = daemon_clustered(the_daemon),
                              .admin = !rpc_caller(call)->restricted,
+                             .strict = call_is_strict(call),
                              .trial.source = request->scriptlet};
 }
 

@@ -19,7 +19,7 @@ struct creation {
     const char *project;
     char name[64];
     bool name_taken;
-    bool clustered, admin;
+    bool clustered, admin, strict;
     const char *default_architecture;
     struct placement_query place;
     struct scriptlet_trial trial;

@@ -183,6 +183,12 @@ static bool is_unchanged_backup(const struct creation *work)
     return work->backup != NULL && work->overrides == NULL;
 }
 
+/* They come from a file or from another server, and the doctor reports those without effect. */
+static bool has_foreign_settings(const struct creation *work)
+{
+    return work->backup != NULL || work->overrides != NULL || str_eq(work->request->source->type, "migration");
+}
+
 static int admit_settings(struct sql *sql, struct creation *work, struct error *err)
 {
     struct instance next = {.project = work->project,
@@ -196,6 +202,7 @@ static int admit_settings(struct sql *sql, struct creation *work, struct error *
                                         .next = &next,
                                         .admin = work->admin,
                                         .tenant = !work->admin,
+                                        .strict = work->strict && !(work->admin && has_foreign_settings(work)),
                                         .drops_volatile = work->source->has_original,
                                         .is_copy = is_copy(work),
                                         .snapshots = work->snapshot_count,

@@ -245,6 +245,7 @@ int destination_compose(struct sql *sql, const struct instance *now, const struc
                                         .now = now,
                                         .next = there,
                                         .tenant = to->tenant,
+                                        .strict = to->strict,
                                         .drops_volatile = !to->asked,
                                         .keeps_ports = to->restored || to->abandoned,
                                         .root_may_move = true,

@@ -18,6 +18,7 @@ struct destination {
     bool live;
     bool asked;  /* the request has just arrived: protected volatile keys in it are refused, not dropped */
     bool tenant; /* with `asked`: the caller is no administrator */
+    bool strict; /* see struct admission */
     const char *project, *name;                   /* NULL = unchanged */
     const Covey__Internal__V1__MoveRequest *more; /* pool, configuration, devices, profiles; NULL = unchanged */
     const struct spec *began; /* the expanded settings before the copy, or NULL; later changes outrank `more` */

@@ -5,6 +5,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/features.h"
 #include "server/core/base/project.h"
+#include "server/core/base/strictness.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/move/relocate.h"
@@ -22,7 +23,7 @@ struct new_move {
     struct change_plan plan; /* `after` is still on the present member */
     struct target_choice choice;
     uint64_t member; /* of the operation; 0 if the instance was not found */
-    bool admin;
+    bool admin, strict;
     bool live;
     bool awaits_facts; /* the transaction has failed only for that */
 };
@@ -134,6 +135,7 @@ static int plan_changes(struct sql *sql, struct new_move *move, bool leaves, str
     to.leaves = leaves;
     to.asked = true;
     to.tenant = !move->admin;
+    to.strict = move->strict;
     if (move->request.has_changes &&
         destination_plan(sql, move->request.instance, &to, move->arena, &move->plan, err) != STATUS_OK) {
         return (int)err->code;
@@ -284,8 +286,10 @@ int move_create(struct rpc_call *call, const Covey__V1__RenameInstanceRequest *r
                 struct error *err)
 {
     struct arena *arena = rpc_arena(call);
-    struct new_move move = {
-        .request = COVEY__INTERNAL__V1__MOVE_REQUEST__INIT, .arena = arena, .admin = !rpc_caller(call)->restricted};
+    struct new_move move = {.request = COVEY__INTERNAL__V1__MOVE_REQUEST__INIT,
+                            .arena = arena,
+                            .admin = !rpc_caller(call)->restricted,
+                            .strict = call_is_strict(call)};
     move.request.source_project = (char *)project_or_default(request->project);
     move.request.name = !str_empty(request->name) ? request->name : request->old_name;
     move.request.keep_running =

@@ -2,6 +2,7 @@
 #include "own_call.h"
 
 #include "server/core/base/daemon.h"
+#include "server/core/base/strictness.h"
 
 static void start(struct rpc_call *behalf, const char *path, const ProtobufCMessage *request,
                   struct rpc_options options, own_call_done *done, void *ud)
@@ -9,7 +10,9 @@ static void start(struct rpc_call *behalf, const char *path, const ProtobufCMess
     const struct method *method = registry_method_by_path(path);
     covey_assert(method != NULL && method->input == request->descriptor);
     covey_assert(method->write == (options.request_id != NULL));
+    static const char *const strict[] = {STRICT_CALL_KEY, "1", NULL};
     options.on_behalf_of = behalf;
+    options.metadata = method->write && call_is_strict(behalf) ? strict : NULL;
     struct error err = ERROR_INIT;
     struct rpc_channel *channel = member_channel(the_daemon, daemon_id(the_daemon), &err);
     if (channel == NULL) {

@@ -344,6 +344,44 @@ int networks_check_devices(struct sql *sql, int64_t project, const struct device
     return (int)refusal.code;
 }
 
+static int check_confining_options(const struct device_settings *device, const char *nic_type, struct error *err)
+{
+    for (size_t i = 0; i < device->options.count; i++) {
+        const struct setting *option = &device->options.items[i];
+        bool on = true;
+        if ((str_prefix(option->key, "security.") || str_prefix(option->key, "limits.")) && !str_empty(option->value) &&
+            key_find(&nic_options, nic_type, option->key) == NULL && (parse_bool(option->value, &on) != 0 || on)) {
+            error_set(err, STATUS_INVALID_ARGUMENT, "Option \"%s\" cannot be used with nictype \"%s\"", option->key,
+                      nic_type);
+            return error_hint(err, "use a bridge, an overlay, or a physical network on a bridge of the host");
+        }
+    }
+    return STATUS_OK;
+}
+
+int networks_check_confinement(struct sql *sql, int64_t project, const struct device_set *devices, struct arena *arena,
+                               struct error *err)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        const struct device_settings *device = &devices->items[i];
+        struct stored_network network;
+        bool is_lan = false;
+        if (!is_nic(device) || settings_get(&device->options, "network") == NULL) {
+            continue;
+        }
+        if (networks_load_for_nic(sql, project, device, &network, arena, err) != STATUS_OK ||
+            (network.driver != NULL && lans_contain(sql, &network, &is_lan, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+        if (network.driver != NULL && !is_lan &&
+            check_confining_options(device, network.driver->nic_type, err) != STATUS_OK) {
+            error_field(err, "devices.%s", device->name);
+            return error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", device->name);
+        }
+    }
+    return STATUS_OK;
+}
+
 /* Finds out whether the project has a network of this name, or a stored NIC that names it. */
 static int knows_name(struct sql *sql, int64_t project, const char *name, int64_t *known, struct error *err)
 {

@@ -10,6 +10,10 @@
  * server/services/instances/admission/nics.h. */
 int networks_check_devices(struct sql *sql, int64_t project, const struct device_set *before,
                            const struct device_set *devices, struct error *err);
+/* Refuses filters and limits on the NICs of macvlan and physical networks, which have no end on the host at which they
+ * could apply. */
+int networks_check_confinement(struct sql *sql, int64_t project, const struct device_set *devices, struct arena *arena,
+                               struct error *err);
 /* Keeps a project with its own networks from starting to use one of `default`. Call it before the devices of a profile,
  * or those that an instance defines itself, are stored. */
 int networks_check_foreign(struct sql *sql, int64_t project, const struct device_set *devices, struct error *err);

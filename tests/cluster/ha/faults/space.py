@@ -88,3 +88,13 @@ def pool_fills_between_two_checks(cluster):
     in_mounts_of(member, "rm", f"{directory}/large")
     member.covey("storage", "delete", "small")
     in_mounts_of(member, "sh", "-c", f"umount --lazy {directory}; rmdir {directory}")
+
+
+@fault("size-ignored")
+def size_without_quotas(cluster):
+    member = cluster[1]
+    member.rest.post("/1.0/storage-pools/default/volumes/custom", {"name": "unbounded", "config": {"size": "20MiB"}})
+    yield Finding("size-ignored", "volume unbounded", "btrfs", url="/1.0/storage-pools/default")
+    member.covey("storage", "volume", "unset", "default", "unbounded", "size")
+    yield
+    member.covey("storage", "volume", "delete", "default", "unbounded")
