@@ -49,16 +49,35 @@ static int set_ephemeral(struct cli *cli, struct covey_client *client, const cha
     return cli_call(cli, client, "Instances/UpdateInstance", request, NULL, err);
 }
 
-/* An application gets time to save its data, because its volumes are kept. */
+static bool has_stopped(struct covey_client *client, const char *name)
+{
+    json_auto_t *now = NULL;
+    return client_call(client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &now, ERROR_IGNORED) == STATUS_OK &&
+           str_eq(json_text(now, "status"), "Stopped");
+}
+
+/* Follows the server's rule for planned work: only a boot.host_shutdown_timeout that is set lets the guest be killed.
+ * The forced stop of a stopped application ends its wait for boot.autorestart. */
 static int stop_for_change(struct cli *cli, struct covey_client *client, const json_t *instance, struct error *err)
 {
-    enum { APPLICATION_STOP_SECONDS = 30 };
-    const char *name = json_text(instance, "name");
-    if (*json_text(json_object_get(instance, "config"), "volatile.container.oci") != '\0' &&
-        str_eq(json_text(instance, "status"), "Running")) {
-        const int status = cli_change_and_wait(cli, client, name, "stop", APPLICATION_STOP_SECONDS, false, err);
+    enum { PLANNED_STOP_S = 600, STOP_MAX_S = 3600 };
+    const char *name = json_text(instance, "name"), *state = json_text(instance, "status");
+    const char *limit = json_text(json_object_get(instance, "expanded_config"), "boot.host_shutdown_timeout");
+    int64_t seconds = 0;
+    const bool may_kill = parse_i64(limit, 0, STOP_MAX_S, &seconds) == 0;
+    if (!may_kill) {
+        seconds = str_empty(limit) ? PLANNED_STOP_S : STOP_MAX_S;
+    }
+    if (seconds > 0 && !str_eq(state, "Stopped")) {
+        if (str_eq(state, "Frozen") && cli_change_and_wait(cli, client, name, "unfreeze", -1, false, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        const int status = cli_change_and_wait(cli, client, name, "stop", seconds, false, err);
         if (status == STATUS_OK || status == STATUS_CANCELLED || status == STATUS_UNAVAILABLE || status == STATUS_UNKNOWN) {
-            return status; /* without an answer, the application may still be saving its data */
+            return status; /* without an answer, the guest may still be saving its data */
+        }
+        if (!may_kill && !has_stopped(client, name)) {
+            return error_prefix(err, "Instance \"%s\" has not shut down, so stop it first, with --force if it hangs", name);
         }
         *err = (struct error)ERROR_INIT;
     }

@@ -58,6 +58,25 @@ void op_release_daemon(struct op *op)
     pthread_mutex_unlock(&ops.lock);
 }
 
+void op_begin_long_wait(struct op *op, int64_t usual_ms)
+{
+    struct op *root = op->parent != NULL ? op->parent : op;
+    pthread_mutex_lock(&ops.lock);
+    if (root->long_waits++ == 0) {
+        root->overdue_ms = time_mono_ms() + usual_ms;
+    }
+    pthread_mutex_unlock(&ops.lock);
+}
+
+void op_end_long_wait(struct op *op)
+{
+    struct op *root = op->parent != NULL ? op->parent : op;
+    pthread_mutex_lock(&ops.lock);
+    covey_assert(root->long_waits > 0);
+    root->long_waits--;
+    pthread_mutex_unlock(&ops.lock);
+}
+
 bool op__may_cancel_locked(const struct op *op)
 {
     return op->kind != NULL && op->kind->may_cancel && !op->is_past_switch;

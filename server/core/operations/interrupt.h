@@ -13,6 +13,9 @@ int op_check_cancelled(const struct op *op, struct error *err);
 void op_ignore_cancellation(struct op *branch);
 /* A daemon that stops no longer waits for the operation, whose wait may never end. The next leader resumes it. */
 void op_release_daemon(struct op *op);
+/* The same for the part of a blocking call that exceeds `usual_ms`. */
+void op_begin_long_wait(struct op *op, int64_t usual_ms);
+void op_end_long_wait(struct op *op);
 
 /* ---- for this directory ---- */
 

@@ -73,6 +73,8 @@ struct op {
     const char *interrupted_by; /* the cause that op__interrupt() has given, or NULL */
     bool end_blocked;      /* its work is done but the end cannot be stored: a daemon that stops does not wait for it */
     bool releases_daemon;  /* op_release_daemon() */
+    unsigned long_waits;   /* of op_begin_long_wait(), including those of its branches */
+    int64_t overdue_ms;    /* when the first of them releases the daemon */
     bool taken_up;         /* loaded from its row */
     bool asked_afar;       /* through another member, which may be cut off: it asks again */
     bool in_history;       /* its end is stored there */

@@ -139,7 +139,8 @@ size_t operations_running(void)
     struct op *op, *next;
     pthread_mutex_lock(&ops.lock);
     HASH_ITER(hh, ops.table, op, next) {
-        count += op->running && !op->end_blocked && !op->releases_daemon && (op->kind == NULL || !op->kind->ends_at_stop);
+        const bool releases = op->releases_daemon || (op->long_waits > 0 && time_mono_ms() >= op->overdue_ms);
+        count += op->running && !op->end_blocked && !releases && (op->kind == NULL || !op->kind->ends_at_stop);
     }
     pthread_mutex_unlock(&ops.lock);
     return count;

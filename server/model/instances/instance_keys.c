@@ -370,7 +370,10 @@ static const struct config_key rows[] = {
      "How the instance is stopped when its member shuts down: `stop`, `force-stop` or, for a virtual machine, "
      "`stateful-stop`."},
     {"boot.host_shutdown_timeout", &integer, "30", KEY_LIVE,
-     "Seconds to wait for a clean stop when its member shuts down; -1 waits for the maximum of one hour."},
+     "Seconds to wait for a clean stop when its member shuts down, before it is killed; -1 waits for the maximum of "
+     "one "
+     "hour. If set, it also lets moves, evacuations, restores and rebuilds kill it, which otherwise wait ten minutes "
+     "and fail."},
     {"boot.stop.priority", &integer, "0", KEY_LIVE, "Instances with a higher value stop first."},
     {"boot.without_quorum", &boolean, "false", KEY_LIVE,
      "Start the instance after its host's boot even if the cluster has no quorum. Not with replicas or shared pools."},

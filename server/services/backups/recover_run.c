@@ -403,7 +403,7 @@ static int stop_present(struct run *run, struct job *job, struct error *err)
         return (int)err->code;
     }
     if (runs) {
-        if (instance_shut_down(job, now, spec, false, err) != STATUS_OK) {
+        if (instance_shut_down(job, now, spec, SHUTDOWN_PLANNED, err) != STATUS_OK) {
             return (int)err->code;
         }
         instance_status_note(the_daemon, now->member, now->project, now->name, CODE_STOPPED);

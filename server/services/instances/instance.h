@@ -113,10 +113,15 @@ static inline bool instance_stays_stopped(const struct instance *instance)
     return instance->power.stored && (power_stopped_by_user(instance->power.state) ||
                                       (instance->power.state == POWER_OFF && config_restore_unconfirmed()));
 }
-/* Clean stop within boot.host_shutdown_timeout, by force when that fails or with `kills`. Writes nothing to the database.
- * A user's forced stop may run beside the caller's `job` meanwhile; the instance then stays stopped. */
-int instance_shut_down(struct job *job, const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec, bool kills,
-                       struct error *err);
+enum shutdown_kind {
+    SHUTDOWN_PLANNED, /* kills only after a boot.host_shutdown_timeout that is set; otherwise fails, and the guest runs on */
+    SHUTDOWN_OF_HOST, /* kills after boot.host_shutdown_timeout or its default, as the host is about to do */
+    SHUTDOWN_KILL,
+};
+/* Writes nothing to the database. A user's forced stop may run beside the caller's `job` meanwhile; the instance then
+ * stays stopped. */
+int instance_shut_down(struct job *job, const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec,
+                       enum shutdown_kind kind, struct error *err);
 int64_t instance_shutdown_s(const struct settings *config); /* the time limit that its configuration gives a stop of the host */
 void instance_event(const char *action, const struct instance *instance, const struct caller *requestor, const char *context_json);
 

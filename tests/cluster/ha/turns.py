@@ -119,7 +119,7 @@ def paused_machine_and_rebalanced_container_stay_paused():
     home.rest.post(f"/1.0/instances?target={home.name}", {
         "name": "v1", "type": "virtual-machine", "source": {"type": "none"},
         "devices": {"root": {"type": "disk", "pool": "default", "path": "/", "size": "16MiB"}},
-        "config": machines.BIOS | {"limits.memory": "128MiB"}})
+        "config": machines.BIOS | {"limits.memory": "128MiB", "boot.host_shutdown_timeout": "0"}})
     leader.covey("start", "v1")
     leader.covey("pause", "v1")
     assert "paused again" in leader.covey("move", "v1", "--stateless", "--target", leader.name, seconds=SECONDS).stderr

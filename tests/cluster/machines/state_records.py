@@ -120,7 +120,7 @@ def saved_state_through_shutdowns_and_failover():
         allow_crashes(member)
     machines.allow_emulation(*cluster)
     config = machines.BIOS | {"limits.memory": str(MEMORY), "boot.host_shutdown_action": "stateful-stop",
-                              "boot.autostart": "false"}
+                              "boot.autostart": "false", "boot.host_shutdown_timeout": "1"}
     create_pool(cluster, "fast", "btrfs")
     for name, pool in zip(NAMES, ("fast", "default")):
         other.rest.post(f"/1.0/instances?target={host.name}", {

@@ -176,7 +176,7 @@ static int pause_again(struct held *held, struct error *err)
 
 /* ---- stops and starts ---- */
 
-static int send_stop(struct held *held, enum held_stop_kind kind, int64_t code, struct error *err)
+static int send_stop(struct held *held, enum held_stop_kind kind, struct error *err)
 {
     const struct instance *instance = held->instance;
     if (kind == HELD_SAVE_STATE) {
@@ -185,8 +185,8 @@ static int send_stop(struct held *held, enum held_stop_kind kind, int64_t code, 
         return saved_state_stop(instance, request,
                                 power_route(instance->member, held->spec, &held->arena, SAVED_STATE_MS), err);
     }
-    const bool kills = kind == HELD_KILL || (code == CODE_FROZEN && held->priority != STOP_MANUAL);
-    return instance_shut_down(held->job, instance, held->spec, kills, err);
+    const enum shutdown_kind clean = held->priority == STOP_SHUTDOWN ? SHUTDOWN_OF_HOST : SHUTDOWN_PLANNED;
+    return instance_shut_down(held->job, instance, held->spec, kind == HELD_KILL ? SHUTDOWN_KILL : clean, err);
 }
 
 int held_stop(struct held *held, enum held_stop_kind kind, struct error *err)
@@ -199,10 +199,10 @@ int held_stop(struct held *held, enum held_stop_kind kind, struct error *err)
     if (code == CODE_STOPPED) {
         /* The host then forgets an exit that an earlier run has caused, which the member's restore could misread. */
         const bool repeats = held->home != 0 && op_taken_up(held->op) && power_should_run(instance->power.state);
-        return repeats ? send_stop(held, HELD_KILL, code, err) : STATUS_OK;
+        return repeats ? send_stop(held, HELD_KILL, err) : STATUS_OK;
     }
     held_show_progress(held, "Stopping", NULL, NULL);
-    if (send_stop(held, kind, code, err) != STATUS_OK) {
+    if (send_stop(held, kind, err) != STATUS_OK) {
         return (int)err->code;
     }
     instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);

@@ -1,8 +1,12 @@
-/* Stopping instances because their member shuts down or is evacuated: cleanly within boot.host_shutdown_timeout, then
- * by force. A member that shuts down needs no leader for that. Thread: the caller's, and workers that it joins. */
+/* Stopping instances for planned work, which kills no guest unasked, and because their member shuts down: cleanly
+ * within boot.host_shutdown_timeout, then by force. A member that shuts down needs no leader for that. Thread: the
+ * caller's, and workers that it joins. */
 #include "shutdown.h"
 
 #include "power.h"
+#include "proto/core/cleanup.h"
+#include "proto/core/hint.h"
+#include "proto/core/speedup.h"
 #include "server/cluster/agents.h"
 #include "server/services/instances/instance.h"
 
@@ -24,6 +28,7 @@
 
 enum {
     STOP_MAX_S = 3600,
+    PLANNED_STOP_S = 600,
     STOP_PARALLEL = 32,
     CONFIG_WAIT_MS = 3000, /* for the configuration, on a member without a copy of the database */
 };
@@ -57,15 +62,14 @@ static int call_stop(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, i
     return status;
 }
 
-/* Returns whether the guest has shut down in time. */
-static bool stop_cleanly(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, struct op *op)
+static int stop_cleanly(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, struct op *op,
+                        struct error *err)
 {
-    struct error why = ERROR_INIT;
-    if (call_stop(member, spec, timeout_s, op, &why) == STATUS_OK) {
-        return true;
+    const int status = call_stop(member, spec, timeout_s, op, err);
+    if (status != STATUS_OK) {
+        log_info("instances.stop", "instance=%s project=%s error=\"%s\"", spec->name, spec->project, err->text);
     }
-    log_info("instances.stop", "instance=%s project=%s error=\"%s\"", spec->name, spec->project, why.text);
-    return false;
+    return status;
 }
 
 /* The host then refuses the calls of the operation, because their generation is older. */
@@ -79,36 +83,103 @@ static bool was_stopped_by_user(uint64_t member, const Covey__Internal__V1__Inst
     return stopped;
 }
 
-/* A cancellation leaves the guest alone. If it shuts down later, the reconciler starts it again. */
-static int stop_in_time(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, struct error *err)
+struct patience {
+    int64_t timeout_s;
+    bool kills; /* after that time */
+};
+
+static struct patience patience_of(const struct settings *config, enum shutdown_kind kind, bool is_paused)
 {
+    const char *value = settings_get(config, "boot.host_shutdown_timeout");
+    int64_t seconds = 0;
+    if (kind == SHUTDOWN_KILL || (kind == SHUTDOWN_OF_HOST && is_paused)) {
+        return (struct patience){.kills = true};
+    }
+    if (kind == SHUTDOWN_OF_HOST || (value != NULL && parse_i64(value, 0, STOP_MAX_S, &seconds) == 0)) {
+        return (struct patience){.timeout_s = instance_shutdown_s(config), .kills = true};
+    }
+    return (struct patience){.timeout_s = value != NULL ? STOP_MAX_S : speedup_shorten(PLANNED_STOP_S)};
+}
+
+/* A paused guest must run to shut down. One that hangs must not hold up the leader's own shutdown. */
+static int ask_guest(struct op *op, uint64_t member, Covey__Internal__V1__InstanceSpec *spec, struct patience patience,
+                     bool is_paused, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    if (is_paused && power_pause(member, spec, false, &arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool may_be_long = op != NULL && !patience.kills;
+    if (may_be_long) {
+        op_begin_long_wait(op, instance_shutdown_s(&(struct settings){0}) * 1000);
+    }
+    const int status = stop_cleanly(member, spec, patience.timeout_s, op, err);
+    if (may_be_long) {
+        op_end_long_wait(op);
+    }
+    return status;
+}
+
+static int refuse_to_kill(const struct instance *instance, struct patience patience, struct error *err)
+{
+    error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
+                  "Instance \"%s\" has not shut down within %lld s, and was left running", instance->name,
+                  (long long)patience.timeout_s);
+    return error_hint(err, "stop it first, with --force if it hangs, or set boot.host_shutdown_timeout to the seconds "
+                           "after which it may be killed");
+}
+
+/* A cancellation or a failure leaves the guest alone. If it shuts down later, the reconciler starts it again. */
+static int stop_in_time(const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec,
+                        struct patience patience, bool is_paused, struct error *err)
+{
+    const uint64_t member = instance->member;
     struct job_owner owner;
     job_owner_of_thread(&owner);
     struct op *op = owner.op;
     struct error why = ERROR_INIT;
-    if (timeout_s > 0) {
+    const int64_t until_ms = time_mono_ms() + patience.timeout_s * 1000;
+    if (patience.timeout_s > 0) {
         crash_point("shutdown:begun");
-        if (stop_cleanly(member, spec, timeout_s, op)) {
+        if (ask_guest(op, member, spec, patience, is_paused, &why) == STATUS_OK) {
             return STATUS_OK;
         }
         if (leads_still(err) != STATUS_OK || op_check_cancelled(op, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
-    if (call_stop(member, spec, 0, op, &why) == STATUS_OK || was_stopped_by_user(member, spec)) {
+    if (patience.kills) {
+        why = (struct error)ERROR_INIT;
+        if (call_stop(member, spec, 0, op, &why) == STATUS_OK) {
+            return STATUS_OK;
+        }
+    }
+    if (was_stopped_by_user(member, spec)) {
         return STATUS_OK;
+    }
+    if (!patience.kills && why.code == STATUS_DEADLINE_EXCEEDED && time_mono_ms() >= until_ms) {
+        return refuse_to_kill(instance, patience, err);
     }
     *err = why;
     return (int)why.code;
 }
 
 int instance_shut_down(struct job *job, const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec,
-                       bool kills, struct error *err)
+                       enum shutdown_kind kind, struct error *err)
 {
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
     if (job_enter_phase(job, JOB_PHASE_STOP, instance->id, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return stop_in_time(instance->member, spec, kills ? 0 : instance_shutdown_s(&instance->expanded.config), err);
+    const bool is_paused = kind != SHUTDOWN_KILL && instance_live_status(instance, spec, &arena) == CODE_FROZEN;
+    const int status =
+        stop_in_time(instance, spec, patience_of(&instance->expanded.config, kind, is_paused), is_paused, err);
+    if (status != STATUS_OK && is_paused) { /* the failure of the stop is the one to report */
+        power_pause(instance->member, spec, true, &arena, ERROR_IGNORED);
+    }
+    return status;
 }
 
 /* ---- all instances of this member ---- */
@@ -271,7 +342,8 @@ static void *stop_worker(void *ud)
         if (stop->save_as_run != NULL && stop_with_state(in, &spec, stop->save_as_run)) {
             continue;
         }
-        if (stop->timeout_s > 0 && stop_cleanly(daemon_id(in->daemon), &spec, stop->timeout_s, NULL)) {
+        if (stop->timeout_s > 0 &&
+            stop_cleanly(daemon_id(in->daemon), &spec, stop->timeout_s, NULL, ERROR_IGNORED) == STATUS_OK) {
             continue;
         }
         if (call_stop(daemon_id(in->daemon), &spec, 0, NULL, &err) != STATUS_OK) {

@@ -283,7 +283,7 @@ static int stop_instance(struct restoring *in, struct error *err)
     if (!in->is_mixed && due_start_record(in->op, in->instance_id, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = instance_shut_down(in->job, in->instance, in->spec, false, err);
+    const int status = instance_shut_down(in->job, in->instance, in->spec, SHUTDOWN_PLANNED, err);
     if (status == STATUS_OK) {
         instance_status_note(the_daemon, in->instance->member, in->instance->project, in->instance->name, CODE_STOPPED);
     }
