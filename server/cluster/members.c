@@ -174,7 +174,7 @@ int member_find(const char *name, uint64_t *member, struct error *err)
 int member_refuse_down(const char *name, const char *address, struct error *err)
 {
     error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "peer node %s is down", address);
-    return error_hint(err, "start the member %s, or remove it with \"covey cluster remove --force %s\" if it is lost for good", name, name);
+    return error_hint(err, "start the member %s, or, if it is lost for good, switch its host off and run \"covey cluster remove --force --host-is-off %s\"", name, name);
 }
 
 int members_all_up(struct error *err)

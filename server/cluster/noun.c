@@ -36,6 +36,17 @@ void nouns_refused(struct daemon *daemon)
     }
 }
 
+int nouns_check_lost(uint64_t member, const char *name, bool host_is_off, struct error *err)
+{
+    for (size_t i = 0; registered[i] != NULL; i++) {
+        if (registered[i]->check_lost != NULL &&
+            registered[i]->check_lost(member, name, host_is_off, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 int nouns_secure(struct daemon *daemon, uint64_t member, bool force, struct error *err)
 {
     int status = STATUS_OK;

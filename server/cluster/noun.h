@@ -22,6 +22,8 @@ struct noun {                             /* any hook may be NULL */
     void (*led)(struct daemon *daemon, int64_t within_ms);
     /* a leader of another epoch, or every peer, refused this member; may block */
     void (*refused)(struct daemon *daemon);
+    /* Called on the leader before a forced removal changes anything, which an error refuses. May block. */
+    int (*check_lost)(uint64_t member, const char *name, bool host_is_off, struct error *err);
     /* Called on the leader before a member is removed: copies the data that only this member holds, and fails over what
      * has replicas elsewhere. With `force` the member will not return, so only data that could still be saved causes an
      * error. May block. */
@@ -35,7 +37,8 @@ const struct noun *const *nouns(void);       /* NULL-terminated */
 /* These call the hook of the same name for every resource type. */
 void nouns_led(struct daemon *daemon, int64_t within_ms);
 void nouns_refused(struct daemon *daemon);
-/* stops at the first failure */
+/* These stop at the first failure. */
+int nouns_check_lost(uint64_t member, const char *name, bool host_is_off, struct error *err);
 int nouns_secure(struct daemon *daemon, uint64_t member, bool force, struct error *err);
 
 #endif

@@ -43,7 +43,7 @@ enum {
 struct removal {
     const struct caller *requestor;
     const char *name;
-    bool force;
+    bool force, host_is_off;
     bool spare_images; /* do not refuse for images yet, nor for volumes that all members see: others get them next (noun.h, secure) */
     struct arena *arena;
     uint64_t id;
@@ -483,6 +483,9 @@ static int decide(struct rpc_call *call, struct removal *in, struct buf *result,
         status = daemon_read(daemon, DB_LINEARIZABLE, check_read, in, NULL, err);
         in->spare_images = false;
     }
+    if (status == STATUS_OK && in->force) {
+        status = nouns_check_lost(in->id, in->name, in->host_is_off, err);
+    }
     if (status == STATUS_OK && in->id == daemon_id(daemon)) {
         membership_lock();
         status = hand_over(daemon, err);
@@ -535,11 +538,15 @@ static int finish_upgrade(struct removal *in, struct error *err)
 int member_remove(struct rpc_call *call, const Covey__V1__RemoveMemberRequest *request, Covey__V1__Empty **response,
                   struct error *err, void *ud)
 {
-    struct removal in = {.name = request->name, .force = request->force, .arena = rpc_arena(call), .requestor = rpc_caller(call)};
+    struct removal in = {.name = request->name, .force = request->force, .host_is_off = request->host_is_off,
+                         .arena = rpc_arena(call), .requestor = rpc_caller(call)};
     struct buf result = {0};
     bool replayed = false;
     if (!daemon_clustered(the_daemon)) {
         return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_INVALID_ARGUMENT, "Server is not clustered");
+    }
+    if (in.host_is_off && !in.force) {
+        return error_invalid(err, "host_is_off", "host_is_off: needs force");
     }
     if (daemon_phase() == DAEMON_BLOCKED && finish_upgrade(&in, err) != STATUS_OK) {
         return (int)err->code;

@@ -16,7 +16,8 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                 .name = "Offline cluster member",
                                 .fix = "Bring {member} back: check its power and its network, and run \"systemctl "
                                        "status covey\" there. " CONDITION_LAST_RESORT
-                                       "If the host is lost for good, run \"covey cluster remove --force {member}\". "
+                                       "If the host is lost for good, switch it off, and run "
+                                       "\"covey cluster remove --force --host-is-off {member}\". "
                                        "That deletes the instances and volumes that exist only there.",
                                 .severity = WARNING_LOW,
                                 .names_object = true},

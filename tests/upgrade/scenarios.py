@@ -130,7 +130,7 @@ def last_member_is_lost():
     second.upgrade()
     leftovers.power_off(cluster.members.pop())
     wait_until(lambda: first.members()[third.name]["status"] == "Offline", SECONDS, "the loss")
-    first.covey("cluster", "remove", third.name, "--force", "--yes", seconds=3 * SECONDS)
+    first.covey("cluster", "remove", third.name, "--force", "--host-is-off", "--yes", seconds=3 * SECONDS)
     wait_until_serving(cluster)
     wait_for_mark(second, "c")
 

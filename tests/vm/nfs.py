@@ -445,7 +445,7 @@ def failover(cluster, nas):
                SECONDS, "the failover", every=2)
     assert run(first, "user1", "cat /data/file") == "one\ntwo\nthree\n"
     mount.unlink()
-    covey(first, "cluster remove node3 --force --yes")
+    covey(first, "cluster remove node3 --force --host-is-off --yes")
 
 
 def sizes(cluster, nas):

@@ -86,12 +86,12 @@ static void print_next_steps(const json_t *survey)
     printf(UNLISTED_ADVICE);
     size_t index;
     const json_t *member;
-    const char *heading = "Next, start each unreachable member. If one is lost for good, remove it, which deletes its instances that have no\n"
-                          "other copy, and add a new host with \"covey cluster form\":\n";
+    const char *heading = "Next, start each unreachable member. If one is lost for good, switch its host off, remove it, which deletes its\n"
+                          "instances that have no other copy, and add a new host with \"covey cluster form\":\n";
     json_array_foreach(json_object_get(survey, "members"), index, member)
     {
         if (!json_is_true(json_object_get(member, "reachable"))) {
-            printf("%s  covey cluster remove --force %s\n", heading, json_text(member, "name"));
+            printf("%s  covey cluster remove --force --host-is-off %s\n", heading, json_text(member, "name"));
             heading = "";
         }
     }

@@ -33,7 +33,7 @@ async function loseHost(page) {
   await reveal(page, story.getByText("covey has moved db to"));
   await story.getByText("What was lost", { exact: true }).waitFor();
   await sees(story, "Action needed");
-  await sees(story.getByRole("definition").last(), "covey cluster remove --force node3");
+  await sees(story.getByRole("definition").last(), "covey cluster remove --force --host-is-off node3");
   // While the leader is slow, the report can lack the warnings that the button acknowledges.
   await button(story, "Acknowledge").waitFor();
   await button(story, "Remove node3").waitFor();

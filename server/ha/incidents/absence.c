@@ -317,10 +317,11 @@ void absence__conclude(struct story *story)
         return;
     }
     advise_ways_back(story);
-    const char *command = arena_printf(arena, "\"covey cluster remove --force %s\"", member->name);
+    const char *command = arena_printf(arena, "\"covey cluster remove --force --host-is-off %s\"", member->name);
     const char *cost = story->scene->has_details ? describe_cost(member, arena)
                                                  : "That deletes its instances and volumes, unless they have replicas.";
-    story__add_last_resort(story, story->parts[0],
-                           arena_printf(arena, "If %s is lost for good, run %s. %s", member->name, command, cost),
-                           command);
+    story__add_last_resort(
+        story, story->parts[0],
+        arena_printf(arena, "If %s is lost for good, switch its host off, and run %s. %s", member->name, command, cost),
+        command);
 }

@@ -219,12 +219,6 @@ static int check_removal(struct sql *sql, const struct switchover *work, struct 
             "The volumes of instance \"%s\" may still be in use, so it needs a promotion with --host-is-off",
             work->now->name);
     }
-    if (risk.may_run_twice) {
-        sentences_add(&in->flaws,
-                      arena_printf(in->arena, "No lease has stopped it on %s, so it runs twice unless that host is off",
-                                   work->now->member_name),
-                      in->arena);
-    }
     return STATUS_OK;
 }
 

@@ -63,7 +63,8 @@ static int check_instance(struct sql *sql, struct lost_objects *lost, const stru
     }
     if (spec->pool != NULL && pool_driver_remote(spec->pool->driver)) {
         error_set(err, STATUS_FAILED_PRECONDITION, "The instance is on shared storage, so its data is not lost");
-        return error_hint(err, "move it to another member, as \"covey cluster remove --force %s\" does too",
+        return error_hint(err,
+                          "move it to another member, as \"covey cluster remove --force --host-is-off %s\" does too",
                           lost->member_name);
     }
     for (size_t i = 0; i < spec->n_volumes; i++) {

@@ -311,7 +311,8 @@ int lease_await_end(uint64_t member, bool gone, struct error *err)
     if (longest.ms == 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The member may still be running its instances: cluster.healing_threshold was not set while "
-                         "it was online. If it is permanently lost, remove it with --force");
+                         "it was online. If it is permanently lost, turn its host off, and remove it with --force "
+                         "--host-is-off");
     }
     pthread_mutex_lock(&leases.lock);
     struct granted_lease *given = given_to(member);

@@ -4,6 +4,7 @@
 #include "covey/v1/lost_member.rpc.h"
 #include "failover.h"
 #include "holdings.h"
+#include "removal_check.h"
 #include "server/cluster/members.h"
 #include "server/core/warnings/actions.h"
 #include "server/services/backups/inventory.h"
@@ -27,13 +28,15 @@ static int find_member(const char *name, uint64_t *member, struct error *err)
 struct removal_survey {
     struct holdings holdings;
     struct sentences notes;
+    const char *unfenced;
 };
 
 static int read_removal(struct sql *sql, void *ud, struct error *err)
 {
     struct removal_survey *in = ud;
     struct arena *arena = in->holdings.arena;
-    if (holdings_read(sql, &in->holdings, err) != STATUS_OK) {
+    if (holdings_read(sql, &in->holdings, err) != STATUS_OK ||
+        removal_find_unfenced(sql, in->holdings.member, arena, &in->unfenced, err) != STATUS_OK) {
         return (int)err->code;
     }
     in->notes = (struct sentences){0};
@@ -96,6 +99,13 @@ static int get_removal_plan(struct rpc_call *call, const Covey__V1__GetRemovalPl
     }
     Covey__V1__RemovalPlan *plan = arena_alloc(arena, sizeof *plan);
     covey__v1__removal_plan__init(plan);
+    plan->needs_host_off = !answers && in.unfenced != NULL;
+    if (plan->needs_host_off) {
+        sentences_add(&in.notes,
+                      arena_printf(arena, "Instance %s may still be running on %s, so that host must be off",
+                                   in.unfenced, request->name),
+                      arena);
+    }
     plan->objects = arena_alloc(arena, (in.holdings.count + 1) * sizeof(void *));
     for (size_t i = 0; i < in.holdings.count; i++) {
         plan->objects[plan->n_objects++] = render_object(&in.holdings.items[i], answers, arena);

@@ -165,7 +165,7 @@ int replica_choice_risk(struct sql *sql, const struct replica_choice *choice, st
         replica_choice_sharers(sql, choice, &sharers, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    out->may_run_twice = !fenced && rest_mark(&choice->next.power) == 0;
-    out->needs_promotion = choice->level != SALVAGE_NONE && (out->may_run_twice || sharers.unfenced != NULL);
+    const bool may_run = !fenced && rest_mark(&choice->next.power) == 0;
+    out->needs_promotion = choice->level != SALVAGE_NONE && (may_run || sharers.unfenced != NULL);
     return STATUS_OK;
 }

@@ -37,10 +37,9 @@ int replica_choice_sharers(struct sql *sql, const struct replica_choice *choice,
                            struct arena *arena, struct error *err);
 
 struct removal_risk {
-    bool may_run_twice;   /* the instance may be running, and no lease stops it */
-    bool needs_promotion; /* a removal must not use the replica, because nobody has confirmed that the host is off */
+    bool needs_promotion; /* the replica has flaws, and the instance or another user of its volumes may be running */
 };
-/* For a forced removal. That takes a usable replica without fencing, as it has in all releases, but salvages none. */
+/* For a forced removal. Without fencing, that takes a usable replica (removal_check.h), but salvages none. */
 int replica_choice_risk(struct sql *sql, const struct replica_choice *choice, struct removal_risk *out,
                         struct arena *arena, struct error *err);
 

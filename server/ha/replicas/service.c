@@ -2,6 +2,7 @@
 #include "failover.h"
 
 #include "give_up.h"
+#include "removal_check.h"
 #include "repair.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/noun.h"
@@ -143,4 +144,5 @@ static void tick(struct daemon *daemon, bool serves)
     stale_runs_watch();
 }
 
-const struct noun replicas_noun = {.bind = bind, .tick = tick, .secure = replicas_secure};
+const struct noun replicas_noun = {
+    .bind = bind, .tick = tick, .check_lost = removal_check_lost, .secure = replicas_secure};

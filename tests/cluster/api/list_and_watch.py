@@ -246,7 +246,7 @@ def outage_story(walk, victim, returns):
         victim.start()
         yield wait_until(lambda: has_status(walk, victim, "Online"), SECONDS, "the member's return")
     else:
-        yield walk.rest.delete(f"/1.0/cluster/members/{victim.name}?force=1")
+        yield walk.rest.delete(f"/1.0/cluster/members/{victim.name}?force=1&host_is_off=1")
 
 
 def tell(walk, *stories):

@@ -106,7 +106,7 @@ def incident_messages_of_a_host_that_returns():
         incident = watch.await_incident(f"{away.name} is offline", names)
         assert incident["affected"] == names and incident["manual"] == "reference/conditions.md#member", incident
         assert incident["steps"][-1]["actions"] == [
-            {"command": "cluster remove", "member": away.name, "flags": ["force"]}], incident
+            {"command": "cluster remove", "member": away.name, "flags": ["force", "host-is-off"]}], incident
         brief, full = (watch.asked.covey("doctor", *flags, check=False).stdout for flags in ((), ("--details",)))
         assert f"Fix: Bring {away.name} back" in brief and "/conditions.md#member" in brief, brief
         assert "cluster remove" not in brief and "--details" in brief and "Last resort: " in full, (brief, full)
@@ -127,7 +127,7 @@ def remove_dead_host(count):
     watch.await_incident(f"{dead.name} is offline", ())
     update_replicas(home, names)
     watch.await_incident(f"{dead.name} is offline", names)
-    home.covey("cluster", "remove", "--force", "--yes", dead.name, seconds=SECONDS)
+    home.covey("cluster", "remove", "--force", "--host-is-off", "--yes", dead.name, seconds=SECONDS)
     report = home.covey("status", "--details", check=False).stdout
     assert dead.name not in report, report
     watch.await_incident("The cluster has too few members", names)

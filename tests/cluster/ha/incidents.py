@@ -119,7 +119,7 @@ def incident_of_a_dead_host_names_its_volumes():
     await_status(asked, "the cost of a removal", lambda shown: any(
         "only there: the custom volume default/old. " in step["text"]
         for one in serious(shown) for step in one["steps"]))
-    said = asked.covey("cluster", "remove", "--force", "--yes", dead.name, seconds=SECONDS).stderr
+    said = asked.covey("cluster", "remove", "--force", "--host-is-off", "--yes", dead.name, seconds=SECONDS).stderr
     assert "volumes were deleted with the member: default/old\n" in said, said
 
 

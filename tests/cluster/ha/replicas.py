@@ -246,7 +246,7 @@ def replicas_take_over():
     fourth.rest.patch("/1.0/instances/c1", {"config": left})
     leftovers.power_off(fourth)
     asked = next(one for one in cluster if one is not fourth)
-    asked.rest.delete(f"/1.0/cluster/members/{fourth.name}?force=1", timeout=90)
+    asked.rest.delete(f"/1.0/cluster/members/{fourth.name}?force=1&host_is_off=1", timeout=90)
     fifth = next(one for one in cluster if one.name == location(asked))
 
     # A member that leaves keeps no replica.

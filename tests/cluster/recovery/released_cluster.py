@@ -43,7 +43,7 @@ class StoredCluster(Cluster):
 
     def lose_database_host(self):
         leftovers.power_off(self[3])
-        self[1].covey("cluster", "remove", self[3].name, "--force", "--yes")
+        self[1].covey("cluster", "remove", self[3].name, "--force", "--host-is-off", "--yes")
         wait_until(lambda: self[1].rest.get("/1.0/instances/db")["location"] != self[3].name, SECONDS, "the failover")
 
 

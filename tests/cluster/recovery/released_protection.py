@@ -96,7 +96,7 @@ def released_protection_continues() -> None:
 
     wait_until(lambda: cluster.role_counts() == (3, 0, 0), SECONDS, "three voters")
     leftovers.power_off(next(one for one in cluster if one.name == holder))
-    member.covey("cluster", "remove", holder, "--force", "--yes", seconds=SECONDS)
+    member.covey("cluster", "remove", holder, "--force", "--host-is-off", "--yes", seconds=SECONDS)
     await_running(member, "db", other_than=holder)
     assert notes(member) == ["second root", "second volume"]
 

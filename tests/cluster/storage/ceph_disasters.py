@@ -220,7 +220,7 @@ def replacements_join(lab):
     lost = ("node2", "node3")
     for name in lost:
         change(lab[1], "remove-host", name, "--yes")
-        lab[1].covey("cluster", "remove", name, "--force", "--yes", seconds=SECONDS)
+        lab[1].covey("cluster", "remove", name, "--force", "--host-is-off", "--yes", seconds=SECONDS)
     lab.form_with_ceph([lab.add()], removed=lost, storage={})
     wait_until_whole(lab[1])
     assert sorted(one["member"] for one in status(lab[1])["monitors"]) == ["node1", "node4", "node5"]

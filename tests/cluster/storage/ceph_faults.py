@@ -139,7 +139,7 @@ def rebuilt_host_joins_before_its_removal(lab):
     host = lab[2]
     host.power_off()
     wait_until(lambda: "Offline" in states(lab[1]).values(), SECONDS, "its OSD to be down", every=4)
-    lab[1].covey("cluster", "remove", "node2", "--force", "--yes", seconds=SECONDS)
+    lab[1].covey("cluster", "remove", "node2", "--force", "--host-is-off", "--yes", seconds=SECONDS)
     host.reinstall()
     host.join(lab[1])
     change(lab[1], "add", f"node2={host.plug().id}", "--yes")

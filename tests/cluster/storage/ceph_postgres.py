@@ -239,7 +239,7 @@ def host_loses_power_and_is_replaced(lab):
     lab.client.check()
     assert location(lab[1]) != "node2"
     change(lab[1], "remove-host", "node2", "--yes")
-    lab[1].covey("cluster", "remove", "node2", "--force", "--yes", seconds=SECONDS)
+    lab[1].covey("cluster", "remove", "node2", "--force", "--host-is-off", "--yes", seconds=SECONDS)
     assert "cannot survive the loss of a host" in current_doctor(lab)
     lab.client.check()
     lab[2].reinstall()

@@ -301,7 +301,7 @@ def dead_host_is_replaced(lab):
     wait_until(lambda: "covey ceph remove-host node2" in doctor(lab[1]), 120, "the doctor to name the host", every=5)
     wait_until(lambda: [one["state"] for one in status(lab[1])["osds"]].count("Offline"), 120, "its OSD", every=4)
     wait_for_state(lab[1], "Degraded")
-    lab[1].covey("cluster", "remove", "node2", "--force", "--yes", seconds=SECONDS)
+    lab[1].covey("cluster", "remove", "node2", "--force", "--host-is-off", "--yes", seconds=SECONDS)
     lab[1].covey("start", "c2", check=False, seconds=SECONDS)  # it may run already
     assert run_inside(lab[1], "c2", "cat /last") == "synced\n"
     lab[1].covey("delete", "c2", "--force")

@@ -270,7 +270,7 @@ def volumes_outlive_their_member(cluster):
         leftovers.kill_host_processes(third)
     subprocess.run(["umount", "--lazy", *mounts_of(third)], check=True)
     wait_until(lambda: first.members()["node3"]["status"] == "Offline", 60, "node3 to be offline", every=1)
-    covey(first, "cluster", "remove", "node3", "--force", "--yes")
+    covey(first, "cluster", "remove", "node3", "--force", "--host-is-off", "--yes")
     assert "./file" in content(first, "last")
     covey(first, "storage", "volume", "delete", "shared", "last")
     wait_for_stored(first, 1, 0)

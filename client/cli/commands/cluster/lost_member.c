@@ -49,7 +49,7 @@ static const char *outcome_text(const char *outcome)
     return "has an outcome that this client does not know";
 }
 
-static int show_removal(struct covey_client *client, const char *member, struct error *err)
+static int show_removal(struct covey_client *client, const char *member, bool *needs_host_off, struct error *err)
 {
     json_auto_t *plan = NULL;
     if (client_call(client, "LostMembers/GetRemovalPlan", json_pack("{s:s}", "name", member), &plan, err) !=
@@ -72,6 +72,7 @@ static int show_removal(struct covey_client *client, const char *member, struct 
         }
     }
     print_notes(plan);
+    *needs_host_off = json_is_true(json_object_get(plan, "needs_host_off"));
     return STATUS_OK;
 }
 
@@ -81,9 +82,6 @@ static int confirm_removal(struct cli *cli, const char *member, struct error *er
     AUTO(free_memory) char *answer = NULL;
     puts("Use forced removal only for a member that is permanently lost. Images that no other member has are deleted.\n"
          "The host keeps the data on its disks, but can join again only as a new, empty member.");
-    if (!cli_switch(cli, "host-is-off")) {
-        puts("Your answer also confirms that the host is off. Otherwise its instances may run twice.");
-    }
     if (cli_ask(cli, question, "no", &answer, err) != STATUS_OK) {
         printf("\n");
         return error_hint(err, "the question was not answered, and nothing was changed; see --yes");
@@ -95,7 +93,9 @@ static int confirm_removal(struct cli *cli, const char *member, struct error *er
 static int remove_member(struct cli *cli, struct covey_client *client, const char *member, struct error *err)
 {
     if (cli_call(cli, client, "Cluster/RemoveMember",
-                 json_pack("{s:s,s:b}", "name", member, "force", cli_switch(cli, "force")), NULL, err) != STATUS_OK) {
+                 json_pack("{s:s,s:b,s:b}", "name", member, "force", cli_switch(cli, "force"), "host_is_off",
+                           cli_switch(cli, "host-is-off")),
+                 NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     cli_say(cli, "Member %s removed\n", member);
@@ -105,14 +105,19 @@ static int remove_member(struct cli *cli, struct covey_client *client, const cha
 static int remove_by_force(struct cli *cli, struct covey_client *client, const char *member, struct error *err)
 {
     const bool asks = !cli_switch(cli, "yes");
+    bool needs_host_off = false;
     json_auto_t *held = member_instances(client, member);
     /* An older server has no plan, and neither has a cluster that an upgrade blocks. */
-    if (asks && show_removal(client, member, ERROR_IGNORED) != STATUS_OK) {
+    if (asks && show_removal(client, member, &needs_host_off, ERROR_IGNORED) != STATUS_OK) {
         warn_of_names("These instances will be deleted, unless they have a replica or are on shared storage", held,
                       NULL);
         json_auto_t *own_volumes = volumes_count_by_name(client, member);
         warn_of_names("These custom volumes will be deleted, unless they are in a replica", own_volumes, NULL);
         puts("The member's instances and custom volumes are deleted, unless they are replicated or on shared storage.");
+    }
+    if (needs_host_off && !cli_switch(cli, "host-is-off")) { /* the server would refuse only after the question */
+        error_set(err, STATUS_FAILED_PRECONDITION, "An instance may still be running on %s", member);
+        return error_hint(err, "turn that host off, and confirm it with --host-is-off");
     }
     if (asks && confirm_removal(cli, member, err) != STATUS_OK) {
         return (int)err->code;
@@ -143,7 +148,7 @@ int run_cluster_remove(struct cli *cli, struct error *err)
     if (!dry_run) {
         return force ? remove_by_force(cli, client, member, err) : remove_member(cli, client, member, err);
     }
-    if (show_removal(client, member, err) != STATUS_OK) {
+    if (show_removal(client, member, &(bool){false}, err) != STATUS_OK) {
         return (int)err->code;
     }
     cli_say(cli, "Dry run: nothing was changed.\n");

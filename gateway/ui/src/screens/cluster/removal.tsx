@@ -95,7 +95,7 @@ function RemovalDialog({ name }: { name: string }): JSX.Element {
     if (typed.trim() !== name) {
       throw new Error(`The confirmation must be “${name}”`);
     }
-    await change("DELETE", apiUrl(path, { force: force ? 1 : undefined }));
+    await change("DELETE", apiUrl(path, force ? { force: 1, host_is_off: 1 } : {}));
     markStale();
     notify(`${name} was removed.`);
     if (route.value[0] === "cluster") {
@@ -109,7 +109,7 @@ function RemovalDialog({ name }: { name: string }): JSX.Element {
       danger
       wide={force}
       incomplete={isBack || (force && !plan.error && (!plan.value || count("blocks") > 0))}
-      command={command`cluster remove ${name}` + (force ? " --force" : "")}
+      command={command`cluster remove ${name}` + (force ? " --force --host-is-off" : "")}
       submit={submit}
     >
       {isBack && <Notice tone="good">{name} is online again, so it is not removed by force.</Notice>}
