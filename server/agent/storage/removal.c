@@ -162,12 +162,17 @@ static bool is_removing(struct host *host)
     return runs;
 }
 
-void removal__await_space(const struct pool *pool)
+bool removal__frees_space(const struct pool *pool)
 {
     const struct storage_driver *driver = pool->driver;
+    return !driver->shared && is_half_full(pool) &&
+           (is_removing(pool->host) || (driver->reclaim != NULL && driver->reclaim(pool)));
+}
+
+void removal__await_space(const struct pool *pool)
+{
     const int64_t until_ms = time_mono_ms() + SPACE_WAIT_MS;
-    while (!driver->shared && !pool->host->stopping && time_mono_ms() < until_ms && is_half_full(pool) &&
-           (is_removing(pool->host) || (driver->reclaim != NULL && driver->reclaim(pool)))) {
+    while (!pool->host->stopping && time_mono_ms() < until_ms && removal__frees_space(pool)) {
         usleep(SPACE_POLL_MS * 1000);
     }
 }

@@ -13,5 +13,7 @@ void removal__tick(struct host *host);
 /* Before a whole volume arrives in a pool that is more than half full: waits for a limited time until the space of
  * dropped volumes is free. */
 void removal__await_space(const struct pool *pool);
+/* Whether that function would wait now. May block. */
+bool removal__frees_space(const struct pool *pool);
 
 #endif

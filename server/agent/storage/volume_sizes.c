@@ -2,6 +2,8 @@
 #include "volume_sizes.h"
 
 #include "covey/internal/v1/space.rpc.h"
+#include "pools.h"
+#include "removal.h"
 #include "size_table.h"
 #include "storage_state.h"
 
@@ -264,9 +266,34 @@ static int list_volume_sizes(struct rpc_call *call, const Request *request, Cove
     return STATUS_OK;
 }
 
+static int get_free_space(struct rpc_call *call, const Covey__Internal__V1__FreeSpaceRequest *request,
+                          Covey__Internal__V1__FreeSpace **response, struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    Covey__V1__StoragePoolResources *resources = NULL;
+    if (request->pool == NULL) {
+        return error_invalid(err, "pool", "The storage pool is required");
+    }
+    if (pools__resources(ud, request->pool, arena, &resources, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *response = arena_alloc(arena, sizeof **response);
+    covey__internal__v1__free_space__init(*response);
+    (*response)->bytes = (int64_t)(resources->space->total - MIN(resources->space->used, resources->space->total));
+    if ((*response)->bytes >= request->wanted_bytes) {
+        return STATUS_OK;
+    }
+    struct pool pool;
+    const int status = pool__open(ud, request->pool, &pool, err);
+    (*response)->grows = status == STATUS_OK && removal__frees_space(&pool);
+    pool__close(&pool);
+    return status;
+}
+
 void volume_sizes__bind(struct host *host)
 {
-    static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_SpaceAgent, ListVolumeSizes, list_volume_sizes)};
+    static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_SpaceAgent, ListVolumeSizes, list_volume_sizes),
+                                                  RPC_METHOD(Internal_SpaceAgent, GetFreeSpace, get_free_space)};
     rpc_bind("covey.internal.v1.SpaceAgent", bindings, sizeof bindings / sizeof *bindings, host);
 }
 

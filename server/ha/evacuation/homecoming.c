@@ -252,6 +252,7 @@ int held_may_return(struct transfer *transfer, struct held *held, struct placeme
     in.choice.query.group = settings_get(&held->instance->own.config, "volatile.cluster.group");
     in.choice.query.assumed = assumed;
     online_members(&in.choice.query.online, &held->arena);
+    target_choice_measure(&in.choice);
     int status = decide_homecoming(&in, err);
     if (status == STATUS_OK && in.choice.awaits_facts) {
         placement_refresh(&in.choice.query, &held->arena);

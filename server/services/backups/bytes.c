@@ -244,7 +244,7 @@ static int describe_upload(const ProtobufCMessage *request, struct arena *arena,
     }
     if (purpose != UPLOAD_IS_VOLUME &&
         host_backup_index(the_daemon->host, restore->file, index, &as_backup) == STATUS_OK) {
-        return STATUS_OK;
+        return measure_upload(restore->file, &restore->file_bytes, err);
     }
     const bool may_be_disk =
         purpose == UPLOAD_IS_VOLUME || (as_backup.code == STATUS_INVALID_ARGUMENT && !has_type(request, "backup"));

@@ -87,6 +87,7 @@ int recovery__find_volumes(struct sql *sql, const struct recovery *recovery, str
 struct planning {
     struct recovery *recovery;
     uint64_t target, former; /* the requested member, and the one in the backup; 0 if there is none */
+    struct space_demand space;
     bool decides, passed;
 };
 
@@ -230,23 +231,24 @@ static int place_instance(struct sql *sql, const struct planning *in, struct err
     return STATUS_OK;
 }
 
-/* For a volume alone: prefers its former member and then this one, unless a volume there has the name of a lost one. */
+/* For a volume alone: prefers its former member and then this one, unless it does not fit there, or a volume there has
+ * the name of a lost one. */
 static int place_volume(struct sql *sql, const struct planning *in, struct error *err)
 {
     struct recovery *recovery = in->recovery;
     const struct recovery_volume *part = &recovery->volumes[0];
     const struct online_members *online = &recovery->online;
     recovery->member = answers(online, in->former) ? in->former : daemon_id(the_daemon);
-    for (size_t i = 0; part->lost_id != 0 && i <= online->count; i++) {
+    for (size_t i = 0; i <= online->count; i++) {
         const struct volume_filter place = {.pool = part->former_pool,
                                             .name = recovery->name,
                                             .member = i == 0 ? recovery->member : online->ids[i - 1]};
         struct volume *found = NULL;
         size_t count = 0;
-        if (recovery__find_volumes(sql, recovery, place, &found, &count, err) != STATUS_OK) {
+        if (part->lost_id != 0 && recovery__find_volumes(sql, recovery, place, &found, &count, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (count == 0 && answers(online, place.member)) {
+        if (count == 0 && answers(online, place.member) && space_demand_fits(&in->space, place.member)) {
             recovery->member = place.member;
             break;
         }
@@ -596,6 +598,29 @@ static int check_volume_idle(const struct recovery *recovery, struct error *err)
     return volume_hold(present, JOB_VOLUME_RECOVER, 0, &job, err);
 }
 
+/* The pools are those that the plan will choose, unless they no longer exist. */
+static void measure_backups(struct planning *in)
+{
+    struct recovery *recovery = in->recovery;
+    struct recovery_instance *root = recovery->root;
+    const char *pool = recovery->request->pool;
+    if (in->target != 0 || recovery->online.count < 2 || rehearsal_active()) {
+        return;
+    }
+    if (root != NULL) {
+        space_demand_add(&in->space, !str_empty(pool) ? pool : root->old.pool, root->data_bytes, recovery->arena);
+    }
+    for (size_t i = 0; i < recovery->volume_count && !recovery->request->keep_volumes; i++) {
+        const struct recovery_volume *part = &recovery->volumes[i];
+        space_demand_add(&in->space, root == NULL && !str_empty(pool) ? pool : part->former_pool, part->data_bytes,
+                         recovery->arena);
+    }
+    space_demand_ask(&in->space, recovery->arena);
+    if (root != NULL) {
+        root->creation.place.space = in->space;
+    }
+}
+
 int recovery__plan(struct recovery *recovery, struct error *err)
 {
     struct planning in = {.recovery = recovery, .decides = true};
@@ -606,10 +631,11 @@ int recovery__plan(struct recovery *recovery, struct error *err)
     if (target_resolve(the_daemon, recovery->request->target, &in.target, err) != STATUS_OK ||
         (recovery->root != NULL ? prepare_creation(recovery, err) : volume_name_check(recovery->name, err)) !=
             STATUS_OK ||
-        recovery__find_empty_snapshots(recovery, err) != STATUS_OK || run_trial(&in, err) != STATUS_OK) {
+        recovery__find_empty_snapshots(recovery, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return check_volume_idle(recovery, err);
+    measure_backups(&in);
+    return run_trial(&in, err) == STATUS_OK ? check_volume_idle(recovery, err) : (int)err->code;
 }
 
 int recovery__try_again(struct recovery *recovery, struct error *err)

@@ -290,6 +290,7 @@ int restore_instance(struct rpc_call *call, const Covey__Internal__V1__RestoreIn
     struct backup_source *from = &in.instance.from;
     from->file = request->file;
     from->member = request->member;
+    from->file_bytes = request->file_bytes;
     from->targeted = request->targeted;
     from->overrides = request->overrides;
     return create_from_backup(call, backup_instance_request(&in.instance, request->project, request->name), from,

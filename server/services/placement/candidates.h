@@ -7,6 +7,7 @@
 #include "scriptlet.h"
 #include "server/model/instances/instance_type.h"
 #include "server/model/machines/machine_support.h"
+#include "space.h"
 
 /* The members that are online and not blocked by an upgrade. Collect them just before the transaction, whose thread
  * must not take locks. */
@@ -79,10 +80,11 @@ struct placement_query {
     bool refreshed;      /* set by placement_refresh() */
     uint64_t moves_from; /* the instance's member in a move; while it is online, the volumes that follow come along */
     struct online_members online;
-    uint64_t named;         /* the scriptlet's choice, or 0 */
-    uint64_t target;        /* the user's choice, or 0 */
-    bool uploaded;          /* the user has not chosen `target`, but has sent a backup to it */
-    const uint64_t *failed; /* members on which the instance has failed to start */
+    struct space_demand space; /* empty unless the size of the data is known */
+    uint64_t named;            /* the scriptlet's choice, or 0 */
+    uint64_t target;           /* the user's choice, or 0 */
+    bool uploaded;             /* the user has not chosen `target`, but has sent a backup to it */
+    const uint64_t *failed;    /* members on which the instance has failed to start */
     size_t failed_count;
     struct placement_assumptions *assumed; /* NULL unless this is part of a plan */
 

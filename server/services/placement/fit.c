@@ -41,7 +41,7 @@ static struct fit check_pool(const struct need *need, enum fit_cause fault)
     if (fault == FIT_NO_CAUSE || (fault != FIT_POOL_BROKEN && !need->writes)) {
         return (struct fit){0};
     }
-    if (fault != FIT_POOL_ALMOST_FULL && fault != FIT_DISK_FAULT) {
+    if (fault != FIT_POOL_ALMOST_FULL && fault != FIT_POOL_TIGHT && fault != FIT_DISK_FAULT) {
         fit.answer = need->managed ? FIT_UNKNOWN : FIT_NO;
     }
     return fit;
@@ -192,6 +192,11 @@ const char *fit_explain(const struct fit *fit, struct arena *arena)
         return arena_printf(arena, "its storage pool \"%s\" has lost data", fit->source);
     case FIT_POOL_FULL:
         return arena_printf(arena, "its storage pool \"%s\" is full", fit->source);
+    case FIT_POOL_TOO_SMALL:
+        return arena_printf(arena, "its storage pool \"%s\" has too little free space for the instance's data",
+                            fit->source);
+    case FIT_POOL_TIGHT:
+        return arena_printf(arena, "the instance's data would almost fill its storage pool \"%s\"", fit->source);
     case FIT_DISK_FAULT:
         return "has a failing disk";
     case FIT_POOL_ALMOST_FULL:

@@ -30,7 +30,9 @@ enum fit_cause {
     FIT_POOL_BROKEN,      /* unavailable, or it takes no writes */
     FIT_POOL_DAMAGED,     /* its disks have lost data */
     FIT_POOL_FULL,        /* no space or no inodes are left */
+    FIT_POOL_TOO_SMALL,   /* the instance's data is larger than the free space */
     FIT_POOL_ALMOST_FULL, /* comes with FIT_YES */
+    FIT_POOL_TIGHT,       /* its data would leave less than POOL_SPARE_BYTES; comes with FIT_YES */
     FIT_DISK_FAULT,       /* the member has a failing disk; comes with FIT_YES */
 };
 

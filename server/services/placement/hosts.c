@@ -95,6 +95,37 @@ static int load_disk_faults(const struct loading *in, const struct need *need, s
     return sql_done(rows, err);
 }
 
+static bool refuses_member(enum fit_cause fault)
+{
+    return fault == FIT_POOL_BROKEN || fault == FIT_POOL_DAMAGED || fault == FIT_POOL_FULL;
+}
+
+static void apply_demand(const struct loading *in, const struct need *need, const struct pool_demand *demand)
+{
+    for (size_t i = 0; i < demand->member_count; i++) {
+        const enum fit_cause cause = pool_demand_check(demand, demand->members[i].member);
+        struct need_state *state = state_of(in, (int64_t)demand->members[i].member, need);
+        if (state != NULL &&
+            (state->fault == FIT_NO_CAUSE || (cause == FIT_POOL_TOO_SMALL && !refuses_member(state->fault)))) {
+            state->fault = cause;
+        }
+    }
+}
+
+/* Each demand gets a need of its own, because a restore places its instance before the volumes are attached. */
+static void add_demands(struct placement_query *query, struct arena *arena)
+{
+    struct needs all = {.items = arena_alloc(arena, (query->needs.count + query->space.count) * sizeof *all.items)};
+    for (size_t i = 0; i < query->needs.count; i++) {
+        all.items[all.count++] = query->needs.items[i];
+    }
+    for (size_t i = 0; i < query->space.count; i++) {
+        all.items[all.count++] =
+            (struct need){.device = "", .kind = SOURCE_POOL, .name = query->space.pools[i].pool, .writes = true};
+    }
+    query->needs = all;
+}
+
 /* A member that cannot reach an NFS server certainly cannot start its users, so only Ceph counts as managed. */
 static int load_pool(const struct loading *in, struct need *need, struct error *err)
 {
@@ -183,6 +214,10 @@ int placement__load_hosts(struct sql *sql, struct placement_query *query, struct
         !query->is_dry_run) { /* there is no choice, and the host itself says best why a start fails */
         query->needs.count = 0;
     }
+    const size_t demands = query->needs.count > 0 && devices != NULL ? query->space.count : 0;
+    if (demands > 0) {
+        add_demands(query, arena);
+    }
     for (size_t i = 0; i < query->online.host_count && query->needs.count > 0; i++) {
         struct placement_member *member = placement_member_of(query, query->online.hosts[i].id);
         if (member != NULL) {
@@ -194,6 +229,9 @@ int placement__load_hosts(struct sql *sql, struct placement_query *query, struct
             (need->network != NULL && load_network(&in, need, err) != STATUS_OK)) {
             return (int)err->code;
         }
+    }
+    for (size_t i = 0; i < demands; i++) {
+        apply_demand(&in, &query->needs.items[query->needs.count - demands + i], &query->space.pools[i]);
     }
     return STATUS_OK;
 }

@@ -17,6 +17,7 @@ struct backup_source {
     const char *pool; /* of the root disk, whatever devices and profiles say */
     int64_t created_ns;
     int64_t disk_bytes; /* of a machine; 0 if unknown */
+    int64_t file_bytes; /* of the upload; 0 if unknown */
     bool renamed;
     const struct Covey__V1__ImportOverrides *overrides; /* optional */
     struct settings was; /* the whole configuration in the backup, with its volatile keys */

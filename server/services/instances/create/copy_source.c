@@ -9,6 +9,8 @@
 #include "server/services/instances/apply/disk_size.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/policy/protection_record.h"
+#include "server/services/instances/read/disk_usage.h"
+#include "server/services/pools/pools.h"
 #include "server/services/snapshots/references.h"
 #include "server/services/transfer/copied_sources.h"
 #include "server/services/transfer/source_claim.h"
@@ -303,9 +305,44 @@ static int copy_volumes(struct transfer *transfer, const struct instance *instan
     return transfer_run_volume(transfer, err);
 }
 
+struct copy_destination {
+    struct creation *creation;
+    Covey__Internal__V1__PoolSpec *pool;
+};
+
+static int read_destination(struct sql *sql, void *ud, struct error *err)
+{
+    struct copy_destination *in = ud;
+    struct creation *creation = in->creation;
+    if (creation_admit(sql, creation, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return pool_spec_of(sql, creation->pool_id, creation->original.instance->member, &in->pool, creation->arena, err);
+}
+
+/* The transaction reports a request that is not valid. Only roots have a known size, and a snapshot may be smaller. */
+static void measure_copy(struct creation *creation)
+{
+    struct copy_destination in = {.creation = creation};
+    struct space_demand *demand = &creation->place.space;
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_destination, &in, NULL, ERROR_IGNORED) != STATUS_OK ||
+        creation->original.snapshot != NULL) {
+        return;
+    }
+    const struct instance *original = creation->original.instance;
+    struct wanted_size size = disk_usage_of_root(original, creation->arena).size;
+    pool_sizes_ask(&size, 1, SIZES_CURRENT, creation->arena);
+    space_demand_add(demand, in.pool->name, size.bytes, creation->arena);
+    if (original->pool_id == creation->pool_id && !str_eq(in.pool->driver, "dir")) { /* it may be a clone there */
+        space_demand_exempt(demand, original->member, creation->arena);
+    }
+    space_demand_ask(demand, creation->arena);
+}
+
 const struct instance_source source_copy = {.has_original = true,
                                             .links_snapshots = true,
                                             .trigger = "copy",
+                                            .measure = measure_copy,
                                             .resolve = resolve_copy,
                                             .insert = insert_snapshots,
                                             .fill = copy_volumes};

@@ -240,6 +240,9 @@ static int create_now(struct rpc_call *call, const Covey__V1__CreateInstanceRequ
         return (int)err->code;
     }
     creation_note_members(&work);
+    if (work.source->measure != NULL && work.place.online.count > 1 && work.place.target == 0 && !rehearsal_active()) {
+        work.source->measure(&work);
+    }
     if (request->dry_run) {
         return answer_dry_run(call, &work, response, err);
     }
@@ -265,6 +268,26 @@ int create_instance(struct rpc_call *call, const Covey__V1__CreateInstanceReques
     return create_now(call, request, response, err, ud);
 }
 
+/* The upload cannot move, so the user must send it to another member. A machine's disk may be mostly holes. */
+static int check_upload_fits(const struct creation *work, struct error *err)
+{
+    const struct backup_source *from = work->backup;
+    const struct online_members *online = &work->place.online;
+    struct space_demand demand = {0};
+    if (from->targeted || from->disk_bytes > 0 || online->count < 2 || rehearsal_active()) {
+        return STATUS_OK;
+    }
+    space_demand_add(&demand, from->pool, from->file_bytes, work->arena);
+    space_demand_ask(&demand, work->arena);
+    if (space_demand_fits(&demand, from->member)) {
+        return STATUS_OK;
+    }
+    error_because(err, CAUSE_NO_PLACEMENT, STATUS_FAILED_PRECONDITION,
+                  "Storage pool \"%s\" has too little free space on the member that has received the backup",
+                  from->pool);
+    return error_hint(err, "choose another member with --target, or another pool with --storage");
+}
+
 int create_from_backup(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request,
                        const struct backup_source *from, Covey__V1__Operation **out, struct error *err)
 {
@@ -280,6 +303,9 @@ int create_from_backup(struct rpc_call *call, const Covey__V1__CreateInstanceReq
         return (int)err->code;
     }
     creation_note_members(&work);
+    if (check_upload_fits(&work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     source.type = SOURCE_BACKUP;
     source.source = (char *)from->file;
     return start_creation(call, &work, &instance_restore_kind, &source, out, err);

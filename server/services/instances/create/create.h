@@ -56,6 +56,8 @@ void creation_note_members(struct creation *work);
 int creation_take_type(struct creation *work, enum instance_type type, const char *what, struct error *err);
 /* Inside a transaction: admits and places the instance without writing. place.member is 0 if no member is suitable. */
 int creation_plan(struct sql *sql, struct creation *work, struct error *err);
+/* The first part of that: admits the settings, and finds the pool. */
+int creation_admit(struct sql *sql, struct creation *work, struct error *err);
 /* After creation_plan(): refuses a pool that has lost data, unless the instance continues a former one. */
 int creation_check_pool(struct sql *sql, const struct creation *work, struct error *err);
 /* An op_spec.prepare function whose `ud` is a struct creation: plans the instance and inserts its row. */

@@ -337,11 +337,18 @@ static int check_name_free(struct sql *sql, const struct creation *work, struct 
     return instance_hint_leftover(sql, taken, err);
 }
 
-int creation_plan(struct sql *sql, struct creation *work, struct error *err)
+int creation_admit(struct sql *sql, struct creation *work, struct error *err)
 {
     if (project_id(sql, work->project, &work->project_id, err) != STATUS_OK ||
-        resolve_source(sql, work, err) != STATUS_OK || check_name_free(sql, work, err) != STATUS_OK ||
-        compose_settings(sql, work, err) != STATUS_OK || choose_member(sql, work, err) != STATUS_OK) {
+        resolve_source(sql, work, err) != STATUS_OK || check_name_free(sql, work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return compose_settings(sql, work, err);
+}
+
+int creation_plan(struct sql *sql, struct creation *work, struct error *err)
+{
+    if (creation_admit(sql, work, err) != STATUS_OK || choose_member(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* The admission did not know the member yet, so it has left out that member's own forwards and proxies. */

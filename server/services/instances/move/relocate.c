@@ -1,10 +1,15 @@
 /* Chooses a new member for an existing instance, and explains its placement. Thread: any; may block outside
  * transactions. */
 #include "relocate.h"
+#include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/handlers.h"
+#include "server/services/instances/read/disk_usage.h"
 #include "server/services/placement/machine_hosts.h"
+#include "server/services/pools/pools.h"
+#include "server/services/volumes/devices.h"
+#include "server/services/volumes/volumes.h"
 
 static void fill_query(struct target_choice *choice)
 {
@@ -40,12 +45,72 @@ static int read_members(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
+struct moved_data {
+    struct target_choice *choice;
+    struct volume *followers;
+    size_t count;
+    bool root_is_shared;
+};
+
+/* A member with a replica receives only the differences. */
+static int read_moved_data(struct sql *sql, void *ud, struct error *err)
+{
+    struct moved_data *in = ud;
+    struct target_choice *choice = in->choice;
+    const struct instance *who = choice->instance;
+    if (pool_is_remote(sql, who->pool_id, &in->root_is_shared, err) != STATUS_OK ||
+        volumes_following(sql, who->project_id, who->id, who->member, &who->expanded, choice->arena, &in->followers,
+                          &in->count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT node_id FROM instances_replicas WHERE instance_id = ?1"
+                                     " AND snapshot_id = 0 AND storage_pool_id = ?2",
+                                     "ii", who->id, who->pool_id);
+    while (sql_next(row)) {
+        space_demand_exempt(&choice->query.space, (uint64_t)sql_int(row, 0), choice->arena);
+    }
+    return sql_done(row, err);
+}
+
+void target_choice_measure(struct target_choice *choice)
+{
+    const struct instance *who = choice->instance;
+    const struct device_settings *root = root_device(&who->expanded.devices);
+    struct space_demand *demand = &choice->query.space;
+    struct moved_data in = {.choice = choice};
+    *demand = (struct space_demand){0};
+    if (root == NULL || !attach_member_ready(who->member) ||
+        daemon_read(the_daemon, DB_LOCAL, read_moved_data, &in, NULL, ERROR_IGNORED) != STATUS_OK) {
+        return;
+    }
+    struct wanted_size *sizes = arena_alloc(choice->arena, (in.count + 1) * sizeof *sizes);
+    for (size_t i = 0; i < in.count; i++) {
+        sizes[i] =
+            (struct wanted_size){.member = who->member, .id = in.followers[i].volume, .is_disk = in.followers[i].block};
+    }
+    if (!in.root_is_shared) {
+        sizes[in.count] = disk_usage_of_root(who, choice->arena).size;
+    }
+    pool_sizes_ask(sizes, in.count + 1, SIZES_CURRENT, choice->arena);
+    for (size_t i = 0; i <= in.count; i++) {
+        space_demand_add(demand, i < in.count ? in.followers[i].pool : settings_get(&root->options, "pool"),
+                         sizes[i].bytes, choice->arena);
+    }
+    space_demand_exempt(demand, who->member, choice->arena);
+    space_demand_ask(demand, choice->arena);
+}
+
 int target_choice_consult(struct target_choice *choice, const struct rpc_call *call, struct error *err)
 {
     const struct instance *instance = choice->instance;
     choice->query.named = 0;
     fill_query(choice);
-    if (choice->query.target != 0 || !scriptlet_configured()) {
+    if (choice->query.target != 0) {
+        return STATUS_OK;
+    }
+    target_choice_measure(choice);
+    if (!scriptlet_configured()) {
         return STATUS_OK;
     }
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_members, choice, NULL, err);

@@ -17,7 +17,10 @@ struct target_choice {
 
 enum { TARGET_CHOICE_TRIES_MAX = 3 };
 
-/* Runs the scriptlet, outside transactions; may take seconds. `call` is the request that waits, or NULL. */
+/* Outside transactions: sets query.space from the sizes of the root and of the volumes that come along. Blocks. */
+void target_choice_measure(struct target_choice *choice);
+/* Does that unless the target is named, and runs the scriptlet. Outside transactions; may take seconds. `call` is the
+ * request that waits, or NULL. */
 int target_choice_consult(struct target_choice *choice, const struct rpc_call *call, struct error *err);
 /* Inside a write: chooses a member and records the decision for the operation. query.member is 0 if none is suitable.
  * With query.assumed, it records nothing and needs only a read. */

@@ -268,12 +268,12 @@ static int find_instance(struct new_move *move, const char *name, struct error *
     return STATUS_OK;
 }
 
-/* The scriptlet is asked about the instance as it will be. */
-static int consult_scriptlet(struct rpc_call *call, struct new_move *move, struct error *err)
+/* The members and the scriptlet are asked about the instance as it will be. */
+static int prepare_choice(struct rpc_call *call, struct new_move *move, struct error *err)
 {
     move->choice.unsuitable = false;
     move->choice.query.named = 0;
-    if (!move_request_needs_placement(&move->request) || !scriptlet_configured()) {
+    if (!move_request_needs_placement(&move->request)) {
         return STATUS_OK;
     }
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, move, NULL, err) != STATUS_OK) {
@@ -321,7 +321,7 @@ int move_create(struct rpc_call *call, const Covey__V1__RenameInstanceRequest *r
             move.awaits_facts = false;
             *err = (struct error)ERROR_INIT;
         }
-        const int consulted = checks == STATUS_OK ? consult_scriptlet(call, &move, err) : checks;
+        const int consulted = checks == STATUS_OK ? prepare_choice(call, &move, err) : checks;
         status = op_create_checked(call, &op, consulted, response, err);
     } while (status != STATUS_OK &&
              (move.awaits_facts || (move.choice.unsuitable && ++tries < TARGET_CHOICE_TRIES_MAX)));
