@@ -47,6 +47,7 @@ const struct flag flag_table[] = {
     {"ceph-network", "ceph-network", 0, "subnet", "Subnet for Ceph's traffic"},
     {"ceph-subnet", "network", 0, "subnet", "Subnet for Ceph's traffic, when Ceph is set up"},
     {"wipe-disks", "wipe", 0, NULL, "Erase the disks even if they contain data"},
+    {"allow-stop", "allow-stop", 0, NULL, "Stop the running instances that cannot move"},
     {"ignore-ceph", "ignore-ceph", 0, NULL, "Evacuate although Ceph would stop serving without the host"},
     {"yes", "yes", 0, NULL, "Do not ask for confirmation"},
     {"force-matching", "force", 0, NULL, "Remove all entries that match"},

@@ -28,7 +28,7 @@ def add_lan_bridges(hosts):
 def check_lan(reader):
     """The instance reaches the LAN, also after an evacuation."""
     home = reader.instance("printer")["location"]
-    reader.covey("cluster", "evacuate", home, "--force")
+    reader.covey("cluster", "evacuate", home, "--force", "--allow-stop")
     assert reader.instance("printer")["location"] != home
     reader.covey("exec", "printer", "--", "sh", "-c",
                  f"ip address add {NETWORK}.99/24 dev eth0; ping -c 1 -w 30 {ROUTER}")

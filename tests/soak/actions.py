@@ -308,7 +308,7 @@ def evacuation(world):
     restore, mode = world.random.random() < 0.7, world.random.choice(("", "", "stop"))
 
     def change(action, through, mode=""):
-        kind, answer = world.ask(action, through, "POST", f"/1.0/cluster/members/{member.name}/state", {"action": action, "mode": mode}, bound=EVACUATION_SECONDS)
+        kind, answer = world.ask(action, through, "POST", f"/1.0/cluster/members/{member.name}/state", {"action": action, "mode": mode, "allow_stop": True}, bound=EVACUATION_SECONDS)
         world.note(f"{action} {member.name} through {through.name}: {kind} {'' if kind == 'ok' else answer}")
 
     def run():

@@ -100,11 +100,12 @@
  "Remove a member from the cluster", run_cluster_remove,
  .description = "The member must be online and have no instances. Use --force for a member that is permanently lost: "
                 "its replicated instances fail over, and the records of its other instances and volumes are deleted. "
-                "The command first shows each of them, with the replica or backup that would bring it back. Keep the "
-                "host off; --force confirms that, even without --host-is-off.",
+                "The command first shows each of them, with the replica or backup that would bring it back. Switch "
+                "the host off first. Confirm that with --host-is-off, which is required if an instance that fails over "
+                "may still be running there.",
  .examples = "covey cluster remove node3\n"
              "covey cluster remove node3 --force --dry-run\n"
-             "covey cluster remove node3 --force --yes"},
+             "covey cluster remove node3 --force --host-is-off"},
 {"cluster give-up", "", "[<remote>:]<member> <name>", 2, 2, "host-is-off,dry-run,yes",
  "Give up an instance or a volume of an offline member", run_cluster_give_up,
  .description = "The name is an instance or POOL/VOLUME. It becomes free, and the replicas are deleted. An instance "
@@ -125,12 +126,13 @@
  .examples = "covey cluster what-if node2 node3\n"
              "covey cluster what-if node2 -c nor -f compact\n"
              "covey cluster what-if --failure-domain rack1"},
-{"cluster evacuate", "evac", "[<remote>:]<member>", 1, 1, "force-yes,evacuate-action,ignore-ceph,dry-run,format",
+{"cluster evacuate", "evac", "[<remote>:]<member>", 1, 1,
+ "force-yes,evacuate-action,allow-stop,ignore-ceph,dry-run,format",
  "Move or stop all instances of a member", run_cluster_evacuate,
  .description = "Use this before maintenance. The key cluster.evacuate of each instance decides whether it is moved "
-                "or stopped. By default, an instance with a proxy or another device of its host stays, stopped. The "
-                "command shows its plan before it asks. The member gets no new instances until \"covey cluster "
-                "restore\".",
+                "or stopped. By default, an instance with a proxy or another device of its host cannot move. The "
+                "command shows its plan before it asks whether to stop such instances; with --force, it stops them "
+                "only if you add --allow-stop. The member gets no new instances until \"covey cluster restore\".",
  .examples = "covey cluster evacuate node2 --dry-run\n"
              "covey cluster evacuate node2\n"
              "covey cluster evacuate node2 --action stop --force"},

@@ -2,6 +2,7 @@
 #include "departure.h"
 
 #include "machines.h"
+#include "proto/core/hint.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
 #include "server/core/base/quota.h"
@@ -197,6 +198,22 @@ bool held_blocks_evacuation(const struct transfer *transfer, struct held *held, 
            !may_stay(transfer, held);
 }
 
+bool held_may_be_left_stopped(const struct transfer *transfer, const struct held *held, enum evacuation_way way)
+{
+    return transfer->allows_stop || way == EVACUATION_FORCE_STOP || held_is_lost_copy(transfer, held) ||
+           evacuation_asks_stop(transfer->mode, &held->instance->expanded.config);
+}
+
+int departure_refuse_stop(const Outcome *first, size_t count, struct error *err)
+{
+    error_set(err, STATUS_FAILED_PRECONDITION, "Instance \"%s\" in project \"%s\" would be left stopped: %.300s",
+              first->name, first->project, first->why);
+    if (count > 1) {
+        error_prefix(err, "%zu running instances would not run again, the first", count);
+    }
+    return error_hint(err, "to accept that, add --allow-stop, or set cluster.evacuate=stop for the instance");
+}
+
 /* ---- moving ---- */
 
 static int choose_refuge(struct relocation *relocation, struct error *err)
@@ -286,7 +303,7 @@ static int stop_in_place(struct transfer *transfer, struct held *held, enum evac
     }
     const bool is_paused = held_status(held) == CODE_FROZEN;
     const int status = way == EVACUATION_STATEFUL_STOP
-                           ? held_stop_with_state(transfer, held, err)
+                           ? held_stop_with_state(held, err)
                            : held_stop(held, way == EVACUATION_FORCE_STOP ? HELD_KILL : HELD_SHUT_DOWN, err);
     if (status == STATUS_OK && is_paused) {
         op_warn(held->op, "The paused instance %s has been stopped, and will not be paused when it starts again.",
@@ -317,6 +334,9 @@ int departure_run(struct transfer *transfer, struct held *held, struct error *er
     if (way == EVACUATION_MIGRATE && hurried && ran && !may_stay(transfer, held)) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Instance \"%s\" in project \"%s\" cannot move: %s",
                          instance->name, instance->project, entry->why);
+    }
+    if (ran && !hurried && !held_may_be_left_stopped(transfer, held, way)) {
+        return departure_refuse_stop(entry, 1, err);
     }
     log_warn("evacuation.stays", "instance=%s project=%s why=\"%s\"", instance->name, instance->project, entry->why);
     return stop_in_place(transfer, held, way, err);

@@ -27,4 +27,9 @@ bool held_ran(const struct transfer *transfer, struct held *held);
 /* Whether it is started on the member that it has left for. */
 bool held_starts(const struct held *held, bool ran);
 
+/* For a running instance that does not move: whether somebody has asked for its stop, or it serves nobody. */
+bool held_may_be_left_stopped(const struct transfer *transfer, const struct held *held, enum evacuation_way way);
+/* The error for `count` instances for which that does not hold. */
+int departure_refuse_stop(const Outcome *first, size_t count, struct error *err);
+
 #endif

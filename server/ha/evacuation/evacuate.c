@@ -1,8 +1,10 @@
 /* Evacuating a member: its instances leave in their start order, or are stopped where they are. */
 #include "departure.h"
 #include "homecoming.h"
+#include "plan.h"
 #include "server/services/networks/addresses/failover_addresses.h"
 #include "server/services/volumes/remote.h"
+#include "unattended.h"
 
 static int evacuate_all(struct transfer *transfer, struct error *err)
 {
@@ -32,6 +34,9 @@ int evacuate_run(struct op *op, struct error *err)
     int status = transfer_open(op, &transfer, err);
     if (status != STATUS_OK) {
         return status;
+    }
+    if (!op_taken_up(op) && !str_eq(transfer.mode, UNATTENDED_MODE) && transfer_check_stops(&transfer, err) != STATUS_OK) {
+        return (int)err->code;
     }
     status = transfer_begin(&transfer, MEMBER_EVACUATED, err);
     if (status == STATUS_OK) {

@@ -1,6 +1,7 @@
 /* See machines.h. */
 #include "machines.h"
 
+#include "proto/core/hint.h"
 #include "server/agent/runtimes.h"
 #include "server/services/instances/machines/mobility.h"
 
@@ -10,28 +11,29 @@ bool transfer_prefers_live(const struct transfer *transfer, const struct instanc
            evacuation_allows_live(transfer->mode, &instance->expanded.config);
 }
 
-static void explain_fallback(struct transfer *transfer, struct held *held, const char *result, const struct error *why)
+/* Before its host's shutdown, a restart elsewhere is better than a stop in place. */
+bool held_must_move_live(const struct transfer *transfer, struct held *held)
 {
-    const struct instance *instance = held->instance;
-    outcomes_explain(&transfer->outcomes, instance, arena_printf(&held->arena, "%s: %s", result, why->text));
-    if (transfer->op != NULL) {
-        log_warn("evacuation.fallback", "instance=%s project=%s text=\"%s\" error=\"%s\"", instance->name,
-                 instance->project, result, why->text);
-    }
+    return runtimes_can_move_live(held->instance->type) && !transfer->abandoned &&
+           transfer->cause != TRANSFER_BEFORE_SHUTDOWN &&
+           evacuation_asks_live(transfer->mode, &held->instance->expanded.config) && code_alive(held_status(held));
 }
 
-void held_predict_live(struct transfer *transfer, struct held *held, uint64_t target)
+bool held_predict_move(struct transfer *transfer, struct held *held, uint64_t target)
 {
     struct error why = ERROR_INIT;
-    if (!transfer_prefers_live(transfer, held->instance) ||
-        !code_alive(instance_live_status(held->instance, held->spec, &held->arena))) {
-        return;
+    const bool must_be_live = held_must_move_live(transfer, held);
+    if (!must_be_live && (!transfer_prefers_live(transfer, held->instance) || !code_alive(held_status(held)))) {
+        return true;
     }
     if (machine_check_live_move(held->instance, held->spec, target, &held->arena, &why) == STATUS_OK) {
         outcomes_entry(&transfer->outcomes, held->instance)->live = true;
-    } else {
-        explain_fallback(transfer, held, "cold move", &why);
+        return true;
     }
+    outcomes_explain(
+        &transfer->outcomes, held->instance,
+        arena_printf(&held->arena, "%s: %s", must_be_live ? "its live move would fail" : "cold move", why.text));
+    return !must_be_live;
 }
 
 void held_explain_live(struct transfer *transfer, struct held *held, const struct relocation_state *state)
@@ -40,19 +42,22 @@ void held_explain_live(struct transfer *transfer, struct held *held, const struc
     if (state->live == LIVE_FAILED_AFTER_SWITCH) {
         outcomes_explain(&transfer->outcomes, held->instance, state->live_failure.text);
     } else if (state->live == LIVE_FAILED) {
-        explain_fallback(transfer, held, "cold move", &state->live_failure);
+        const char *why = state->live_failure.text;
+        outcomes_explain(&transfer->outcomes, held->instance, arena_printf(&held->arena, "cold move: %s", why));
+        log_warn("evacuation.fallback", "instance=%s project=%s text=\"cold move\" error=\"%s\"", held->instance->name,
+                 held->instance->project, why);
     }
 }
 
-int held_stop_with_state(struct transfer *transfer, struct held *held, struct error *err)
+int held_stop_with_state(struct held *held, struct error *err)
 {
-    if (runtimes_can_save(held->instance->type)) {
-        const int status = held_stop(held, HELD_SAVE_STATE, err);
-        if (status != STATUS_FAILED_PRECONDITION || relocation_resumes_after(err)) {
-            return status;
-        }
-        explain_fallback(transfer, held, "stopped without its state", err);
-        *err = (struct error)ERROR_INIT;
+    if (!runtimes_can_save(held->instance->type)) {
+        return held_stop(held, HELD_SHUT_DOWN, err);
     }
-    return held_stop(held, HELD_SHUT_DOWN, err);
+    const int status = held_stop(held, HELD_SAVE_STATE, err);
+    if (status != STATUS_FAILED_PRECONDITION || relocation_resumes_after(err)) {
+        return status;
+    }
+    error_prefix(err, "The state of instance \"%s\" cannot be saved", held->instance->name);
+    return error_hint(err, "the action \"stop\" shuts it down instead");
 }

@@ -129,6 +129,8 @@ int outcomes_publish(struct outcomes *outcomes, struct op *op, struct error *err
         struct error failure = ERROR_INIT;
         const int status = refresh_entry(outcomes, outcomes->items[i], &failure);
         if (status != STATUS_OK && is_gone(outcomes->items[i])) {
+            outcomes->items[i]->was_running = false; /* nobody waits for its start or its move any longer */
+            outcomes->items[i]->why = "";
             continue;
         }
         if (status != STATUS_OK) {

@@ -388,7 +388,9 @@ enum relocation_result transfer_relocate(struct transfer *transfer, struct reloc
 {
     struct held *held = relocation->held;
     const struct relocation_state *state = &relocation->state;
-    if (transfer_prefers_live(transfer, held->instance)) {
+    if (held_must_move_live(transfer, held)) {
+        relocation->state.method = METHOD_LIVE;
+    } else if (transfer_prefers_live(transfer, held->instance)) {
         relocation->state.method = METHOD_LIVE_OR_COLD;
     }
     const enum relocation_result result = relocation_run(relocation, err);

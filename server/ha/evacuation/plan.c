@@ -5,12 +5,15 @@
 #include "homecoming.h"
 #include "machines.h"
 #include "server/services/instances/move/relocate.h"
+#include "server/services/instances/policy/start_protection.h"
 #include "server/services/placement/turn.h"
 #include "start_order.h"
 
 struct planning {
     struct transfer *transfer;
     struct placement_assumptions assumed;
+    const Outcome *first_unasked; /* of the running instances that would be left stopped without anybody's consent */
+    size_t unasked_count;
 };
 
 typedef int plan_step(struct planning *planning, struct held *held, struct error *err);
@@ -30,6 +33,14 @@ static void predict_running(Outcome *entry, struct held *held, bool running)
     entry->frozen = running && held_status(held) == CODE_FROZEN;
 }
 
+static void note_stop(struct planning *planning, const struct held *held, const Outcome *entry, enum evacuation_way way)
+{
+    if (entry->was_running && !held_may_be_left_stopped(planning->transfer, held, way) &&
+        planning->unasked_count++ == 0) {
+        planning->first_unasked = entry;
+    }
+}
+
 static int plan_departure(struct planning *planning, struct held *held, struct error *err)
 {
     struct transfer *transfer = planning->transfer;
@@ -41,6 +52,7 @@ static int plan_departure(struct planning *planning, struct held *held, struct e
         return (int)err->code;
     }
     if (way != EVACUATION_MIGRATE) {
+        note_stop(planning, held, entry, way);
         return STATUS_OK;
     }
     choice.query.assumed = &planning->assumed;
@@ -49,14 +61,22 @@ static int plan_departure(struct planning *planning, struct held *held, struct e
     }
     const uint64_t target = choice.query.member;
     if (target != 0) {
-        assume_move(planning, held->instance, target, placement_member_of(&choice.query, target)->name);
-        held_predict_live(transfer, held, target);
+        if (held_predict_move(transfer, held, target)) {
+            assume_move(planning, held->instance, target, placement_member_of(&choice.query, target)->name);
+        }
         predict_running(entry, held, held_starts(held, entry->was_running));
+        if (entry->running && !entry->live && start_protection_is_on(&held->instance->expanded.config)) {
+            predict_running(entry, held, false);
+            outcomes_explain(&transfer->outcomes, held->instance, "it has " START_PROTECTION_KEY);
+            note_stop(planning, held, entry, way);
+        }
     } else if (held_blocks_evacuation(transfer, held, &choice.query)) {
         predict_running(entry, held, true);
         outcomes_explain(&transfer->outcomes, held->instance,
                          arena_printf(&held->arena, "the evacuation would fail: %s",
                                       placement_refusals(&choice.query, &held->arena)));
+    } else {
+        note_stop(planning, held, entry, way);
     }
     return STATUS_OK;
 }
@@ -105,8 +125,9 @@ static int plan_return(struct planning *planning, struct held *held, struct erro
                          arena_printf(&held->arena, "its move would fail: %s", offline.text));
         return STATUS_OK;
     }
-    assume_move(planning, held->instance, transfer->member, transfer->name);
-    held_predict_live(transfer, held, transfer->member);
+    if (held_predict_move(transfer, held, transfer->member)) {
+        assume_move(planning, held->instance, transfer->member, transfer->name);
+    }
     predict_running(entry, held, entry->was_running);
     return STATUS_OK;
 }
@@ -148,6 +169,22 @@ int transfer_plan(struct transfer *transfer, enum member_state state, struct err
         return (int)err->code;
     }
     return transfer->postponed ? plan_each(&planning, false, plan_restart, err) : STATUS_OK;
+}
+
+/* An obstacle to the plan is left to the evacuation, which reports it for its instance, and checks each stop again. */
+int transfer_check_stops(const struct transfer *transfer, struct error *err)
+{
+    struct transfer trial = *transfer;
+    trial.outcomes = (struct outcomes){.arena = transfer->outcomes.arena};
+    struct planning planning = {&trial,
+                                {.member = transfer->member, .state = MEMBER_EVACUATED, .turn = placement_turn()}};
+    struct error why = ERROR_INIT;
+    if (transfer->allows_stop || transfer_check(&trial, MEMBER_EVACUATED, &why) != STATUS_OK ||
+        transfer_find_pools(&trial, &why) != STATUS_OK ||
+        plan_each(&planning, false, plan_departure, &why) != STATUS_OK || planning.unasked_count == 0) {
+        return STATUS_OK;
+    }
+    return departure_refuse_stop(planning.first_unasked, planning.unasked_count, err);
 }
 
 static int note_undone(struct planning *planning, struct held *held, struct error *err)

@@ -9,5 +9,7 @@
 int transfer_plan(struct transfer *transfer, enum member_state state, struct error *err);
 /* After a restore has failed: adds the instances that it has yet to start or to move back. */
 int transfer_list_undone(struct transfer *transfer, struct error *err);
+/* Before an evacuation begins: refuses it if it would leave running instances stopped without consent. */
+int transfer_check_stops(const struct transfer *transfer, struct error *err);
 
 #endif

@@ -105,8 +105,8 @@ static int check_move(struct relocation *relocation, struct error *err)
     return STATUS_OK;
 }
 
-/* An instance that cannot be moved runs again where it is, even if an earlier leader has stopped it. Only its outcome
- * reports that. */
+/* An instance that cannot be moved runs again where it is, even if an earlier leader has stopped it. The other moves go
+ * on, and the operation fails at its end. */
 static int move_one(struct transfer *transfer, struct held *held, struct error *err)
 {
     struct planned_move *move = (struct planned_move *)transfer->ud + transfer->index;
@@ -236,6 +236,32 @@ static int plan_and_execute(struct rebalance_state *round, struct error *err)
     return status;
 }
 
+/* The outcomes are complete only once they are published. */
+static int end_rebalance(struct transfer *transfer, int status, struct error *err)
+{
+    const Outcome *stayed = NULL;
+    size_t stayed_count = 0;
+    if (transfer_end(transfer, status, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < transfer->outcomes.count; i++) {
+        const Outcome *one = transfer->outcomes.items[i];
+        if (one->was_running && !one->running) {
+            return error_set(err, STATUS_ABORTED, "Instance \"%s\" in project \"%s\" did not start again: %s",
+                             one->name, one->project, one->why);
+        }
+        if (str_eq(one->from, one->to) && !str_empty(one->why) && stayed_count++ == 0) {
+            stayed = one;
+        }
+    }
+    if (stayed == NULL) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_ABORTED,
+                     "%zu of %zu planned moves were not made. Instance \"%s\" in project \"%s\": %s", stayed_count,
+                     transfer->outcomes.count, stayed->name, stayed->project, stayed->why);
+}
+
 static int rebalance_run(struct op *op, struct error *err)
 {
     struct rebalance_state round = {.transfer = {.op = op,
@@ -254,14 +280,14 @@ static int rebalance_run(struct op *op, struct error *err)
         return (int)err->code;
     }
     if (request->limited && round.transfer.outcomes.count > 0) { /* an earlier leader has begun the only batch */
-        return transfer_end(&round.transfer, STATUS_OK, err);
+        return end_rebalance(&round.transfer, STATUS_OK, err);
     }
     round.limits = fleet_limits_read(request->limited, op_arena(op));
     int status = STATUS_OK;
     do {
         status = plan_and_execute(&round, err);
     } while (status == STATUS_OK && round.more && round.moved > 0 && !request->limited);
-    return transfer_end(&round.transfer, status, err);
+    return end_rebalance(&round.transfer, status, err);
 }
 
 static const struct op_kind rebalance_kind = {.type = KIND_REBALANCE,

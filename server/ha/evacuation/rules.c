@@ -20,6 +20,11 @@ static bool decides_itself(const char *mode)
     return str_empty(mode) || strcmp(mode, "auto") == 0;
 }
 
+static const char *wanted_mode(const char *mode, const struct settings *config)
+{
+    return decides_itself(mode) ? settings_get(config, "cluster.evacuate") : mode;
+}
+
 int evacuation_mode_check(const char *mode, bool alone, struct error *err)
 {
     if (decides_itself(mode)) {
@@ -44,7 +49,7 @@ int restoration_mode_check(const char *mode, struct error *err)
 
 enum evacuation_way evacuation_decide(const char *mode, bool alone, const struct spec *expanded, const char *remote, const char **blocking)
 {
-    const char *wanted = decides_itself(mode) ? settings_get(&expanded->config, "cluster.evacuate") : mode;
+    const char *wanted = wanted_mode(mode, &expanded->config);
     enum evacuation_way way = EVACUATION_MIGRATE;
     *blocking = NULL;
     for (size_t i = 0; i < MODE_COUNT; i++) {
@@ -63,10 +68,24 @@ bool evacuation_insists(const char *mode, const struct settings *config)
     return !decides_itself(mode) || !decides_itself(settings_get(config, "cluster.evacuate"));
 }
 
+bool evacuation_asks_stop(const char *mode, const struct settings *config)
+{
+    for (size_t i = 0; i < MODE_COUNT; i++) {
+        if (str_eq(modes[i].name, wanted_mode(mode, config))) {
+            return modes[i].way != EVACUATION_MIGRATE;
+        }
+    }
+    return false;
+}
+
+bool evacuation_asks_live(const char *mode, const struct settings *config)
+{
+    return str_eq(wanted_mode(mode, config), "live-migrate");
+}
+
 bool evacuation_allows_live(const char *mode, const struct settings *config)
 {
-    const char *wanted = decides_itself(mode) ? settings_get(config, "cluster.evacuate") : mode;
-    return !str_eq(wanted, "migrate") && key_bool(&instance_keys, "migration.stateful", settings_get(config, "migration.stateful"));
+    return !str_eq(wanted_mode(mode, config), "migrate") && key_bool(&instance_keys, "migration.stateful", settings_get(config, "migration.stateful"));
 }
 
 const char *evacuation_stay_reason(const char *mode, bool alone, const struct spec *expanded, const char *blocking, struct arena *arena)

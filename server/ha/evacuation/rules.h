@@ -24,6 +24,9 @@ int restoration_mode_check(const char *mode, struct error *err);
 enum evacuation_way evacuation_decide(const char *mode, bool alone, const struct spec *expanded, const char *remote, const char **blocking);
 /* Whether the request or cluster.evacuate has decided that, and not the devices. */
 bool evacuation_insists(const char *mode, const struct settings *config);
+/* Whether either of them names a stop, or "live-migrate". */
+bool evacuation_asks_stop(const char *mode, const struct settings *config);
+bool evacuation_asks_live(const char *mode, const struct settings *config);
 /* Whether a virtual machine that moves may do so live. The mode "migrate" asks for a cold move, as in LXD. */
 bool evacuation_allows_live(const char *mode, const struct settings *config);
 /* For users: why evacuation_decide() does not move the instance. */

@@ -25,6 +25,7 @@ int transfer_open(struct op *op, struct transfer *out, struct error *err)
     const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, op_member(op)); /* it may have another name by now */
     *out = (struct transfer){.op = op, .outcomes = {op_arena(op)}, .member = op_member(op), .name = arena_strdup(op_arena(op), member != NULL ? member->name : request->name), .mode = request->mode};
     view_unref(view);
+    out->allows_stop = request->allow_stop;
     out->began_ms = time_mono_ms();
     return STATUS_OK;
 }

@@ -31,6 +31,7 @@ struct transfer {
     uint64_t member;
     const char *name, *mode; /* of the member; of the request */
     const char *progress;    /* key of the metadata that tells what it does; NULL: evacuation_progress */
+    bool allows_stop;        /* of running instances that cannot move */
     bool again;              /* an earlier run, perhaps on another leader, has begun it */
     const char *remote_pools; /* set by transfer_find_pools() */
     bool postponed;           /* an instance was not restarted, because it was busy, or one on another member uses its volume */

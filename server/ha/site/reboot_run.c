@@ -157,6 +157,7 @@ static int fetch_transfer(struct rolling_reboot *run, bool evacuates, ProtobufCM
         Covey__V1__UpdateMemberStateRequest request = COVEY__V1__UPDATE_MEMBER_STATE_REQUEST__INIT;
         request.name = run->name;
         request.action = (char *)(evacuates ? "evacuate" : "restore");
+        request.allow_stop = evacuates; /* its host's reboot stops an instance anyway, and the restore starts it */
         return ask_cluster(NULL, "covey.v1.Cluster", "UpdateMemberState", &request.base, out, &run->arena, err);
     }
     Covey__V1__GetOperationRequest request = COVEY__V1__GET_OPERATION_REQUEST__INIT;

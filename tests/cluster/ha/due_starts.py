@@ -127,7 +127,7 @@ def due_start_of_a_promoted_replica():
 def due_start_is_not_restored_with_the_database():
     (member,) = create_cluster(1)
     launch(member, "c1")
-    member.covey("cluster", "evacuate", member.name, "--force")
+    member.covey("cluster", "evacuate", member.name, "--force", "--allow-stop")
     assert due_starts(member) == 1
     member.admin("cluster", "backup", f"{member.dir}.backup")
     member.stop()

@@ -20,7 +20,7 @@ def where(member):
 
 
 def change(asked, member, action, mode="", **options):
-    return asked.rest.post(f"/1.0/cluster/members/{member.name}/state", {"action": action, "mode": mode}, timeout=OPERATION_SECONDS, **options)
+    return asked.rest.post(f"/1.0/cluster/members/{member.name}/state", {"action": action, "mode": mode, "allow_stop": True}, timeout=OPERATION_SECONDS, **options)
 
 
 def status(asked, member):

@@ -42,7 +42,12 @@ def check_evacuation(member):
     asked = member.covey("cluster", "evacuate", "node2", stdin="no\n")
     assert asked.stdout.index("LEFT STOPPED") < asked.stdout.index("Are you sure"), asked.stdout
     assert "would be left stopped: shop" in asked.stderr, asked.stderr
-    done, warning = run_as_planned(member, "evacuate")
+    before = places(member)
+    for client in member.covey, member.lxc:
+        refusal = client("cluster", "evacuate", "node2", "--force", check=False)
+        assert refusal.returncode == 1 and '"shop" in project "default" would be left' in refusal.stderr, refusal
+        assert places(member) == before and member.members()["node2"]["status"] == "Online"
+    done, warning = run_as_planned(member, "evacuate", "--allow-stop")
     assert 'stay stopped until "covey cluster restore node2": shop\n' in warning, warning
     assert 'proxy device "http"' in done["shop"]["why"] and done["shop"]["was_running"], done
     assert done["web"]["running"] and done["web"]["to"] != "node2" and not done["web"]["why"], done
@@ -70,9 +75,9 @@ def check_rebalance(member):
         create(member, f"r{number}", "node2")
     scriptlet = "def instance_placement(request, candidate_members):\n    fail('not today')\n"
     member.rest.patch("/1.0", {"config": {"instances.placement.scriptlet": scriptlet}})
-    result = member.covey("cluster", "rebalance")
+    result = member.covey("cluster", "rebalance", check=False)
     assert "not today" in result.stdout and "Cluster rebalanced" not in result.stdout, result.stdout
-    assert "planned moves were not made" in result.stderr, result.stderr
+    assert result.returncode == 1 and "planned moves were not made" in result.stderr, result.stderr
     member.covey("config", "unset", "instances.placement.scriptlet")
 
 
@@ -94,7 +99,7 @@ def check_namesakes(cluster, member):
     for name, target in (("notes", "node2"), ("notes", "node3"), ("other", "node3")):
         member.covey("storage", "volume", "create", "default", name, "--target", target)
     cluster[2].kill()
-    lost = member.covey("cluster", "remove", "node2", "--force", "--yes").stderr
+    lost = member.covey("cluster", "remove", "node2", "--force", "--host-is-off", "--yes").stderr
     (deleted,) = [line for line in lost.splitlines() if "instances were deleted with the member" in line]
     assert "kept" in deleted and "twin" not in deleted, lost
     assert "These custom volumes were deleted with the member: default/notes\n" in lost, lost
@@ -120,7 +125,7 @@ def check_failed_restore(member, home):
     os.mkdir(source)
     for name in ("host1", "host2"):
         create(member, name, "node2", start=True, devices={"data": {"type": "disk", "source": source, "path": "/mnt"}})
-    run_as_planned(member, "evacuate")
+    member.covey("cluster", "evacuate", "node2", stdin="yes\n")  # the answer accepts the stops of the plan
 
     def fail(place):
         result = member.covey("cluster", "restore", "node2", "--force", "-f", "json", check=False)

@@ -46,7 +46,8 @@ def job_names_its_owner():
 
     # An evacuation belongs to no project, so the tenant learns only that some job waits.
     own = hang_in(member, "c2", "restart", project="shop")
-    evacuation = member.rest.post(f"/1.0/cluster/members/{member.name}/state", {"action": "evacuate"}, wait=False)["id"]
+    evacuation = member.rest.post(f"/1.0/cluster/members/{member.name}/state", {"action": "evacuate", "mode": "stop"},
+                                  wait=False)["id"]
     holder, waiter = wait_until(lambda: len(jobs := tenant.get("/1.0/jobs?project=shop")) == 2 and jobs, SECONDS,
                                 "the wait of the evacuation")
     assert holder["operation"] == own and waiter["blocked_by"] == holder["id"], (holder, waiter)

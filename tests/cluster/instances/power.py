@@ -176,7 +176,7 @@ def check_evacuation(leader, host):
     refused(400, "still running", act, leader, "last", "stop", timeout=1)
     leader.rest.patch("/1.0/instances/always", {"config": {"cluster.evacuate": "migrate"}})
     for action, last in (("evacuate", "Stopped"), ("restore", "Running")):
-        leader.rest.post(f"/1.0/cluster/members/{host.name}/state", {"action": action})
+        leader.rest.post(f"/1.0/cluster/members/{host.name}/state", {"action": action, "allow_stop": True})
         assert statuses(leader, "always", "last") == {"always": "Stopped", "last": last}, action
 
 

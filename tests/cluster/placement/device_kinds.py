@@ -225,7 +225,7 @@ def check_moves(lab: Lab) -> None:
     assert evacuation() == lab.each("node2"), evacuation()
     moves = json.loads(lab.having.covey("cluster", "rebalance", "--dry-run", "-f", "json").stdout)
     assert "node3" not in {one["to"] for one in (moves["moves"] if isinstance(moves, dict) else moves)}, moves
-    lab.having.covey("cluster", "evacuate", "node1", "--force")
+    lab.having.covey("cluster", "evacuate", "node1", "--force", "--allow-stop")
     assert {replicated.locations(lab.having)[f"moves-{kind}"] for kind in lab.kinds} == {"node2"}
 
 

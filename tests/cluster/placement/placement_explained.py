@@ -170,7 +170,7 @@ def rebalance(fleet):
 
     stay = 'def instance_placement(request, candidate_members):\n  if request.reason == "rebalance": fail("no")'
     rest.patch("/1.0", {"config": {"instances.placement.scriptlet": stay}})
-    rest.post("/1.0/cluster/rebalance", {})
+    refused((400, 409), "planned moves were not made", rest.post, "/1.0/cluster/rebalance", {})
     assert counts() == [0, 0, 7], "the scriptlet has the last word"
     rest.patch("/1.0", {"config": {"instances.placement.scriptlet": ""}})
 

@@ -212,7 +212,7 @@ def restore_after_changes():
     member.covey("backup", "create", "off", "--database")
 
     form([new], server.config("off"))
-    new.covey("cluster", "evacuate", new.name, "--force")
+    new.covey("cluster", "evacuate", new.name, "--force", "--allow-stop")
     fails(new, "Would fail: instance web1: Cluster member is evacuated", "restore", "off", "--dry-run")
     new.covey("cluster", "restore", new.name, "--force")
     plan = new.covey("backup", "restore", "off", "--dry-run").stderr

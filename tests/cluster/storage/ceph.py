@@ -108,7 +108,7 @@ def users_of_one_volume_stay_together(member):
     """An evacuation moves a running instance only if no other one needs its volume. The plan says the same."""
     def change(action):
         plan = member.rest.get(f"/1.0/cluster/members/node2/state/plan?action={action}")["instances"]
-        done = member.rest.post("/1.0/cluster/members/node2/state", {"action": action}, timeout=300)
+        done = member.rest.post("/1.0/cluster/members/node2/state", {"action": action, "allow_stop": True}, timeout=300)
         assert done["metadata"]["instances"] == plan, (plan, done)
         return [(one["to"] == "node2", one["running"]) for one in plan]
     member.rest.post(VOLUMES, {"name": "both", "config": {"size": "40MiB"}})
@@ -267,7 +267,7 @@ def what_a_removed_member_had_stays(cluster, osd):
     subprocess.run(["rbd", "create", "--size", "1M", f"{osd}/covey-half"], check=True, timeout=60)  # half removed
     lock_for(osd, "3", f"{osd}/covey-half")
     switch_off(third)
-    first.lxc("cluster", "remove", "--force", "--yes", "node3")
+    first.covey("cluster", "remove", "--force", "--host-is-off", "--yes", "node3")
     wait_until(lambda: "covey-half" not in rbd("ls", osd), 30, "what it was still to remove is gone", every=0.5)
     assert where(first, "stays") in ("node1", "node2")
     first.lxc("start", "stays", check=False)  # unless it was started with the removal

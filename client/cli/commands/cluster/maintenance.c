@@ -246,6 +246,7 @@ void warn_of_deleted_volumes(struct covey_client *client, json_t *before)
 struct state_change {
     struct covey_client *client;
     const char *action, *member;
+    bool allows_stop; /* the plan before the question has shown such stops */
 };
 
 static json_t *request_of(const struct cli *cli, const struct state_change *change)
@@ -255,7 +256,8 @@ static json_t *request_of(const struct cli *cli, const struct state_change *chan
                      mode != NULL ? mode : "", "ignore_ceph", cli_switch(cli, "ignore-ceph"));
 }
 
-static int show_plan(struct cli *cli, const struct state_change *change, struct error *err)
+/* Sets *stops if the plan leaves running instances stopped. */
+static int show_plan(struct cli *cli, const struct state_change *change, bool *stops, struct error *err)
 {
     json_t *plan = NULL;
     if (cli_call(cli, change->client, "Cluster/GetMemberStatePlan", request_of(cli, change), &plan, err) != STATUS_OK) {
@@ -268,15 +270,18 @@ static int show_plan(struct cli *cli, const struct state_change *change, struct 
         cli_say(cli, "No instance would be moved, stopped or started\n");
     }
     warn_of_stopped(outcomes, offline, "These instances would be left stopped");
+    for (size_t i = 0; i < json_array_size(outcomes); i++) {
+        *stops = *stops || is_left_stopped(json_array_get(outcomes, i));
+    }
     json_decref(offline);
     json_decref(plan);
     return status;
 }
 
-static int confirm(struct cli *cli, const struct state_change *change, bool *sure, struct error *err)
+static int confirm(struct cli *cli, struct state_change *change, bool *sure, struct error *err)
 {
     struct error failure = ERROR_INIT;
-    const int planned = show_plan(cli, change, &failure);
+    const int planned = show_plan(cli, change, &change->allows_stop, &failure);
     if (planned == STATUS_UNIMPLEMENTED) { /* the leader may run an earlier version */
         warn("No plan is available", failure.text);
     } else if (planned != STATUS_OK) {
@@ -299,8 +304,11 @@ static int apply(struct cli *cli, const struct state_change *change, struct erro
 {
     json_t *operation = NULL;
     struct error printing = ERROR_INIT;
-    const int status =
-        cli_call_wait(cli, change->client, "Cluster/UpdateMemberState", request_of(cli, change), &operation, err);
+    json_t *request = request_of(cli, change);
+    if (change->allows_stop || cli_switch(cli, "allow-stop")) {
+        json_object_set_new(request, "allow_stop", json_true());
+    }
+    const int status = cli_call_wait(cli, change->client, "Cluster/UpdateMemberState", request, &operation, err);
     const json_t *outcomes = json_object_get(json_object_get(operation, "metadata"), "instances");
     json_t *offline = find_offline(change->client, outcomes);
     if (outcomes != NULL && !cli->quiet) {
@@ -332,11 +340,11 @@ static int apply(struct cli *cli, const struct state_change *change, struct erro
     return status;
 }
 
-static int plan_and_apply(struct cli *cli, const struct state_change *change, struct error *err)
+static int plan_and_apply(struct cli *cli, struct state_change *change, struct error *err)
 {
     bool sure = true;
     if (cli_switch(cli, "dry-run")) {
-        return show_plan(cli, change, err);
+        return show_plan(cli, change, &change->allows_stop, err);
     }
     if (!cli_switch(cli, "force-yes") && confirm(cli, change, &sure, err) != STATUS_OK) {
         return (int)err->code;

@@ -160,29 +160,6 @@ static int print_plan(struct cli *cli, struct covey_client *client, struct error
     return status;
 }
 
-/* The operation succeeds although single moves fail. */
-static int summarize_rebalance(struct cli *cli, const json_t *outcomes, struct error *err)
-{
-    size_t stayed = 0;
-    for (size_t i = 0; i < json_array_size(outcomes); i++) {
-        stayed += !outcome_moves(json_array_get(outcomes, i));
-    }
-    char *stopped = outcomes_left_stopped(outcomes);
-    if (stopped != NULL) {
-        error_set(err, STATUS_ABORTED, "These instances did not start again: %s", stopped);
-        free(stopped);
-        return STATUS_ABORTED;
-    }
-    const char *format = cli_flag(cli, "format");
-    if (stayed > 0) {
-        fflush(stdout);
-        fprintf(stderr, "Warning: %zu of %zu planned moves were not made\n", stayed, json_array_size(outcomes));
-    } else if (format == NULL || strcmp(format, "table") == 0) {
-        cli_say(cli, "Cluster rebalanced\n");
-    }
-    return STATUS_OK;
-}
-
 int run_cluster_rebalance(struct cli *cli, struct error *err)
 {
     struct covey_client *client;
@@ -200,8 +177,9 @@ int run_cluster_rebalance(struct cli *cli, struct error *err)
     if (outcomes != NULL && !cli->quiet && outcomes_print(cli, outcomes, status ? ERROR_IGNORED : err) && !status) {
         status = (int)err->code;
     }
-    if (!status) {
-        status = summarize_rebalance(cli, outcomes, err);
+    const char *format = cli_flag(cli, "format");
+    if (!status && (format == NULL || strcmp(format, "table") == 0)) {
+        cli_say(cli, "Cluster rebalanced\n");
     }
     json_decref(operation);
     return status;

@@ -92,13 +92,16 @@ function MaintenanceDialog({ name, action }: { name: string; action: Maintenance
   const path = segments`/cluster/members/${name}/state`;
   const [mode, setMode] = useState("");
   const plan = useResource<MemberStatePlan>(apiUrl(`${path}/plan`, { action, mode }));
+  // The dialog's button accepts the stops that the plan shows.
+  const stops = action === "evacuate" && (plan.value?.instances.some(isLeftStopped) ?? false);
+  const request = { action, mode, allow_stop: stops };
   return (
     <Dialog
       title={action === "restore" ? `Return ${name} to service?` : `Evacuate ${name}?`}
       button={LABELS[action]}
       wide
       command={command`cluster ${action} ${name}` + (mode && ` --action ${mode}`)}
-      submit={() => change<UpdateMemberStateRequest>("POST", apiUrl(path), { action, mode }).then(reportOutcomes)}
+      submit={() => change<UpdateMemberStateRequest>("POST", apiUrl(path), request).then(reportOutcomes)}
     >
       <p>Unless it moves live, a running instance is stopped for its move and started again.</p>
       <Field label="Instances" choices={MODES[action]} value={mode} onChange={setMode} />
