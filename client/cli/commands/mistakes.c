@@ -45,37 +45,34 @@ static const char *find_destination(struct cli *cli, struct covey_client *client
     return NULL;
 }
 
-void mistake_check_new_name(struct cli *cli, struct covey_client *client, const char *name, const char *new_name,
-                            int status, struct error *err)
+static bool may_be_mistaken(const struct cli *cli, const char *name)
 {
-    const bool was_refused = status == STATUS_FAILED_PRECONDITION || status == STATUS_INVALID_ARGUMENT;
-    if (cli_is_stock(cli) || cli->argc < 2 || strchr(cli->argv[1], ':') != NULL || strchr(name, '/') != NULL ||
-        (status != STATUS_OK && !was_refused)) {
-        return;
-    }
+    return !cli_is_stock(cli) && cli->argc > 1 && !str_empty(cli->argv[1]) && strchr(cli->argv[1], ':') == NULL &&
+           strchr(name, '/') == NULL;
+}
+
+/* A copy is often named after its project or pool, and leaves its original as it is. */
+int mistake_check_new_name(struct cli *cli, struct covey_client *client, const char *name, const char *new_name,
+                           struct error *err)
+{
     AUTO(free_memory) char *arguments = NULL;
-    const char *kind = find_destination(cli, client, new_name, &arguments);
-    const char *verb = cli->command->path, *program = cli->program;
-    const bool moves = str_eq(verb, "move");
-    if (kind == NULL) {
-        return;
+    const char *kind = may_be_mistaken(cli, name) ? find_destination(cli, client, new_name, &arguments) : NULL;
+    const char *program = cli->program;
+    if (kind != NULL && str_eq(cli->command->path, "move")) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "\"%s\" is a %s, but would be the instance's new name here", new_name,
+                  kind);
+        return error_hint(err, "use \"%s move %s %s\" to move it there, or \"%s rename %s %s\" to rename it", program,
+                          cli->argv[0], arguments, program, cli->argv[0], new_name);
     }
-    AUTO(free_memory)
-    char *meant = xasprintf("%s %s %s %s%s", program, verb, cli->argv[0],
-                            moves || str_eq(kind, "remote") ? "" : "NAME ", arguments);
-    const int remote_length = (int)(strlen(cli->argv[0]) - strlen(name));
-    if (status != STATUS_OK) {
-        error_hint(err, "\"%s\" is the new name here; to %s the instance to that %s, use \"%s\"", new_name, verb, kind,
-                   meant);
-    } else if (moves) {
-        line_fprintf(stderr,
-                     "Warning: %s was renamed to %s, and not moved to the %s of that name. To move it there, run \"%s "
-                     "rename %.*s%s %s\" and \"%s\".\n",
-                     name, new_name, kind, program, remote_length, cli->argv[0], new_name, name, meant);
-    } else {
-        line_fprintf(stderr, "Warning: %s is the name of the copy. For a copy in the %s of that name, use \"%s\".\n",
-                     new_name, kind, meant);
+    if (str_eq(kind, "member") || str_eq(kind, "remote")) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "\"%s\" is a %s, but would be the name of the copy here", new_name,
+                  kind);
+        return error_hint(err,
+                          "use \"%s copy %s %s%s\" for a copy there; for a copy of that name, put its remote before "
+                          "it, as in \"local:%s\"",
+                          program, cli->argv[0], str_eq(kind, "remote") ? "" : "NAME ", arguments, new_name);
     }
+    return STATUS_OK;
 }
 
 /* ---- keys ---- */

@@ -1,14 +1,13 @@
-/* Commands that are valid, but probably not what was meant. They keep their effect, because scripts may rely on it, and
- * say so on standard error. The client called as lxc or incus stays silent. */
+/* Commands that are valid, but probably not what was meant. The client called as lxc or incus behaves like those. */
 #ifndef COVEY_CLI_COMMANDS_MISTAKES_H
 #define COVEY_CLI_COMMANDS_MISTAKES_H
 
 #include "client/cli/core/cli.h"
 
-/* For `move` and `copy` within one server, whose second argument has been taken as a new name: prints a warning if it
- * names a member, pool, project or remote. After a failure, which `err` must have, adds a hint instead. */
-void mistake_check_new_name(struct cli *cli, struct covey_client *client, const char *name, const char *new_name,
-                            int status, struct error *err);
+/* Before `move` and `copy` within one server, whose second argument is a new name: refuses that of a member or a
+ * remote, and for a move also that of a pool or a project. */
+int mistake_check_new_name(struct cli *cli, struct covey_client *client, const char *name, const char *new_name,
+                           struct error *err);
 /* For `config get`, which has printed an empty line. `instance` is NULL for the server. */
 void mistake_warn_of_unset_key(const struct cli *cli, const json_t *instance, const char *key);
 /* Refuses a verb such as "list" in the place of a new snapshot's name. */

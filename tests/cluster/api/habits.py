@@ -1,4 +1,5 @@
-"""Commands that are probably mistakes keep their effect and say so, and a question follows what it would cost."""
+"""Commands that are probably mistakes are refused or say so, and a question follows what it would cost."""
+import pathlib
 import shlex
 
 from harness import Cluster, Member, main, needs_covey, program, test
@@ -42,15 +43,18 @@ config get web --property colour | does not exist; use
 cluster set node1 --property architecture=i686 | cannot be set with this command
 list -c name,location | did you mean -c nL?
 cluster list -c name,status | did you mean -c ns?
+move web node2 | use "covey move web --target node2" to move it there, or "covey rename web node2" to rename it
+move web shop | "covey move web --target-project shop"
+move web mine | "covey move web mine:"
+move web default | "covey move web --storage default"
+copy web node1 | "covey copy web NAME --target node1"
 """
 # A command that succeeds, then a part of its warning.
 SUSPECT = """
-move web node2 | not moved to the member of that name. To move it there, run "covey rename node2 web"
-move node2 shop | "covey move node2 --target-project shop"
-move shop mine | "covey move shop mine:"
-rename mine web |
-copy web node1 | "covey copy web NAME --target node1"
-copy web default | --storage default
+rename web node2 |
+move node2 web |
+copy web local:node1 |
+copy web default |
 copy web other |
 copy web node2 --target node2 |
 snapshot web/list |
@@ -117,6 +121,27 @@ def habits_get_an_answer() -> None:
     assert member.covey("list", "web", "-c", "name,state", "-f", "csv").stdout.count(",") == 8  # as in releases
     assert member.run([program("../lib/covey/compat/lxc"), "config", "get", "limits.cpu"]).stderr == ""
     check_properties(member)
+
+
+@test(120)
+def pushed_file_gets_its_mode() -> None:
+    needs_covey("LXD ignores the setuid bit")
+    (member,) = cluster = Cluster(1)
+    cluster.import_image()
+    member.covey("launch", "busybox", "c1")
+
+    def mode_of(path: str) -> str:
+        return str(member.covey("exec", "c1", "--", "stat", "-c", "%a", path).stdout.strip())
+    for mode in "4755", "600", "2711":  # a new file, and then the existing one
+        member.covey("file", "push", "-", "c1/root/tool", "--mode", mode, stdin="text")
+        assert mode_of("/root/tool") == mode
+    member.covey("file", "create", "c1/root/shared", "--type", "directory", "--mode", "1777")
+    assert mode_of("/root/shared") == "1777"
+    source = pathlib.Path(member.test.dir, "setuid")
+    source.touch()
+    source.chmod(0o4755)
+    member.covey("file", "push", str(source), "c1/root/plain")
+    assert mode_of("/root/plain") == "755"
 
 
 @test(120)

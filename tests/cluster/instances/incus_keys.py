@@ -160,7 +160,8 @@ def protected_instances_stay_stopped() -> None:
     fails(member, PROTECTED, "start", "locked")
 
     run_protected()
-    member.covey("cluster", "evacuate", member.name, "--force", seconds=SECONDS)
+    fails(member, "would be left stopped", "cluster", "evacuate", member.name, "--force")
+    member.covey("cluster", "evacuate", member.name, "--force", "--allow-stop", seconds=SECONDS)
     moved = member.rest.get("/1.0/instances/locked")
     assert (moved["location"], moved["status"]) == (cluster[2].name, "Stopped"), moved
     assert state(member, "other")["status"] == "Running"
@@ -293,7 +294,6 @@ def dependent_disks_follow_their_instance() -> None:
                      f"path=/{volume}", f"dependent={dependent}")
     member.covey("start", "c1")
     shell(member, "c1", "echo first | tee /own/file /loose/file")
-    assert "sticky bits" in member.covey("file", "push", __file__, "c1/pushed", "--mode", "1755").stderr
     fails(member, "--expiry: must be", "snapshot", "c1", "kept", "--expiry", "soon")
     for name, expiry in (("kept", "2d"), ("deleted", "2200-01-02T03:04:05Z")):
         member.covey("snapshot", "c1", name, "--expiry", expiry)

@@ -106,17 +106,12 @@ static int write_to_instance(struct cli *cli, const struct file_place *place, co
     AUTO(free_memory) char *name = base_name(cli);
     AUTO(free_memory) char *path = clean_path(place->path, place->folder ? name : "");
     json_auto_t *attributes = json_pack("{s:s, s:I, s:I, s:I}", "type", "file", "uid", (json_int_t)was->uid, "gid",
-                                        (json_int_t)was->gid, "mode", (json_int_t)was->mode & 0777);
+                                        (json_int_t)was->gid, "mode", (json_int_t)was->mode & 07777);
     if (file_attributes_change(cli, place, path, attributes, err) != STATUS_OK ||
         file_put(cli, place, path, json_incref(attributes), file->fd, name, "", err) != STATUS_OK) {
         return (int)err->code;
     }
-    if ((was->mode & (S_ISUID | S_ISGID | S_ISVTX)) != 0) {
-        fprintf(stderr,
-                "Warning: The setuid, setgid and sticky bits are not restored; run chmod %04o in the instance\n",
-                (unsigned)was->mode & 07777);
-    }
-    return STATUS_OK;
+    return file_attributes_renew_mode(cli, place, path, attributes, err);
 }
 
 /* The instance's file stays as it is until the download is complete. Consumes the request. */

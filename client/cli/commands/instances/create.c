@@ -514,10 +514,10 @@ int run_copy(struct cli *cli, struct error *err)
         name[0] = 0;
     else if (!status && !*name && from != to) /* only "REMOTE:" is given, so the name stays */
         name = (free(name), xasprintf("%.*s", (int)strcspn(source, "/"), source));
-    if (!status) {
+    if (!status)
+        status = mistake_check_new_name(cli, to, source, name, err);
+    if (!status)
         status = copy_instance(cli, from, source, to, name, err);
-        mistake_check_new_name(cli, to, source, name, status, err);
-    }
     free(name);
     free(source);
     return status;

@@ -26,7 +26,7 @@ enum {
     NAME_LENGTH_AT = 13, /* of the first name, after the number of names */
     NAME_AT = 17,
     PACKET_BYTES_MAX = 64 << 10,
-    PERMISSIONS = 0777, /* as for a new file */
+    PERMISSIONS = 07777,
 };
 
 static void put_number(struct buf *out, uint32_t number)
@@ -142,6 +142,17 @@ int file_attributes_change(const struct cli *cli, const struct file_place *place
                          change_in_session(stream, path, attributes, err) == STATUS_OK;
     covey_stream_free(stream);
     return changed ? STATUS_OK : (int)err->code;
+}
+
+int file_attributes_renew_mode(const struct cli *cli, const struct file_place *place, const char *path,
+                               const json_t *attributes, struct error *err)
+{
+    const json_int_t mode = json_integer_value(json_object_get(attributes, "mode"));
+    if ((mode & (S_ISUID | S_ISGID | S_ISVTX)) == 0) {
+        return STATUS_OK;
+    }
+    json_auto_t *only_mode = json_pack("{s:I}", "mode", mode);
+    return file_attributes_change(cli, place, path, only_mode, err);
 }
 
 static int take_name(const struct buf *reply, struct buf *name, struct error *err)

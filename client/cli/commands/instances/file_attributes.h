@@ -9,6 +9,10 @@
  * file. */
 int file_attributes_change(const struct cli *cli, const struct file_place *place, const char *path,
                            const json_t *attributes, struct error *err);
+/* After a write: sets the mode again if it has the setuid, setgid or sticky bit. A write to an existing file can clear
+ * them, and LXD's servers and agents ignore them. */
+int file_attributes_renew_mode(const struct cli *cli, const struct file_place *place, const char *path,
+                               const json_t *attributes, struct error *err);
 
 /* Replaces `target` with the link's target. The first call opens *session, which must be NULL before, and which the
  * caller frees. After a failure, `target` is unchanged and *session is NULL. */

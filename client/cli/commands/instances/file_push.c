@@ -19,6 +19,7 @@
 enum {
     FOLDER_MODE = 0750, /* for missing parent directories */
     PERMISSIONS = 07777,
+    PLAIN_PERMISSIONS = 0777, /* only --mode sets the others, because the owner may differ from the source's */
     OCTAL = 8,
     SMALL_BYTES = 256 << 10, /* a smaller file is sent in one message */
 };
@@ -26,7 +27,7 @@ enum {
 static json_t *attributes_of(const char *type, const struct stat *info)
 {
     return json_pack("{s:s, s:I, s:I, s:I}", "type", type, "uid", (json_int_t)info->st_uid, "gid",
-                     (json_int_t)info->st_gid, "mode", (json_int_t)(info->st_mode & PERMISSIONS));
+                     (json_int_t)info->st_gid, "mode", (json_int_t)(info->st_mode & PLAIN_PERMISSIONS));
 }
 
 static int number_flag(const struct cli *cli, const char *id, int base, json_t *attributes, struct error *err)
@@ -274,20 +275,13 @@ static int push_file(struct cli *cli, const struct file_place *place, const char
     if (status == STATUS_OK) {
         status = file_put(cli, place, path, json_incref(attributes), fd, source, "", err);
     }
+    if (status == STATUS_OK) {
+        status = file_attributes_renew_mode(cli, place, path, attributes, err);
+    }
     json_decref(attributes);
     free(path);
     close(fd);
     return status;
-}
-
-/* The file API sets only the nine permission bits. Earlier releases accepted the others, so they are no error. */
-static void warn_of_special_bits(const struct cli *cli)
-{
-    const char *text = cli_flag(cli, "file-mode");
-    const long long mode = text != NULL ? strtoll(text, NULL, OCTAL) : 0;
-    if (mode > 0 && mode <= PERMISSIONS && (mode & (S_ISUID | S_ISGID | S_ISVTX)) != 0) {
-        fprintf(stderr, "Warning: --mode does not set the setuid, setgid and sticky bits; use chmod in the instance\n");
-    }
 }
 
 int run_file_push(struct cli *cli, struct error *err)
@@ -302,9 +296,6 @@ int run_file_push(struct cli *cli, struct error *err)
         error_set(err, STATUS_INVALID_ARGUMENT, "Can't supply uid/gid/mode in recursive mode");
         status = error_hint(err, "the files keep their owners and modes, so run chown -R or chmod -R before the push, "
                                  "or in the instance afterwards");
-    }
-    if (status == STATUS_OK) {
-        warn_of_special_bits(cli);
     }
     if (status == STATUS_OK && sources > 1 && !recursive && !place.folder) {
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Missing target directory: end it with a slash");
@@ -347,14 +338,15 @@ static int create_item(struct cli *cli, const struct file_place *place, struct e
     if (check_creation(cli, place, type, err) != STATUS_OK) {
         return (int)err->code;
     }
-    json_t *attributes = json_pack("{s:s}", "type", type);
+    json_auto_t *attributes = json_pack("{s:s}", "type", type);
     if (given_attributes(cli, attributes, err) != STATUS_OK ||
         (str_eq(type, "file") && change_existing_file(cli, place, place->path, err) != STATUS_OK) ||
-        (cli_switch(cli, "create-dirs") && create_parents(cli, place, place->path, attributes, err) != STATUS_OK)) {
-        json_decref(attributes);
+        (cli_switch(cli, "create-dirs") && create_parents(cli, place, place->path, attributes, err) != STATUS_OK) ||
+        file_put(cli, place, place->path, json_incref(attributes), -1, "", cli->argc > 1 ? cli->argv[1] : "", err) !=
+            STATUS_OK) {
         return (int)err->code;
     }
-    return file_put(cli, place, place->path, attributes, -1, "", cli->argc > 1 ? cli->argv[1] : "", err);
+    return str_eq(type, "file") ? file_attributes_renew_mode(cli, place, place->path, attributes, err) : STATUS_OK;
 }
 
 int run_file_create(struct cli *cli, struct error *err)

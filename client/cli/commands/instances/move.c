@@ -220,13 +220,13 @@ static int perform_move(struct cli *cli, bool renames_only, struct error *err)
 {
     struct move move = {0};
     int status = resolve_move(cli, !renames_only && cli_is_stock(cli), &move, err);
+    if (status == STATUS_OK && !renames_only && move.to == move.from) {
+        status = mistake_check_new_name(cli, move.from, move.name, move.new_name, err);
+    }
     if (status == STATUS_OK) {
         const char *new_name = str_empty(move.new_name) ? move.name : move.new_name;
         status = move.to == move.from ? move_within_server(cli, &move, new_name, err)
                                       : move_to_server(cli, &move, new_name, err);
-        if (!renames_only && move.to == move.from) {
-            mistake_check_new_name(cli, move.from, move.name, new_name, status, err);
-        }
     }
     free(move.name);
     free(move.new_name);

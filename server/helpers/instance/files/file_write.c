@@ -301,7 +301,7 @@ static int set_owner(const struct file_work *work, int folder, const char *name,
     if (reason != 0 && judge_refused_owner(folder, uid, gid, reason, err) != STATUS_OK) {
         return (int)err->code;
     }
-    mode_t wanted = mode < 0 ? otherwise : (mode_t)mode & FILE_PERMISSIONS;
+    mode_t wanted = mode < 0 ? otherwise : (mode_t)mode & ALLPERMS;
     if (otherwise && (*name ? fchmodat(folder, name, wanted, 0) : fchmod(folder, wanted)) < 0) {
         return error_errno(err, errno, "Failed to set the permissions");
     }
