@@ -89,7 +89,7 @@ def cluster_shutdown_loses_a_host():
     site.await_output(1, f"{LIST} | grep -v host3", "db,RUNNING")
     assert len(stop_times(site, "db")) == 2
     site.run(1, "covey delete --force deaf")
-    assert "host3 is left out" in site.run(1, "covey cluster shutdown --yes").stdout
+    site.fails(1, "covey cluster shutdown --yes", "host3 is left out")
     site.await_off(1, 2)
 
 
@@ -121,11 +121,11 @@ def cluster_shutdown_with_failing_hosts():
 
     # Without a quorum: first on a host that has lost it, then on one that has booted alone.
     site.cut_power(1, 3)
-    assert site.run(2, "covey cluster shutdown --yes").stdout.count("is left out") == 2
+    assert site.fails(2, "covey cluster shutdown --yes", "may stay on").count("is left out") == 2
     site.await_off(2)
     site.power_on(3)
     site.await_output(3, "covey cluster shutdown --dry-run", "host3 would stop")
-    site.run(3, "covey cluster shutdown --yes")
+    site.fails(3, "covey cluster shutdown --yes", "host3 is shutting down")
     site.await_off(3)
     boot_all(3)
 
@@ -229,8 +229,8 @@ def site_guard():
         site.fails(2, "covey cluster shutdown --yes", REFUSAL)
         for number in (1, 2):
             site.fails(number, """covey rpc Site/RebootCluster '{"confirm": "reboot-hosts"}'""", REFUSAL)
-    assert f"host2 is left out: The daemon may reboot or power off its host {REFUSAL}" in site.run(
-        1, "covey cluster shutdown --yes").stdout
+    site.fails(1, "covey cluster shutdown --yes",
+               f"host2 is left out: The daemon may reboot or power off its host {REFUSAL}")
     site.await_off(1)
     assert site.output(2, "systemctl is-system-running").strip() in ("running", "degraded")
 

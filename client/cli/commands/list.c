@@ -227,15 +227,6 @@ static int default_columns(struct cli *cli, struct covey_client *client, char ou
     return status;
 }
 
-/* `warned` has the members that were named already. */
-static void warn_of_unknown(const char *member, json_t *warned)
-{
-    if (json_object_get(warned, member) == NULL) {
-        line_fprintf(stderr, "Warning: The list may be incomplete, because the state of the instances on %s is unknown.\n", member);
-        json_object_set_new(warned, member, json_true());
-    }
-}
-
 int run_list(struct cli *cli, struct error *err)
 {
     struct covey_client *client;
@@ -260,17 +251,17 @@ int run_list(struct cli *cli, struct error *err)
     bool full = str_eq(format, "json") || str_eq(format, "yaml") || filters_need_state(cli->argv, cli->argc);
     for (size_t i = 0; i < chosen.count; i++)
         full = full || (chosen.chosen[i] && chosen.chosen[i]->state);
-    json_auto_t *warned = json_object();
     json_t *reply = NULL, *raw = json_array(), *instance;
     if (!status)
         status = cli_call(cli, client, "Instances/ListInstances", json_pack("{s:i}", "recursion", full ? 2 : 1), &reply, err);
     size_t index;
+    const char *unknown = NULL; /* a member whose instances might match */
     json_array_foreach(json_object_get(reply, "instances"), index, instance)
     {
         if (filters_match_instance(instance, cli->argv, cli->argc))
             json_array_append(raw, instance);
         else if (filters_may_match_unknown(instance, cli->argv, cli->argc))
-            warn_of_unknown(json_text(instance, "location"), warned);
+            unknown = json_text(instance, "location");
     }
     if (!json_array_size(raw))
         mistake_warn_of_filters(cli, json_object_get(reply, "instances"));
@@ -280,6 +271,8 @@ int run_list(struct cli *cli, struct error *err)
         add_tags(cli, &chosen, raw);
     if (!status)
         status = columns_print(cli, &chosen, raw, err);
+    if (!status && unknown != NULL)
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "The list may be incomplete, because the state of the instances on %s is unknown", unknown);
     json_decref(raw);
     json_decref(reply);
     free(rest);

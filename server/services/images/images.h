@@ -82,7 +82,7 @@ struct image_wish {
     const Covey__V1__CreateImageRequest *options; /* what the record gets besides; NULL: nothing */
     const char *step;                             /* NULL, or different for each that the operation brings; at most 16 bytes */
     const Covey__V1__Image *replaces;             /* NULL, or the older version whose place it takes */
-    bool newest;                                  /* with `cached`: a registry is asked whether the tag has moved */
+    bool newest;                                  /* with `cached`: a registry must say whether the tag has moved */
     Covey__Internal__V1__ImagePull *pull;         /* set by registry.c */
 };
 /* In an operation: the project has the image afterwards. */

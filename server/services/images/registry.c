@@ -2,6 +2,7 @@
 #include "registry.h"
 
 #include "holders.h"
+#include "proto/core/hint.h"
 #include "proto/core/size.h"
 #include "routes.h"
 #include "server/core/base/features.h"
@@ -393,6 +394,10 @@ int registry_bring(struct op *op, const struct image_wish *wish, char fingerprin
     if (!available || !daemon_leads(the_daemon) ||
         (status != STATUS_UNAVAILABLE && status != STATUS_RESOURCE_EXHAUSTED)) {
         return status;
+    }
+    if (wish->newest) {
+        return error_hint(err, "the cached image may be out of date; to use it, name it by its fingerprint %.12s",
+                          fingerprint);
     }
     log_warn("image.registry", "fingerprint=%.12s text=\"using the cached image\" error=\"%s\"", fingerprint,
              err->text);

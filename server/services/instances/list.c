@@ -523,22 +523,43 @@ static bool matches_filter(struct listing *in, const struct listed *one, bool fu
     return matches;
 }
 
-/* Returns whether it has left out an instance whose unknown state might match, and warns of that. */
-static bool apply_filter(struct rpc_call *call, struct listing *in, bool full)
+/* For an instance whose member does not answer. */
+static bool may_match_unknown(struct listing *in, const struct listed *one)
 {
-    const bool needs_state = in->filter != NULL && (full || filter_reads(in->filter, "status") || filter_reads(in->filter, "status_code"));
-    bool is_incomplete = false;
+    static const struct {
+        const char *text;
+        int32_t code;
+    } statuses[] = {{"Running", CODE_RUNNING}, {"Stopped", CODE_STOPPED}, {"Frozen", CODE_FROZEN}};
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    Covey__V1__Instance supposed = *show_listed(in, one, false, &arena);
+    for (size_t i = 0; i < sizeof statuses / sizeof *statuses; i++) {
+        supposed.status = (char *)statuses[i].text;
+        supposed.status_code = statuses[i].code;
+        if (filter_match_message(in->filter, &supposed.base)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Fails instead of leaving out an instance whose unknown state might match. */
+static int apply_filter(struct listing *in, bool full, struct error *err)
+{
+    const bool reads_status = in->filter != NULL && (filter_reads(in->filter, "status") || filter_reads(in->filter, "status_code"));
     size_t kept = 0;
     for (size_t i = 0; i < in->count; i++) {
+        const struct instance_summary *summary = &in->items[i]->summary;
         if (matches_filter(in, in->items[i], full)) {
             in->items[kept++] = in->items[i];
-        } else if (needs_state && in->items[i]->summary.unreachable) {
-            rpc_warn(call, "The list may be incomplete, because the state of the instances on %s is unknown.", in->items[i]->summary.location);
-            is_incomplete = true;
+        } else if (summary->unreachable && (full || (reads_status && may_match_unknown(in, in->items[i])))) {
+            error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_FAILED_PRECONDITION,
+                          "The list would be incomplete, because the state of the instances on %s is unknown", summary->location);
+            return error_hint(err, "list them without the filter on their state, or add \"and location ne %s\" to it", summary->location);
         }
     }
     in->count = kept;
-    return is_incomplete;
+    return filter_check_matches(in->filter, err);
 }
 
 static void listing_init(struct listing *in)
@@ -580,14 +601,13 @@ static int make_list(struct rpc_call *call, const Covey__V1__ListInstancesReques
     if (filters_states) {
         add_states(in);
     }
-    const bool has_warning = apply_filter(call, in, filters_states);
-    if (filter_check_matches(in->filter, err) != STATUS_OK) {
+    if (apply_filter(in, filters_states, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (in->full && !filters_states) {
         add_states(in);
     }
-    if (list_window_is_page(in->window) || (has_warning && request->recursion != 0)) { /* a packed response has no warnings */
+    if (list_window_is_page(in->window)) {
         show_page(in, *response, rpc_arena(call));
         return STATUS_OK;
     }

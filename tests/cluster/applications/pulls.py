@@ -127,8 +127,10 @@ def check_tokens_and_cache(member, registry, front):
     for status, text in ((429, "try again in 60 s"), (503, "is unavailable")):
         front.fault = lambda path, body, status=status: (status, {"Retry-After": "60"}, b"")
         fails(member, text, "init", "public:small:new", "bad")
-        member.covey("rebuild", "public:small", "first")
-        assert image_of(member, "first") == second
+        fails(member, f"name it by its fingerprint {second[:12]}", "rebuild", "public:small", "first")
+        member.covey("init", "public:small", f"during{status}")
+        assert image_of(member, f"during{status}") == second
+    member.covey("rebuild", second[:12], "first")
     front.fault = None
 
 

@@ -51,8 +51,10 @@ def check_reads(asked: Member, before: dict) -> None:
     page = Api(asked).call("Instances/ListInstances", page_size=5, filter="type eq container")
     assert [(one.name, one.state_unknown) for one in page.instances] == [("db", True)], page
     for form in ({}, {"recursion": 1}, {"page_size": 5}):
-        said = asked.covey("rpc", "Instances/ListInstances", json.dumps(form | {"filter": "status eq Running"}))
-        assert "may be incomplete" in said.stderr and "db" not in said.stdout, said
+        for text, code in (("status eq Running", 1), ("status eq Running and config.user.job eq 8", 0),
+                           (f"status eq Running and location ne {before['location']}", 0)):
+            said = asked.covey("rpc", "Instances/ListInstances", json.dumps(form | {"filter": text}), check=False)
+            assert said.returncode == said.stderr.count("would be incomplete") == code and "db" not in said.stdout, said
     assert f"State: unknown, because its member {before['location']}" in asked.covey("info", "db").stdout
 
 

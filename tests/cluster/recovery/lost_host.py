@@ -81,7 +81,7 @@ def lost_host_is_removed():
     first.covey("backup", "create", "off", "default/saved extra")
     lose(first, home)
 
-    remove = ("cluster", "remove", "--force", home.name)
+    remove = ("cluster", "remove", "--force", "--host-is-off", home.name)
     plan = fails(first, "aborted", *remove, stdin="no\n").split("by force?")[0]
     for line in ("instance db prevents the removal", "volume default/db-data continues from a replica",
                  "instance partial prevents the removal", "instance plain is deleted",
@@ -93,8 +93,8 @@ def lost_host_is_removed():
     follow(first, fails(first, "first needs a volume", *remove, "--yes"))
     said = first.covey("cluster", "give-up", home.name, "unwanted", "--host-is-off", "--yes").stdout
     assert f"The replica of unwanted on {second.name} is deleted" in said, said
-    said = first.covey(*remove, "--host-is-off", stdin="yes\n", seconds=2 * SECONDS).stderr
-    assert re.search(r'"saved" moved .* runs twice unless that host is off', said + str(incidents(first))), said
+    said = first.covey(*remove, stdin="yes\n", seconds=2 * SECONDS).stderr
+    assert '"saved" moved' in said + str(incidents(first)), said
 
     assert set(locations(first)) == {"db", "partial", "saved", "idle"}
     for name in "db", "partial", "saved":
@@ -254,7 +254,7 @@ def lost_host_leaves_replicas_that_cannot_start():
     for member in first, second:
         first.covey("cluster", "set", member.name, "scheduler.instance=manual")
     lose(first, home)
-    remove = ("cluster", "remove", "--force", "--yes", home.name)
+    remove = ("cluster", "remove", "--force", "--host-is-off", "--yes", home.name)
     refusal = fails(first, "2 instances", *remove)
     follow(first, fails(first, "is protected", "cluster", "give-up", home.name, "guarded", "--host-is-off"))
     follow(first, refusal)
@@ -355,16 +355,16 @@ def lost_host_causes_warnings():
     for name in "late", "spare":
         first.covey("storage", "volume", "create", "default", name, "--target", home.name)
     lose(first, home)
-    for filters, warns in ("status=running", 1), ("ipv4=10.0.0.1", 1), ("other status=running", 0), ("db", 0):
-        assert first.covey("list", *filters.split()).stderr.count(f"on {home.name} is unknown") == warns, filters
+    for filters, code in ("status=running", 1), ("ipv4=10.0.0.1", 1), ("other status=running", 0), ("db", 0):
+        listed = first.covey("list", *filters.split(), check=False)
+        assert listed.returncode == listed.stderr.count(f"on {home.name} is unknown") == code, (filters, listed)
     wait_until(lambda: home.name in first.admin("sql", "global", "SELECT name FROM nodes WHERE NOT online").stdout,
                SECONDS, "the record of its absence")
     said = first.covey("storage", "volume", "attach", "default", "late", "db", "/late").stderr
     assert "cannot fail over until you detach" in said, said
     first.covey("storage", "volume", "detach", "default", "late", "db")
     first.covey("storage", "volume", "delete", "default", "spare")  # as in all releases
-    said = first.covey("cluster", "remove", "--force", "--yes", home.name, seconds=2 * SECONDS).stderr
-    assert "runs twice" in said and "runs twice" in str(first.rest.get("/1.0/warnings?recursion=1")), said
+    first.covey("cluster", "remove", "--force", "--host-is-off", "--yes", home.name, seconds=2 * SECONDS)
     first.covey("stop", "db", "--force")
 
 

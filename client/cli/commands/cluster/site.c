@@ -7,6 +7,7 @@
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
+#include "proto/core/cleanup.h"
 #include "server/model/keys/spelling.h"
 
 #include <signal.h>
@@ -34,9 +35,9 @@ static int read_timeout(const struct cli *cli, int most, int64_t *seconds, struc
 
 /* ---- cluster shutdown ---- */
 
-/* Consumes the request. */
+/* Consumes the request. Adds the hosts that are left out to `omitted`. */
 static int call_shutdown(struct cli *cli, struct covey_client *client, const char *method, json_t *request,
-                         const char *verb, struct error *err)
+                         const char *verb, struct buf *omitted, struct error *err)
 {
     const struct covey_options options = {.timeout_ms = SHUTDOWN_CALL_MS};
     json_t *answer = NULL;
@@ -50,7 +51,8 @@ static int call_shutdown(struct cli *cli, struct covey_client *client, const cha
             cli_say(cli, "%s %s\n", json_text(host, "name"), verb);
             fflush(stdout);
         } else {
-            line_fprintf(stderr, "Warning: %s is left out: %s\n", json_text(host, "name"), json_text(host, "why"));
+            line_fprintf(stderr, "%s is left out: %s\n", json_text(host, "name"), json_text(host, "why"));
+            buf_printf(omitted, "%s%s", omitted->len > 0 ? ", " : "", json_text(host, "name"));
         }
     }
     json_decref(answer);
@@ -61,10 +63,11 @@ static int shut_down(struct cli *cli, struct covey_client *client, struct error 
 {
     const bool dry_run = cli_switch(cli, "dry-run"), asks = !cli_switch(cli, "yes");
     const bool was_quiet = cli_show_plan_if(cli, asks && !dry_run);
+    AUTO(buf_free) struct buf omitted = {0};
     int64_t timeout_s = 0;
     if (read_timeout(cli, SHUTDOWN_S_MAX, &timeout_s, err) != STATUS_OK ||
         ((dry_run || asks) && call_shutdown(cli, client, "Site/GetShutdownPlan", NULL,
-                                            "would stop its instances and power off", err) != STATUS_OK)) {
+                                            "would stop its instances and power off", &omitted, err) != STATUS_OK)) {
         return (int)err->code;
     }
     cli->quiet = was_quiet;
@@ -77,9 +80,16 @@ static int shut_down(struct cli *cli, struct covey_client *client, struct error 
     /* On one of the hosts, systemd ends this session at once, and the response names the hosts that stay on. */
     (void)signal(SIGTERM, SIG_IGN);
     (void)signal(SIGHUP, SIG_IGN);
-    return call_shutdown(cli, client, "Site/ShutDownCluster",
-                         json_pack("{s:s,s:I}", "confirm", "power-off-hosts", "timeout", (json_int_t)timeout_s),
-                         "is shutting down", err);
+    buf_free(&omitted);
+    const int status =
+        call_shutdown(cli, client, "Site/ShutDownCluster",
+                      json_pack("{s:s,s:I}", "confirm", "power-off-hosts", "timeout", (json_int_t)timeout_s),
+                      "is shutting down", &omitted, err);
+    if (status != STATUS_OK || omitted.len == 0) {
+        return status;
+    }
+    return error_set(err, STATUS_ABORTED, "The shutdown has begun without these hosts, which may stay on: %s",
+                     omitted.data);
 }
 
 int run_cluster_shutdown(struct cli *cli, struct error *err)
