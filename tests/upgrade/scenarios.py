@@ -60,7 +60,7 @@ def check_status(cluster, count):
         assert f"Still to upgrade: {older}." in " ".join(member.covey("status", check=False).stdout.split())
 
 
-@test(600)
+@test(900)
 def services_outlast_an_upgrade():
     """Each host has a protected backend of one exposed address. Each stage lasts longer than a lease."""
     cluster = OverlayHosts(3, config=LEASES)
@@ -74,6 +74,9 @@ def services_outlast_an_upgrade():
     first.covey("expose", *names, "--address", ADDRESS, "--port", str(PORT))
     wait_for_holder(cluster, ADDRESS)
     pids = [pid_of(first, name) for name in names]
+    machines.prepare(cluster)
+    machines.launch(first, "machine", "--target", first.name)
+    boot = machines.boot_id(first, "machine")
 
     def check_networks():
         for place in places:
@@ -100,6 +103,8 @@ def services_outlast_an_upgrade():
         check_networks()
     print(f"writes have paused for {writer.finish():.1f} s at most")
     assert [pid_of(first, name) for name in names] == pids
+    machines.wait_for_agent(first, "machine")
+    assert machines.boot_id(first, "machine") == boot
 
 
 @test(300)
