@@ -21,6 +21,7 @@ from replicated import SECONDS, create, fails, problems, replicas, shell, wait_f
 from spare_disks import Disk
 
 DAY = 24 * 3600
+SCRUB_GAP_SECONDS, CHECK_ROUND_SECONDS, SCRUB_SPEEDUP = 150, 60, 10  # the first two as in server/ha/health
 
 
 def add_pool(cluster, name, driver, *sources):
@@ -130,7 +131,6 @@ def disk_health_lost_data_closes_the_pool_and_spares_the_replica():
     incident = only_disk_incident(first, "has lost data")
     checks = {one["check"] for one in incident["problems"]}
     assert checks == {"disk-fault", "pool-damage", "replica-missing"}, first.covey("doctor", check=False).stdout
-    print(first.covey("doctor", check=False).stdout, first.covey("storage", "info", "fast").stdout)
     assert '"covey admin shutdown --force" on ' + home.name in advice_of(incident), incident
     fails(first, "has lost data", "init", "busybox", "new", "--storage", "fast", "--target", home.name)
     for name in "a", "b":
@@ -193,7 +193,6 @@ def disk_health_damaged_files_are_named_with_their_owners():
         incident = only_disk_incident(first, "Known to be damaged")
         return incident, next(one["description"] for one in incident["problems"] if one["check"] == "pool-damage")
     _, cause = damage()
-    print(first.covey("doctor", check=False).stdout)
     for words in ("/orders in the replica of instance web", "/a ?table? in instance db",
                   "in snapshot monday of instance db"):
         assert words in cause and "sound" not in cause, cause
@@ -447,7 +446,7 @@ def scrub_priorities(member):
 @private_scrub_results()
 def disk_health_scrubs_run_monthly_on_one_member_at_a_time():
     needs_covey("LXD does not scrub")
-    speed_up(10)
+    speed_up(SCRUB_SPEEDUP)
     cluster = Cluster(0, formed=False)
     clock = Clock().path
     clock.write_bytes(bytes(8))  # btrfs-progs has the real time
@@ -472,7 +471,7 @@ def disk_health_scrubs_run_monthly_on_one_member_at_a_time():
 
     def stays(expected, what):
         """For longer than the gap between two scrubs, and a round of the check."""
-        until = time.monotonic() + 22
+        until = time.monotonic() + (SCRUB_GAP_SECONDS + CHECK_ROUND_SECONDS) / SCRUB_SPEEDUP + 1
         while time.monotonic() < until:
             assert states() == expected, (what, states())
             time.sleep(0.5)
