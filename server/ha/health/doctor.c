@@ -180,6 +180,10 @@ static bool versions_differ(struct version a, struct version b)
 
 static void add_version(struct problems *problems, struct version one, struct version other)
 {
+    const Covey__V1__Problem *known = find_problem(problems, WARNING_VERSION, one.member->name);
+    if (known != NULL && known->escalation > 0) { /* the member itself reports that the upgrade is overdue */
+        return;
+    }
     const char *cause = str_eq(one.number, other.number)
                             ? arena_printf(problems->arena, "It runs another build of covey %s than %s.", one.number,
                                            other.member->name)

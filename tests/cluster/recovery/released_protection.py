@@ -134,9 +134,9 @@ def cluster_of_0_5_continues() -> None:
     assert trusted["alice"]["description"] == "the laptop of alice" and not trusted["admin"]["restricted"]
     assert rest.get("/1.0/networks/lan")["status"] == "Created"
     assert rest.get("/1.0/storage-pools/default/volumes/custom/sized")["config"]["size"] == "20MiB"
-    for table in "instances_pending_items", "instances_reserved_volumes", "nodes_stale_runs", "copied_sources":
-        wait_until(lambda: "| 0 " in member.admin("sql", "global", f"SELECT count(*) FROM {table}").stdout, SECONDS,
-                   f"the work in {table}")
+    for work in ("sum(parts) FROM instances_changes", "count(*) FROM instances_reserved_volumes",
+                 "count(*) FROM nodes_stale_runs", "count(*) FROM copied_sources"):
+        wait_until(lambda: "| 0 " in member.admin("sql", "global", f"SELECT {work}").stdout, SECONDS, work)
     assert rest.get("/1.0/instances/away")["config"]["limits.processes"] == "55"
     member.covey("start", "twin", "idle")
     assert rest.get("/1.0/instances/idle-lost")["location"] == "node3"
