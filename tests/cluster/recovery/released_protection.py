@@ -132,6 +132,7 @@ def cluster_of_0_5_continues() -> None:
     rest = member.rest
     trusted = {one["name"]: one for one in rest.get("/1.0/certificates?recursion=1")}
     assert trusted["alice"]["description"] == "the laptop of alice" and not trusted["admin"]["restricted"]
+    assert trusted["alice"]["restricted"] and trusted["alice"]["projects"] == ["shop"]
     assert rest.get("/1.0/networks/lan")["status"] == "Created"
     assert rest.get("/1.0/storage-pools/default/volumes/custom/sized")["config"]["size"] == "20MiB"
     for work in ("sum(parts) FROM instances_changes", "count(*) FROM instances_reserved_volumes",
