@@ -59,6 +59,12 @@ def falls_back(cluster):
         if member is not source:
             member.rest.patch("/1.0", {"config": {"vm.cpu.hidden_flags": "avx2"}})
     asked.covey("delete", "--force", "client")
+    pid = asked.rest.get("/1.0/instances/server/state")["pid"]
+    for stateful, action, text in ("false", "stateful-stop", "cannot be saved"), ("true", "live-migrate", "avx2"):
+        asked.covey("config", "set", "server", f"migration.stateful={stateful}")
+        result = asked.covey("cluster", "evacuate", source.name, "--force", "--action", action, check=False)
+        assert result.returncode == 1 and text in result.stderr, result
+        assert asked.rest.get("/1.0/instances/server/state")["pid"] == pid
     done = outcomes(asked, "evacuate", source.name, "--force")["server"]
     assert done["running"] and done["to"] != source.name and "live" not in done, done
     assert done["why"].startswith("cold move: ") and "avx2" in done["why"], done
