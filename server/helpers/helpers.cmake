@@ -45,6 +45,7 @@ foreach(program ${helper_programs})
 endforeach()
 
 covey_unit_test(helpers/extent_diff covey_helper)
+covey_unit_test(helpers/firmware_files covey_helper)
 covey_unit_test(helpers/open_within covey_helper)
 covey_unit_test(helpers/syscall_input covey_helper)
 target_link_options(test_helpers_syscall_input PRIVATE "LINKER:--wrap=file_read")

@@ -40,13 +40,16 @@ static int give_to_owner(int fd, int directory)
     return fd >= 0 && fstat(directory, &owner) == 0 ? fchown(fd, owner.st_uid, owner.st_gid) : -1;
 }
 
-/* Does nothing unless `content` is a text in base64. */
+/* `content` is a text in Base64, or NULL if there is no such file. */
 static int write_file(int directory, const char *name, const json_t *content, struct error *err)
 {
     size_t size = 0;
+    if (content == NULL) {
+        return STATUS_OK;
+    }
     uint8_t *data = json_is_string(content) ? base64_decode(json_string_value(content), &size) : NULL;
     if (data == NULL) {
-        return STATUS_OK;
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The content of the machine's %s is not valid Base64", name);
     }
     const int fd = openat(directory, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     const int status = give_to_owner(fd, directory) == 0 && helper__write_all(fd, data, size) == 0 && fsync(fd) == 0
