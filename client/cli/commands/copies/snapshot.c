@@ -1,6 +1,7 @@
 /* snapshot and restore, and the forms of config, delete, info and rename that take a snapshot ("c1/snap0"). */
 #include "client/cli/commands/copies/snapshot.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/commands/copies/snapshot_reuse.h"
 #include "client/cli/commands/mistakes.h"
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
@@ -80,6 +81,18 @@ static int read_expiry(const struct cli *cli, char out[EXPIRY_SIZE], struct erro
     return STATUS_OK;
 }
 
+/* Consumes the request. */
+static int create_reusing(struct cli *cli, struct covey_client *client, json_t *request, struct error *err)
+{
+    static const struct snapshot_methods methods = {"Instances/GetInstanceSnapshot", "Instances/CreateInstanceSnapshot",
+                                                    "Instances/DeleteInstanceSnapshot",
+                                                    "Instances/RenameInstanceSnapshot"};
+    json_auto_t *creation = request;
+    json_auto_t *owner = json_pack("{s:O*}", "instance", json_object_get(creation, "instance"));
+    json_auto_t *deletion = json_pack("{s:O*}", "disk-volumes", json_object_get(creation, "disk_volumes_mode"));
+    return snapshot_create_reusing(cli, client, &methods, owner, creation, deletion, err);
+}
+
 static int create_snapshot(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
@@ -99,19 +112,13 @@ static int create_snapshot(struct cli *cli, struct error *err)
     if (!str_empty(expiry)) {
         json_object_set_new(request, "expires_at", json_string(expiry));
     }
-    int deleted = STATUS_NOT_FOUND;
-    if (cli_switch(cli, "reuse") && snapshot != NULL) {
-        deleted = request_deletion(cli, client, name, snapshot, err);
-    }
+    const bool reuses = cli_switch(cli, "reuse") && !str_empty(snapshot);
     free(name);
-    if (deleted != STATUS_OK && deleted != STATUS_NOT_FOUND) {
-        json_decref(request);
-        return deleted;
-    }
     if (add_disk_volumes(cli, client, request, "disk_volumes_mode", err) != STATUS_OK) {
         return (int)err->code;
     }
-    return cli_call_wait(cli, client, "Instances/CreateInstanceSnapshot", request, NULL, err);
+    return reuses ? create_reusing(cli, client, request, err)
+                  : cli_call_wait(cli, client, "Instances/CreateInstanceSnapshot", request, NULL, err);
 }
 
 int run_restore(struct cli *cli, struct error *err)

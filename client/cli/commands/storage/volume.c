@@ -1,5 +1,6 @@
 /* storage volume: the generic commands applied to volumes, and snapshots and attachments. */
 #include "client/cli/commands/commands.h"
+#include "client/cli/commands/copies/snapshot_reuse.h"
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
@@ -146,6 +147,9 @@ int run_volume_create(struct cli *cli, struct error *err)
 
 static int create_snapshot(struct cli *cli, struct error *err)
 {
+    static const struct snapshot_methods methods = {
+        "StorageVolumes/GetStorageVolumeSnapshot", "StorageVolumes/CreateStorageVolumeSnapshot",
+        "StorageVolumes/DeleteStorageVolumeSnapshot", "StorageVolumes/RenameStorageVolumeSnapshot"};
     struct covey_client *client = NULL;
     char *name = NULL;
     const char *snapshot = cli->argc > 1 ? cli->argv[1] : "", *description = cli_flag(cli, "description");
@@ -153,24 +157,15 @@ static int create_snapshot(struct cli *cli, struct error *err)
         return (int)err->code;
     }
     cli->volume = name;
-    int status = STATUS_OK;
-    if (cli_switch(cli, "reuse") && snapshot[0] != '\0') {
-        status = cli_call_wait(cli, client, "StorageVolumes/DeleteStorageVolumeSnapshot",
-                               json_pack("{s:s}", "name", snapshot), NULL, err);
-        if (status == STATUS_NOT_FOUND) {
-            *err = (struct error)ERROR_INIT;
-            status = STATUS_OK;
-        }
-    }
-    json_t *request = json_pack("{s:s, s:s}", "name", snapshot, "description", description != NULL ? description : "");
+    json_auto_t *owner = json_object(); /* the calls add cli->volume */
+    json_auto_t *request =
+        json_pack("{s:s, s:s}", "name", snapshot, "description", description != NULL ? description : "");
     if (cli_switch(cli, "no-expiry")) {
         json_object_set_new(request, "expires_at", json_string("0001-01-01T00:00:00Z"));
     }
-    if (status == STATUS_OK) {
-        status = cli_call_wait(cli, client, "StorageVolumes/CreateStorageVolumeSnapshot", request, NULL, err);
-    } else {
-        json_decref(request);
-    }
+    const int status = cli_switch(cli, "reuse") && snapshot[0] != '\0'
+                           ? snapshot_create_reusing(cli, client, &methods, owner, request, NULL, err)
+                           : cli_call_wait(cli, client, methods.create, json_incref(request), NULL, err);
     cli->volume = NULL;
     free(name);
     return status;
