@@ -11,7 +11,6 @@
 #include "server/agent/system/step.h"
 #include "server/agent/system/tools.h"
 #include "server/model/device_rules.h"
-#include "server/model/machines/machine_state_keys.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -126,7 +125,7 @@ static bool is_wanted(const struct device_view *view, const char *folder)
 
 void tpms__tidy(const struct device_view *view)
 {
-    if (config__bool(view->spec, MACHINE_PROTECTS_STATE_KEY)) {
+    if (config__protects_state(view->spec)) {
         return;
     }
     const char *path = find_states(view, ERROR_IGNORED);

@@ -90,7 +90,7 @@ int saved_state__start(const struct host_job *job, const InstanceSpec *spec, str
     if (status == STATUS_OK) {
         return STATUS_OK;
     }
-    if (needs_state || config__bool(spec, MACHINE_PROTECTS_STATE_KEY)) {
+    if (needs_state || config__protects_state(spec)) {
         *err = why;
         return refuse_start(err);
     }

@@ -3,6 +3,8 @@
 
 #include "server/agent/system/limits.h"
 #include "server/model/device_rules.h"
+#include "server/model/keys/key_table.h"
+#include "server/model/machines/machine_state_keys.h"
 #include "server/model/syntax.h"
 #include <stdio.h>
 #include <string.h>
@@ -20,6 +22,11 @@ bool config__bool(const InstanceSpec *spec, const char *key)
     bool value = false;
     const char *text = config__get(spec, key);
     return text && parse_bool(text, &value) == 0 && value;
+}
+
+bool config__protects_state(const InstanceSpec *spec)
+{
+    return key_bool(&instance_keys, MACHINE_PROTECTS_STATE_KEY, config__get(spec, MACHINE_PROTECTS_STATE_KEY));
 }
 
 struct device *config__devices(const InstanceSpec *spec, struct arena *arena, size_t *count)

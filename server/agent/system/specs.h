@@ -24,6 +24,7 @@ struct volatile_key {
 /* Returns the value of an instance's configuration key, or NULL if it is absent or empty. */
 const char *config__get(const InstanceSpec *spec, const char *key);
 bool config__bool(const InstanceSpec *spec, const char *key);
+bool config__protects_state(const InstanceSpec *spec); /* security.protection.state, which is on by default */
 /* Returns the instance's devices in the form that server/model uses. Those with attached=false are left out, except
  * NICs, which keep their names and PCI ports. */
 struct device *config__devices(const InstanceSpec *spec, struct arena *arena, size_t *count);

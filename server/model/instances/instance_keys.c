@@ -541,15 +541,16 @@ static const struct config_key rows[] = {
     {"security.privileged", &boolean, "false", KEY_NEXT_START,
      "Run without a user namespace: the container's root is the host's root. Use it only for fully trusted workloads.",
      CONTAINERS},
-    {"security.protection.delete", &boolean, "false", KEY_LIVE, "Prevent deletion of the instance."},
+    {"security.protection.delete", &boolean, "false", KEY_LIVE,
+     "Prevent the deletion of the instance, and the replacement of its data and that of its custom volumes by a "
+     "refresh, a rebuild or a restore."},
     {"security.protection.shift", &boolean, "false", KEY_LIVE,
      "Refuse a start that would have to change the owners of the instance's files.", CONTAINERS},
     {"security.protection.start", &boolean, "false", KEY_LIVE,
      "Prevent every start of the instance, including automatic ones. A running instance keeps running."},
-    {"security.protection.state", &boolean, "false", KEY_LIVE,
-     "Keep the state of a removed TPM, and fail an automatic start that cannot load the saved state instead of "
-     "booting.",
-     MACHINES},
+    {"security.protection.state", &boolean, "true", KEY_LIVE,
+     "Keep the keys of a removed TPM, and fail an automatic start that cannot load a machine's saved state. With "
+     "`false`, the next start deletes both."},
     {"security.secureboot", &boolean, "true", KEY_NEXT_START, "Enforce UEFI Secure Boot with Microsoft's keys.",
      MACHINES},
     {"security.syscalls.allow", &syscall_lines, NULL, KEY_NEXT_START,

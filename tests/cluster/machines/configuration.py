@@ -24,14 +24,13 @@ def machine_keeps_tpm_state_without_the_device():
     member.covey("stop", "v1", "--force")
     content = state.read_bytes()
     member.covey("profile", "device", "remove", "default", "chip")
-    member.covey("config", "set", "v1", "security.protection.state=true")
     member.covey("start", "v1")
     member.covey("config", "device", "add", "v1", "eth9", "nic", "nictype=p2p")
     assert state.read_bytes() == content
     member.covey("stop", "v1", "--force")
-    member.covey("config", "unset", "v1", "security.protection.state")
+    member.covey("config", "set", "v1", "security.protection.state=false")
     member.covey("start", "v1")
-    assert not state.exists(), "as in version 0.2"
+    assert not state.exists()
 
 
 @test(120)
