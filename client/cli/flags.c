@@ -159,6 +159,7 @@ const struct flag flag_table[] = {
     {"volumes", "volumes", 0, NULL, "Also delete the writable custom volumes that only this instance attaches"},
     {"volume-only", "volume-only", 0, NULL, "Omit the volume's snapshots"},
     {"refresh", "refresh", 0, NULL, "Update an existing copy incrementally"},
+    {"refresh-replace", "replace", 0, NULL, "With --refresh: erase a target that is not a copy of the source"},
     {"refresh-exclude-older", "refresh-exclude-older", 0, NULL,
      "With --refresh: leave out the snapshots that are older than the newest common one"},
     {"diskonly", "diskonly", 0, NULL, "Restore only the data, and keep the present configuration"},

@@ -149,7 +149,7 @@ Api_Cluster_RemoveMember member_remove;
 void removal_round(struct daemon *daemon);
 Api_Cluster_RenameMember member_rename;
 void leave_bind(void); /* covey.internal.v1.Departure */
-int cluster_disable(struct rpc_call *call, struct error *err); /* PUT /1.0/cluster with enabled = false (spec/cluster.md 3.6) */
+int cluster_disable(struct rpc_call *call, bool discards_data, struct error *err); /* PUT /1.0/cluster with enabled = false (spec/cluster.md 3.6) */
 /* This member's restart after leaving waits until the call has been answered. */
 void leave_after_answer(struct rpc_call *call);
 /* At start, when the member left: before its place in the cluster is read, and once the host runs. */
@@ -165,6 +165,8 @@ bool leave_is_removed(void);
 uint64_t leave_removed_in(struct daemon *daemon); /* as an earlier run heard it; 0 = never */
 /* INVALID_ARGUMENT `text` while containers run on this server. */
 int server_idle_check(struct daemon *daemon, const char *text, struct error *err);
+/* Asks data_guard_database(). Blocks. */
+int server_data_check(struct daemon *daemon, const char *action, bool is_confirmed, struct error *err);
 
 /* ---- membership.c, introduce.c (leader's side of joining), join.c (the joiner's), service.c (covey.v1.Cluster) ---- */
 /* Gives leadership and the database role to another member before stopping (spec/cluster.md 5.5); failures are only logged. */

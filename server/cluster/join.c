@@ -13,6 +13,7 @@
 
 #include "proto/core/hint.h"
 #include "server/agent/registry/statuses.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/operations/tokens.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/identity.h"
@@ -336,6 +337,22 @@ static void log_dropped(struct daemon *daemon)
     buf_free(&text);
 }
 
+struct discarding {
+    const char *action;
+    bool is_confirmed;
+};
+
+static int read_discarded(struct sql *sql, void *ud, struct error *err)
+{
+    const struct discarding *in = ud;
+    return data_guard_database(sql, in->action, in->is_confirmed, err);
+}
+
+int server_data_check(struct daemon *daemon, const char *action, bool is_confirmed, struct error *err)
+{
+    return daemon_read(daemon, DB_LOCAL, read_discarded, &(struct discarding){action, is_confirmed}, NULL, err);
+}
+
 struct making {
     const Covey__Internal__V1__AcceptResponse *accepted;
     const Covey__V1__UpdateClusterRequest *request;
@@ -388,6 +405,7 @@ static int join_steps(struct daemon *daemon, struct join *join, const Covey__V1_
     status = status == STATUS_OK ? accept_self(daemon, join, &accepted, err) : status;
     crash_point("join:accepted");
     status = status == STATUS_OK ? own_step(daemon, join, OWN_MAKE, &(struct making){accepted, request}, err) : status;
+    status = status == STATUS_OK ? server_data_check(daemon, JOIN_ACTION, request->discard_data, err) : status; /* created meanwhile */
     status = status == STATUS_OK ? cert_fingerprint(accepted->cluster_certificate, join->fingerprint, err) : status;
     if (status == STATUS_OK) {
         join->id = accepted->id;
@@ -517,7 +535,8 @@ int join_start(struct rpc_call *call, const Covey__V1__UpdateClusterRequest *giv
     if (address_canonical(request.cluster_address, target, sizeof target, err) != STATUS_OK) {
         return error_prefix(err, "Invalid cluster_address");
     }
-    if (server_idle_check(daemon, JOIN_RUNNING_TEXT, err) != STATUS_OK || listen_on(daemon, own, err) != STATUS_OK) {
+    if (server_idle_check(daemon, JOIN_RUNNING_TEXT, err) != STATUS_OK || server_data_check(daemon, JOIN_ACTION, request.discard_data, err) != STATUS_OK ||
+        listen_on(daemon, own, err) != STATUS_OK) {
         return err->code;
     }
     request.server_address = own;

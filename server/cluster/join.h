@@ -56,6 +56,7 @@ int join__call_agent(struct daemon *daemon, struct join *join, const char *metho
 void join__add_address(struct join *join, const char *address); /* of a member, canonical; copied. More than JOIN_ADDRESSES_MAX are not needed */
 
 /* ---- join_starts.c ---- */
+#define JOIN_ACTION "join a cluster"
 #define JOIN_RUNNING_TEXT "Cannot join a cluster while instances are running"
 /* Refuses starts of containers until join__allow_starts(), waits for those in progress, and fails if a container runs. */
 int join__block_starts(struct daemon *daemon, struct error *err);

@@ -133,7 +133,7 @@ void leave_bind(void)
     rpc_bind("covey.internal.v1.Departure", bindings, sizeof bindings / sizeof *bindings, NULL);
 }
 
-int cluster_disable(struct rpc_call *call, struct error *err)
+int cluster_disable(struct rpc_call *call, bool discards_data, struct error *err)
 {
     struct daemon *daemon = the_daemon;
     if (!daemon_clustered(daemon)) {
@@ -152,7 +152,8 @@ int cluster_disable(struct rpc_call *call, struct error *err)
         return err->code;
     }
     forming_end();
-    if (server_idle_check(daemon, "Cannot leave a cluster while instances are running", err) != STATUS_OK) {
+    if (server_idle_check(daemon, "Cannot leave a cluster while instances are running", err) != STATUS_OK ||
+        (members <= 1 && server_data_check(daemon, "disable clustering", discards_data, err) != STATUS_OK)) {
         return err->code;
     }
     Covey__Internal__V1__LeaveRequest request = COVEY__INTERNAL__V1__LEAVE_REQUEST__INIT;

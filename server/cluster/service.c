@@ -54,7 +54,7 @@ static int update_cluster(struct rpc_call *call, const Covey__V1__UpdateClusterR
     if (!request->enabled) {
         *response = out;
         return str_empty(request->server_name)
-                   ? cluster_disable(call, err)
+                   ? cluster_disable(call, request->discard_data, err)
                    : error_invalid(err, "server_name", "ServerName must be empty when disabling clustering");
     }
     if (str_empty(request->server_name)) {

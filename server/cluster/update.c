@@ -82,7 +82,10 @@ static int set_domain(struct sql *sql, int64_t node, const char *name, struct er
 
 static int set_config(struct sql *sql, int64_t node, const struct update *in, struct error *err)
 {
-    int status = in->request->update_mask == NULL ? sql_exec(sql, err, "DELETE FROM nodes_config WHERE node_id = ?1", "i", node) : STATUS_OK;
+    /* A client that unsets a key has an ETag. A user's file has none, and must not drop the server's records. */
+    int status = in->request->update_mask == NULL ? sql_exec(sql, err, "DELETE FROM nodes_config WHERE node_id = ?1 AND (?2 OR key NOT LIKE 'volatile.%')", "ii", node,
+                                                             (int64_t)!str_empty(in->request->if_match))
+                                                  : STATUS_OK;
     for (size_t i = 0; i < in->request->n_config && status == STATUS_OK; i++) {
         const char *key = in->request->config[i]->key, *value = in->request->config[i]->value;
         status = str_empty(value) ? sql_exec(sql, err, "DELETE FROM nodes_config WHERE node_id = ?1 AND key = ?2", "is", node, key)

@@ -138,6 +138,7 @@ static int ask_all(struct cli *cli, const json_t *server, json_t *preseed, bool 
     if (joining) {
         json_object_set_new(json_object_get(copy, "cluster"), "cluster_password", json_string(""));
         json_object_del(json_object_get(copy, "cluster"), "cluster_token");
+        json_object_del(json_object_get(copy, "cluster"), "discard_data");
     }
     int status = cli_print_yaml(copy);
     json_decref(copy);

@@ -202,6 +202,7 @@ int ask_join(struct cli *cli, json_t *cluster, bool *trusted, struct error *err)
                      &yes, err));
     if (!yes)
         return aborted(err);
+    json_object_set_new(cluster, "discard_data", json_true()); /* no preseed file can say so */
     json_t *remote, *key;
     ASK(trust_and_read(cli, cluster, trusted, &remote, err));
     json_t *answers = json_array();

@@ -601,6 +601,8 @@ static int join(struct cli *cli, struct covey_client *client, const json_t *clus
                                 json_text(cluster, "cluster_password"));
     if (member_config)
         json_object_set(request, "member_config", member_config);
+    if (json_is_true(json_object_get(cluster, "discard_data")))
+        json_object_set_new(request, "discard_data", json_true());
     free(own);
     free(other);
     int status = cli_call_wait(cli, client, "Cluster/UpdateCluster", request, NULL, err);

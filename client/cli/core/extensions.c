@@ -24,8 +24,18 @@ int cli_require_extension(struct cli *cli, struct covey_client *client, const ch
     return known ? STATUS_OK : error_set(err, STATUS_UNIMPLEMENTED, "%s", refusal);
 }
 
-int cli_check_exclude_older(struct cli *cli, struct covey_client *client, struct error *err)
+void cli_add_replace(const struct cli *cli, json_t *source)
 {
+    if (cli_switch(cli, "refresh-replace")) {
+        json_object_set_new(source, "replace", json_true());
+    }
+}
+
+int cli_check_refresh(struct cli *cli, struct covey_client *client, struct error *err)
+{
+    if (cli_switch(cli, "refresh-replace") && !cli_switch(cli, "refresh")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--replace needs --refresh");
+    }
     if (!cli_switch(cli, "refresh-exclude-older")) {
         return STATUS_OK;
     }

@@ -157,9 +157,10 @@
              "covey import appliance.ova mail"},
 {"copy", "cp", "[<remote>:]<instance>[/<snapshot>] [[<remote>:]<name>]", 1, 2,
  "allow-inconsistent,target,instance-only,config,device,profile,no-profiles,ephemeral,storage,refresh,"
- "refresh-exclude-older,target-project,image-mode,stateless-start,volumes",
+ "refresh-exclude-older,refresh-replace,target-project,image-mode,stateless-start,volumes",
  "Copy an instance or a snapshot to a new instance", run_copy,
- .description = "The copy gets new MAC addresses. With --refresh, an existing copy is updated incrementally.",
+ .description = "The copy gets new MAC addresses. With --refresh, an existing copy is updated incrementally. "
+                "An instance that is not a copy of the source needs --replace, and a protected one is refused.",
  .examples = "covey copy web/snap0 test\n"
              "covey copy web other:web --refresh"},
 {"snapshot", "", "[<remote>:]<instance> [<name>]", 1, 3, "stateful,diskonly,disk-volumes,expiry,no-expiry,reuse,format",

@@ -69,9 +69,10 @@
  .description = "Changes that were made after the snapshot are lost.",
  .examples = "covey storage volume restore default data before-upgrade"},
 {"storage volume copy", "cp", "[<remote>:]<pool>/<volume>[/<snapshot>] [<remote>:]<pool>/<volume>", 2, 2,
- "image-mode,target,destination-target,target-project,volume-only,refresh,refresh-exclude-older",
+ "image-mode,target,destination-target,target-project,volume-only,refresh,refresh-exclude-older,refresh-replace",
  "Copy a volume or a volume snapshot to a new volume", run_volume_copy,
- .description = "With --refresh, an existing copy is updated incrementally.",
+ .description = "With --refresh, an existing copy is updated incrementally. A volume that is not a copy of the source "
+                "needs --replace.",
  .examples = "covey storage volume copy default/data other:default/data --refresh"},
 {"storage volume move", "mv", "[<remote>:]<pool>/<volume> [<remote>:]<pool>/<volume>", 2, 3,
  "image-mode,target,destination-target,target-project",

@@ -411,7 +411,8 @@ static int send_all(struct migration_sender *in, const Covey__Internal__V1__Send
                                     .index = true,
                                     .disk = in->machine, /* earlier versions expect rsync for a block volume */
                                     .extents = has_disk,
-                                    .size = has_disk ? in->disk_bytes : 0};
+                                    .size = has_disk ? in->disk_bytes : 0,
+                                    .identity = request->identity};
     if (in->machine) {
         decline_features(&offer);
     }
@@ -478,6 +479,7 @@ int migrate__open(struct host *host, const Request *request, struct arena *arena
     Covey__Internal__V1__MigrationOffer offer = COVEY__INTERNAL__V1__MIGRATION_OFFER__INIT;
     offer.snapshots = session->offer.snapshots;
     offer.n_snapshots = session->offer.count;
+    offer.identity = session->offer.identity != NULL ? session->offer.identity : "";
     *out = (Covey__Internal__V1__MigrationOffer *)codec_copy(&offer.base, arena);
     session_leave(host, session);
     return STATUS_OK;

@@ -5,12 +5,12 @@
 #include "lost_copy.h"
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/base/features.h"
 #include "server/core/base/quota.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/change/delete_rows.h"
 #include "server/services/instances/machines/saved_state.h"
-#include "server/services/instances/policy/delete_protection.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/handlers.h"
 
@@ -29,9 +29,8 @@ static int check_replicas(struct sql *sql, struct lost_objects *lost, const stru
     if (replicas_load(sql, &(struct replica_filter){.instance = now->id}, arena, &rows, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (count > 0 && config_flag(&now->expanded.config, "security.protection.delete", false)) {
-        return delete_protection_refuse(now->project, now->name,
-                                        "The instance is protected, and its replicas would be deleted", err);
+    if (count > 0 && data_guard_instance(sql, now->id, LOSS_REPLICAS, err) != STATUS_OK) {
+        return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
         const bool is_newer = lost->backup_ns != 0 && replica_date_ns(&rows[i]) > lost->backup_ns;

@@ -110,6 +110,21 @@ static int64_t read_time(const json_t *snapshot, const char *field)
     return valid && seconds > 0 && seconds < INT64_MAX / SECOND_NS ? seconds * SECOND_NS + nanos : 0;
 }
 
+/* A custom volume of LXD 5.0 has nothing but its name. */
+static char *read_identity(const json_t *config, struct arena *arena)
+{
+    const json_t *instance = json_object_get(config, "Container"), *volume = json_object_get(config, "Volume");
+    const char *name = copy_text(json_object_get(volume, "name"), arena);
+    const int64_t created_ns = read_time(volume, "created_at");
+    if (json_is_object(instance)) {
+        return copy_text(json_object_get(json_object_get(instance, "config"), "volatile.uuid"), arena);
+    }
+    if (created_ns != 0) {
+        return arena_printf(arena, "%lld", (long long)created_ns);
+    }
+    return *name != '\0' ? arena_printf(arena, "name %s", name) : "";
+}
+
 /* ---- both sides ---- */
 
 int migration_index_send(struct migration_stream *fs, const VolumeSettings *settings, Snapshot *const *snapshots,
@@ -149,6 +164,7 @@ int migration_index_receive(struct migration_stream *fs, bool refresh, struct ar
     const json_t *config = json_object_get(text, "config"), *volume = json_object_get(config, "Volume"),
                  *list = json_object_get(config, "VolumeSnapshots");
     out->settings = json_is_object(volume) ? read_settings(volume, arena) : NULL;
+    out->identity = read_identity(config, arena);
     json_object_set(*inner, "", json_object_get(volume, INNER));
     out->snapshots = arena_alloc(arena, (json_array_size(list) + 1) * sizeof(void *));
     json_array_foreach(list, i, one)

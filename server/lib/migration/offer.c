@@ -117,6 +117,9 @@ int migration_offer_send(struct migration_stream *control, const struct migratio
     PRESENT(&rsync, checksums, LXD(RSYNC_FEATURES___CHECKSUMS_CHECKSUMS), offer->checksums);
     PRESENT(&header, size, LXD(HEADER___SIZE_SIZE), offer->size);
     PRESENT(&header, extents, LXD(HEADER___EXTENTS_EXTENTS), offer->extents);
+    if (!str_empty(offer->identity)) {
+        PRESENT(&header, identity, LXD(HEADER___IDENTITY_IDENTITY), offer->identity);
+    }
     if (offer->index) {
         PRESENT(&header, index, LXD(HEADER___INDEX_INDEX), INDEX_VERSION);
     }
@@ -219,6 +222,7 @@ int migration_offer_receive(struct migration_stream *control, struct arena *aren
     out->disk = header->form == FORM_DISK;
     out->extents = header->extents;
     out->size = header->size;
+    out->identity = text_of(header->identity);
     out->xattrs = header->rsync == NULL || header->rsync->xattrs;
     out->compress = header->rsync != NULL && header->rsync->compress;
     out->no_delete = header->rsync != NULL && !header->rsync->delete_;

@@ -21,6 +21,7 @@ struct migration_offer {
     bool disk;      /* the bytes of disks travel, not files */
     bool extents;   /* both ends can leave out the holes of disks */
     int64_t size;   /* of the disk; 0 for files */
+    char *identity; /* of the source; NULL or empty if it is unknown */
 };
 
 int migration_offer_send(struct migration_stream *control, const struct migration_offer *offer, struct error *err);

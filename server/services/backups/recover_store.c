@@ -1,16 +1,17 @@
 /* The transaction that admits and stores the objects of a recovery. See recover.h. */
 #include "recover.h"
 
+#include "server/core/base/data_guard.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
 #include "server/services/instances/guest/guest_changes.h"
-#include "server/services/instances/policy/delete_protection.h"
 #include "server/services/instances/policy/protection_keys.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/snapshots/snapshot_restore.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/content_change.h"
+#include "server/services/volumes/guard.h"
 #include "server/services/volumes/handlers.h"
 #include "server/services/volumes/replica_rows.h"
 #include "server/services/volumes/shown_users.h"
@@ -103,7 +104,8 @@ static int replace_volume(struct sql *sql, struct recovery *recovery, struct rec
     part->next.id = now->id;
     admission.current = now;
     keep_protection(recovery, part, now);
-    if (recovery__drop_empty_snapshots(sql, recovery, &volume_snapshot_table, now->id, now->name, err) != STATUS_OK ||
+    if (volume_guard_content(sql, now, LOSS_RESTORE, recovery->project, err) != STATUS_OK ||
+        recovery__drop_empty_snapshots(sql, recovery, &volume_snapshot_table, now->id, now->name, err) != STATUS_OK ||
         volume_admit(sql, &admission, err) != STATUS_OK ||
         volume_replace(sql, now, part->next.volume, operation_of(recovery), err) != STATUS_OK ||
         volume_store_config(sql, now->id, &part->next.config, err) != STATUS_OK) {
@@ -262,9 +264,8 @@ static int replace_instance(struct sql *sql, struct recovery *recovery, struct e
         now->pool_id != root->present->pool_id) {
         return error_set(err, STATUS_ABORTED, "The instance was moved or deleted during the recovery");
     }
-    if (config_flag(&now->expanded.config, "security.protection.delete", false)) {
-        return delete_protection_refuse(now->project, now->name,
-                                        "The instance is protected by security.protection.delete", err);
+    if (data_guard_instance(sql, now->id, LOSS_RESTORE, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (now->ephemeral) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "An ephemeral instance cannot be replaced: stop it first");

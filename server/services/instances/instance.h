@@ -103,6 +103,8 @@ int instance_reachable(const struct instance *instance, struct error *err);
 /* The live status; what looks stopped is asked of the member itself, because a new leader has not heard of everything yet. */
 int64_t instance_live_status(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena);
 bool code_alive(int64_t code);
+/* Whether a stop deletes it: it is ephemeral, and not protected. */
+bool instance_ends_with_stop(const struct instance *instance); /* run_steps.c */
 
 /* ---- for operations on one instance or on many; the caller holds the instance ---- */
 /* Starts an instance that the operation has stopped or moved, and records that. Fails if a user has stopped it, also meanwhile:

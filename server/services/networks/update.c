@@ -64,6 +64,19 @@ static bool overrides(const struct update *in, const char *key, const char *valu
     return settings_get(&in->local, key) != NULL || (in->target != 0 && (in->patch || !str_eq(settings_get(&in->shared, key), value)));
 }
 
+/* A file that says "auto" again must not replace the subnet that the server has chosen. A client that sets the key has an ETag. */
+static void keep_chosen_subnet(struct update *in, const char *address, const char *nat)
+{
+    const char *stored = settings_get(&in->shared, address);
+    if (in->patch || !str_empty(in->request->if_match) || !str_eq(settings_get(&in->next_shared, address), "auto") || stored == NULL || str_eq(stored, "none")) {
+        return;
+    }
+    settings_set(&in->next_shared, address, stored, in->arena);
+    if (settings_get(&in->next_shared, nat) == NULL) {
+        settings_set(&in->next_shared, nat, "true", in->arena); /* as "auto" implies */
+    }
+}
+
 /* What may be changed here, key by key (spec/api.md 9.3, last paragraph), and what comes out. */
 static int compose(struct update *in, struct error *err)
 {
@@ -94,6 +107,8 @@ static int compose(struct update *in, struct error *err)
     if (network_driver_for(in->row.type_id, &in->next_shared) != network_driver_for(in->row.type_id, &in->shared)) {
         return error_invalid(err, "config.bridge.mode", "bridge.mode cannot be changed after the network is created");
     }
+    keep_chosen_subnet(in, "ipv4.address", "ipv4.nat");
+    keep_chosen_subnet(in, "ipv6.address", "ipv6.nat");
     if (settings_get(&in->next_shared, "overlay.id") == NULL) { /* the server chose it, so clients need not repeat it */
         settings_set(&in->next_shared, "overlay.id", settings_get(&in->shared, "overlay.id"), in->arena);
     }

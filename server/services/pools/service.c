@@ -215,6 +215,10 @@ static int check_keys(const struct update *in, uint64_t member, struct error *er
         if (!same && in->strict && storage_key_check_effect(key, value, err) != STATUS_OK) {
             return err->code;
         }
+        if (!same && str_prefix(key, "volatile.") && !is_pending(in, member)) {
+            error_invalid(err, "config", "The server maintains \"%.128s\", so it cannot be changed", key);
+            return error_hint(err, "leave that key out");
+        }
         if (!same && str_empty(value) && str_eq(key, "nfs.host")) {
             return error_invalid(err, "config.nfs.host", "An nfs pool needs the key nfs.host");
         }

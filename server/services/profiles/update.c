@@ -12,6 +12,7 @@
 #include "server/core/base/project.h"
 #include "server/core/base/rehearsal.h"
 #include "server/core/base/strictness.h"
+#include "server/model/keys/project_name.h"
 #include "server/services/guest/deferred_events.h"
 #include "server/services/guest/profile_events.h"
 #include "server/services/instances/admission/admission.h"
@@ -23,6 +24,7 @@
 #include "server/services/instances/apply/pending.h"
 #include "server/services/instances/apply/reservations.h"
 #include "server/services/instances/guest/guest_changes.h"
+#include "server/services/instances/policy/edit_rules.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/networks/read/ovn_wait.h"
 #include "server/services/volumes/devices.h"
@@ -80,6 +82,25 @@ static int check_etag(const struct profile_update *update, struct error *err)
     return etag_check(update->request->if_match, stored.etag, err);
 }
 
+/* A client unsets a key with the ETag that it has read. A file that merely lacks the key must not lift a protection. */
+static int check_protection(const struct profile_update *update, struct error *err)
+{
+    const Covey__V1__UpdateProfileRequest *request = update->request;
+    struct arena *arena = update->arena;
+    const struct settings lifted = edit_lifted_protections(&update->before.config, &update->after.config, arena);
+    const char *removed = !str_empty(request->if_match) ? edit_sole_removal(&update->before, &update->after) : NULL;
+    for (size_t i = 0; i < lifted.count && update->is_used && request->update_mask == NULL; i++) {
+        const char *key = lifted.items[i].key;
+        if (settings_get(&update->after.config, key) == NULL && !str_eq(key, removed)) {
+            return edit_refuse_lifting(
+                key,
+                arena_printf(arena, "covey profile set %s%s", request->name, project_option(update->project, arena)),
+                err);
+        }
+    }
+    return STATUS_OK;
+}
+
 static int plan_profile(struct sql *sql, struct profile_update *update, struct error *err)
 {
     const Google__Protobuf__FieldMask *mask = update->request->update_mask;
@@ -95,7 +116,7 @@ static int plan_profile(struct sql *sql, struct profile_update *update, struct e
     spec_overlay(&update->after, &update->given, update->arena);
     changes_apply(&update->after.config, &update->changes, update->arena);
     int64_t project = 0;
-    if (project_id(sql, update->project, &project, err) != STATUS_OK) {
+    if (check_protection(update, err) != STATUS_OK || project_id(sql, update->project, &project, err) != STATUS_OK) {
         return (int)err->code;
     }
     return volumes_resolve_sources(sql, project, &update->before.devices, &update->after.devices, update->arena, err);

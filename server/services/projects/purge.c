@@ -3,6 +3,7 @@
  * the leader and blocks. */
 #include "projects.h"
 #include "proto/rpc/registry.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/base/project.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/model/sql_values.h"
@@ -118,8 +119,12 @@ static int call_method(const struct purge *purge, const struct object_kind *kind
 static int read_instances(struct sql *sql, void *ud, struct error *err)
 {
     struct purge *purge = ud;
-    return instances_load(sql, &(struct instance_filter){.project = purge->project}, true, purge->arena,
-                          &purge->instances, &purge->instance_count, err);
+    int status = instances_load(sql, &(struct instance_filter){.project = purge->project}, true, purge->arena,
+                                &purge->instances, &purge->instance_count, err);
+    for (size_t i = 0; i < purge->instance_count && status == STATUS_OK; i++) {
+        status = data_guard_instance(sql, purge->instances[i].id, LOSS_PROJECT, err);
+    }
+    return status;
 }
 
 /* Refuses, before anything is deleted, whatever would stop the purge halfway. */
@@ -127,10 +132,6 @@ static int check_instances(const struct purge *purge, struct error *err)
 {
     for (size_t i = 0; i < purge->instance_count; i++) {
         const struct instance *instance = &purge->instances[i];
-        if (config_flag(&instance->expanded.config, "security.protection.delete", false)) {
-            return error_because(err, CAUSE_PROTECTED, STATUS_FAILED_PRECONDITION,
-                                 "Instance \"%s\" is protected by security.protection.delete", instance->name);
-        }
         if (instance_reachable(instance, err) != STATUS_OK) {
             return error_prefix(err, "Failed deleting instance \"%s\"", instance->name);
         }

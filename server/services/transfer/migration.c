@@ -13,6 +13,7 @@ typedef Covey__Internal__V1__MigrationSession MigrationSession;
 typedef Covey__Internal__V1__MigrationSnapshot MigrationSnapshot;
 typedef Covey__Internal__V1__VolumeSettings VolumeSettings;
 
+enum { IDENTITY_BYTES_MAX = 255 };
 enum { SECRET_BYTES = 32, OPEN_MS = 60000, HARD_LINKS_BYTES_MAX = 6 << 20 /* they are stored with the operation */ };
 
 /* ---- requests ---- */
@@ -141,6 +142,13 @@ static void adopt_settings(struct transfer_part *part, const VolumeSettings *rec
     }
 }
 
+static void adopt_identity(struct transfer *transfer, const char *identity)
+{
+    if (!str_empty(identity) && strlen(identity) <= IDENTITY_BYTES_MAX) {
+        transfer->identity = identity;
+    }
+}
+
 /* The offers of LXD and Incus lack these times for a custom volume. */
 static void adopt_times(struct transfer_part *part, const MigrationSnapshot *received)
 {
@@ -154,6 +162,7 @@ static void adopt_received(struct transfer *transfer, const Covey__Internal__V1_
     struct arena *arena = op_arena(transfer->op);
     const bool custom = transfer->instance == NULL;
     transfer->keys = taken->keys;
+    adopt_identity(transfer, taken->identity);
     adopt_settings(&transfer->volume, taken->settings, custom, arena);
     for (size_t i = 0; i < transfer->snapshot_count; i++) {
         for (size_t k = 0; k < taken->n_snapshots; k++) {
@@ -215,6 +224,7 @@ int transfer_from_server(struct transfer *transfer, uint64_t member, const struc
     transfer->source = &source;
     transfer->member = member;
     transfer->offer = answer;
+    adopt_identity(transfer, answer->identity);
     transfer->peer_waits = true;
     return STATUS_OK;
 }
@@ -281,6 +291,7 @@ int migration_send(const struct transfer *transfer, const Covey__V1__MigrationTa
     Covey__Internal__V1__SendMigrationRequest request = COVEY__INTERNAL__V1__SEND_MIGRATION_REQUEST__INIT;
     request.session = new_sending_session(transfer, target);
     request.custom = custom;
+    request.identity = transfer->identity != NULL ? (char *)transfer->identity : "";
     request.volume = transfer->volume.source;
     request.settings = settings_of(&transfer->volume, arena);
     request.snapshots = arena_alloc(arena, (transfer->snapshot_count + 1) * sizeof(void *));

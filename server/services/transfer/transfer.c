@@ -107,6 +107,7 @@ void transfer_skip_present(struct transfer *transfer, struct transfer_present *p
         struct transfer_present *same = bsearch(&wanted, present, count, sizeof *present, compare_names);
         if (same != NULL && snapshot->created_ns > 0 && same->created_ns / unit_ns == snapshot->created_ns / unit_ns) {
             same->row = 0;
+            transfer->has_common_snapshot = true;
             older = missing; /* the list is ordered by age */
         } else {
             transfer->snapshots[missing++] = *snapshot;

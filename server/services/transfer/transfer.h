@@ -60,9 +60,11 @@ struct transfer {
     bool compare;                             /* the base of `like` or `replica` may be wrong */
     int64_t *stale;                           /* set by transfer_skip_present(): rows of snapshots to delete */
     size_t stale_count;
+    bool has_common_snapshot; /* set by transfer_skip_present() too */
 
     /* The source. Only the fields of its kind are set. */
     const struct transfer_source *source;
+    const char *identity; /* of the instance or custom volume, for its copy's origin; NULL while it is unknown */
     uint64_t from;
     const char *from_address, *from_name;
     Covey__Internal__V1__InstanceSpec *moved; /* optional: the instance that moves, so that its logs travel too */

@@ -66,8 +66,11 @@ static int plan_update(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     in->next = (struct settings){0};
-    for (size_t i = 0; request->update_mask != NULL && i < in->volume->config.count; i++) {
-        settings_set(&in->next, in->volume->config.items[i].key, in->volume->config.items[i].value, in->arena);
+    for (size_t i = 0; i < in->volume->config.count; i++) {
+        const struct setting *stored = &in->volume->config.items[i];
+        if (request->update_mask != NULL || str_prefix(stored->key, "volatile.")) {
+            settings_set(&in->next, stored->key, stored->value, in->arena);
+        }
     }
     settings_from_map(&in->next, request->config, request->n_config, in->arena);
     struct volume next = *in->volume;

@@ -133,6 +133,7 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     in->task.snapshot = snapshot != NULL ? snapshot->id : 0;
     in->task.volume_only = in->from->volume_only;
     in->task.exclude_older = in->request->source->refresh_exclude_older;
+    in->task.replace = in->request->source->replace;
     in->task.member = in->member != 0 ? in->member : source->remote ? in->asked : source->member;
     in->task.name = in->request->name;
     /* Clients send the source's configuration. A request without one inherits it. */
@@ -158,10 +159,10 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     if (!str_empty(in->request->content_type) && strcmp(in->request->content_type, volume_content(source)) != 0) {
         return error_invalid(err, "source", "The source is of content type \"%s\"", volume_content(source));
     }
-    if (find_place(sql, in, err) != STATUS_OK) {
+    if (find_place(sql, in, err) != STATUS_OK || admit_copy(sql, in, source, was, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return admit_copy(sql, in, source, was, err);
+    return volume_task_guard(sql, &in->task, source, NULL, in->arena, err);
 }
 
 static int prepare_copy(struct sql *sql, void *ud, const char *uuid, struct error *err)

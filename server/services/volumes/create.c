@@ -13,6 +13,7 @@
 #include "proto/core/url.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
@@ -209,7 +210,8 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     if (load_names(sql, in, err) != STATUS_OK ||
         volume_drop_named(sql, &in->volume, in->term, in->arena, err) != STATUS_OK ||
         admit_creation(sql, in, &pool, err) != STATUS_OK ||
-        volume_insert(sql, &in->volume, in->term, err) != STATUS_OK) {
+        volume_insert(sql, &in->volume, in->term, err) != STATUS_OK ||
+        data_origin_store(sql, DATA_OF_VOLUME, in->volume.id, "", err) != STATUS_OK) {
         return (int)err->code;
     }
     return volume_spec(sql, &in->volume, in->arena, &in->spec, err);

@@ -8,6 +8,7 @@
 #include "task.h"
 
 #include "server/cluster/members.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/base/project.h"
 #include "server/core/operations/jobs.h"
 #include "server/core/operations/tokens.h"
@@ -65,6 +66,7 @@ static int read_offered(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     in->taken = in->request->push->operation[0] == '\0' && tokens == 0;
+    transfer->identity = data_identity_of_volume(in->volume->created_ns, arena);
     transfer->snapshots = NULL;
     transfer->snapshot_count = 0;
     if (snapshot != NULL) {

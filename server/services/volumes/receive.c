@@ -70,6 +70,7 @@ static int find_place(struct sql *sql, struct receiving *in, struct error *err)
     in->task.name = in->request->name;
     in->task.volume_only = in->request->source->volume_only;
     in->task.exclude_older = in->request->source->refresh_exclude_older;
+    in->task.replace = in->request->source->replace;
     in->task.refreshed = count > 0 ? existing->id : 0;
     in->task.settings = volume_settings_message(&config, in->request->description, in->arena);
     if (pool_takes_custom(&pool, err) != STATUS_OK) {

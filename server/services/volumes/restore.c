@@ -1,5 +1,6 @@
 /* Restores the content of a custom volume from a snapshot, within the request. Its settings do not change. */
 #include "content_change.h"
+#include "guard.h"
 #include "snapshots.h"
 #include "volumes.h"
 
@@ -14,7 +15,10 @@ struct volume_restoration {
 static int read_target(struct sql *sql, void *ud, struct error *err)
 {
     struct volume_restoration *in = ud;
-    return snapshot_target_find(&volume_snapshot_owner, sql, &in->request, &in->target, err);
+    if (snapshot_target_find(&volume_snapshot_owner, sql, &in->request, &in->target, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume_guard_content(sql, in->target.object.record, LOSS_ROLLBACK, in->request.project, err);
 }
 
 /* A write with the step's key runs only if no earlier attempt of the request has completed the step. This one fails, so

@@ -3,6 +3,7 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/operations/interrupt.h"
 #include "server/services/pools/pools.h"
 #include "server/services/transfer/failure.h"
@@ -134,6 +135,7 @@ static int set_endpoints(struct sql *sql, struct volume_task *task, struct error
     Covey__Internal__V1__VolumeSpec *source = NULL, *target = arena_alloc(task->arena, sizeof *target);
     if (task->source != NULL) {
         task->content = volume_content(task->source);
+        transfer->identity = data_identity_of_volume(task->source->created_ns, task->arena);
         if (volume_spec(sql, task->source, task->arena, &source, err) != STATUS_OK ||
             transfer_from_member(sql, transfer, task->source->member, source, err) != STATUS_OK) {
             return (int)err->code;
@@ -165,6 +167,11 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     }
     if (task->rows_only) {
         return STATUS_OK;
+    }
+    /* LXD and Incus reveal the source only with its data, so the write of the result decides then. */
+    if (task->transfer.identity != NULL &&
+        volume_task_guard(sql, task->request, task->source, &task->transfer, task->arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (sql_exec(sql, err, "DELETE FROM volume_copies WHERE volume = ?1", "s", uuid) != STATUS_OK) { /* the mark */
         return (int)err->code;

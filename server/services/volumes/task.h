@@ -66,6 +66,10 @@ int volume_switch_content(struct sql *sql, const struct volume *volume, const st
 /* Admits the new or refreshed volume that the request describes. The caller fills in the rest of `admission`. */
 int volume_task_admit(struct sql *sql, const Covey__Internal__V1__VolumeTask *request, const char *content,
                       struct volume_admission admission, struct arena *arena, struct error *err);
+/* Refuses to refresh a volume that is not a copy of its source. That is `source` in this cluster, and otherwise the
+ * sender of `transfer`. Does nothing for a new volume. */
+int volume_task_guard(struct sql *sql, const Covey__Internal__V1__VolumeTask *request, const struct volume *source,
+                      const struct transfer *transfer, struct arena *arena, struct error *err);
 /* For `plan`: a refreshed disk grows to the size in its source's configuration, if the project allows that. */
 int volume_task_follow_size(struct sql *sql, struct volume_task *task, const struct settings *source,
                             struct error *err);

@@ -1,5 +1,5 @@
 /* The write that stores a transferred custom volume with its snapshots: as a new volume, or into a refreshed one. */
-#include "nfs.h"
+#include "guard.h"
 #include "task.h"
 
 typedef Covey__Internal__V1__VolumeTask Request;
@@ -13,7 +13,7 @@ int volume_task_admit(struct sql *sql, const Request *request, const char *conte
     if (request->refreshed == 0) {
         settings_from_map(&next.config, request->settings->config, request->settings->n_config, arena);
     } else if (volume_load(sql, request->refreshed, arena, &refreshed, err) == STATUS_OK &&
-               volume_check_replaceable(refreshed, err) == STATUS_OK) {
+               volume_guard_content(sql, refreshed, LOSS_REFRESH, admission.project, err) == STATUS_OK) {
         next = *refreshed; /* it keeps its settings */
     } else {
         return (int)err->code;
@@ -22,6 +22,23 @@ int volume_task_admit(struct sql *sql, const Request *request, const char *conte
     admission.next = &next;
     admission.current = refreshed;
     return volume_admit(sql, &admission, err);
+}
+
+int volume_task_guard(struct sql *sql, const Request *request, const struct volume *source,
+                      const struct transfer *transfer, struct arena *arena, struct error *err)
+{
+    struct refresh_source from = {.replaces = request->replace};
+    if (request->refreshed == 0) {
+        return STATUS_OK;
+    }
+    if (source != NULL) {
+        from.identity = data_identity_of_volume(source->created_ns, arena);
+        from.row = source->id;
+    } else {
+        from.identity = transfer->identity;
+        from.has_snapshot = transfer->has_common_snapshot;
+    }
+    return data_guard_origin(sql, DATA_OF_VOLUME, request->refreshed, &from, err);
 }
 
 /* The project's limits count the configured size, so that must be the real one. */
@@ -85,7 +102,9 @@ static int refresh_volume(struct sql *sql, const struct volume_task *task, struc
 {
     const struct transfer *transfer = &task->transfer;
     struct volume *former = NULL;
-    if (volume_load(sql, task->request->refreshed, task->arena, &former, err) != STATUS_OK) {
+    if (volume_load(sql, task->request->refreshed, task->arena, &former, err) != STATUS_OK ||
+        volume_guard_content(sql, former, LOSS_REFRESH, op_project(transfer->op), err) != STATUS_OK ||
+        volume_task_guard(sql, task->request, task->source, transfer, task->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < transfer->stale_count; i++) {
@@ -109,7 +128,8 @@ int volume_task_store(struct sql *sql, struct volume_task *task, struct error *e
 {
     int64_t row = task->request->refreshed;
     const char *action = row != 0 ? "storage-volume-updated" : "storage-volume-created";
-    if ((row != 0 ? refresh_volume(sql, task, err) : insert_volume(sql, task, &row, err)) != STATUS_OK) {
+    if ((row != 0 ? refresh_volume(sql, task, err) : insert_volume(sql, task, &row, err)) != STATUS_OK ||
+        data_origin_store(sql, DATA_OF_VOLUME, row, task->transfer.identity, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < task->transfer.snapshot_count; i++) {

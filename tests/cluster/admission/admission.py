@@ -44,6 +44,8 @@ RULES = {
     "validity-next": Rule("limits.cpu.priority", {"limits.cpu.priority": "x", "security.nesting": "true"}),
     "quota-last": Rule("nesting is forbidden", {"security.nesting": "true", "limits.memory": "20GiB"}),
 }
+# A restore keeps today's schedule and security keys, so the snapshot's values never reach the instance.
+KEPT_BY_RESTORE = "schedule", "privileged", "quota-last"
 VOLATILE = Rule(f'Setting "{ORIGIN}"', {ORIGIN: "node2"})
 
 
@@ -113,8 +115,10 @@ def every_path_and_rule(admin, tenant):
         # Volatile keys that come from an original are dropped instead; profiles have none.
         refuses_volatile = path not in ("copy", "migration", "import", "restore", "profile")
         for name, rule in (RULES | ({"volatile": VOLATILE} if refuses_volatile else {})).items():
-            if (path, name) == ("restore", "schedule"):
-                continue  # a restore keeps today's schedule, so the snapshot's value never reaches the instance
+            if path == "restore" and name in KEPT_BY_RESTORE:
+                continue
+            if (path, name) == ("put", "volatile"):
+                rule = rule._replace(error=f'The server maintains "{ORIGIN}"')
             try:
                 attempt(name, rule)
                 wrong.append(f"{path}, {name}: accepted")
@@ -155,7 +159,8 @@ def snapshots_stay_out(admin, tenant):
     with_snapshot = backup("new", Rule(""), {"s": Rule("")})
     refused(*blocked, import_backup, tenant, with_snapshot)
     refused(*blocked, tenant.post, "/1.0/instances?project=t", {"name": "new", "source": source})
-    refused(*blocked, tenant.post, "/1.0/instances?project=t", {"name": "c", "source": source | {"refresh": True}})
+    refresh = source | {"refresh": True, "replace": True}
+    refused(*blocked, tenant.post, "/1.0/instances?project=t", {"name": "c", "source": refresh})
     refused(*blocked, tenant.post, "/1.0/instances/c?project=free", {"migration": True, "project": "t", "name": "new"})
     assert tenant.get("/1.0/instances/c/snapshots?project=t") == []
     tenant.post("/1.0/instances/c?project=free",
@@ -219,7 +224,7 @@ def rebalance_keeps_to_the_rules(cluster, tenant):
         assert (after["location"], after["expanded_devices"]) == (location, before["expanded_devices"]), (groups, after)
     for name, rule in RULES.items():
         if NIC["network"] not in str(rule.devices):  # that network has been deleted
-            if name != "schedule":  # a restore keeps today's
+            if name not in KEPT_BY_RESTORE:
                 refused((400, 403, 404), rule.error, paths(tenant)["restore"], name, rule)
 
 

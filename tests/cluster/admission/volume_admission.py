@@ -54,7 +54,7 @@ class Paths:
 
     def copy(self, config, snapshots, target, name="new", refresh=False):
         source = {"type": "copy", "pool": "default", "project": "free", "name": "source", "volume_only": not snapshots,
-                  "refresh": refresh}
+                  "refresh": refresh, "replace": refresh}
         self.tenant.post(VOLUMES + self.query(target), {"name": name, "config": config, "source": source})
 
     def refresh(self, config, snapshots, target):

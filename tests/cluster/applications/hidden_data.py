@@ -22,4 +22,24 @@ def rebuild_keeps_hidden_data():
     member.covey("delete", "db", "--force")
 
 
+@test(180)
+def protected_application_is_rebuilt_only_with_a_volume():
+    member = Cluster(1)[1]
+    member.covey("image", "import", application_file(["sleep", "600"], volumes=["/www/data"]), "--alias", "app")
+    member.covey("launch", "app", "db", "-c", "security.protection.delete=true")
+
+    def check_refused(*arguments):
+        result = member.covey("rebuild", *arguments, "--force", check=False)
+        assert result.returncode == 1 and "is protected" in result.stderr, result
+
+    check_refused("app", "db")
+    member.covey("storage", "volume", "create", "default", "data")
+    member.covey("storage", "volume", "attach", "default", "data", "db", "/www/data")
+    run_inside(member, "db", "echo precious >/www/data/orders")
+    check_refused("app", "db", "--discard-data")
+    check_refused("db", "--empty")
+    member.covey("rebuild", "app", "db", "--force")
+    assert run_inside(member, "db", "cat /www/data/orders") == "precious\n"
+
+
 main()

@@ -108,7 +108,7 @@ def each_write_to_a_stopped_instance_suspends_its_failover() -> None:
         "file create db/directory/", "file delete db/kept", "storage volume file push - default data/more",
         "storage volume file delete default data/more", "config template create db extra", "config metadata edit db",
         "config template delete db extra", "snapshot restore db before", "storage volume restore default data before",
-        "storage volume copy default/spare default/data --refresh")
+        "storage volume copy default/spare default/data --refresh --replace")
     for command in "storage volume set default data size=50MiB", "config device override db root size=1GiB":
         with watch.notices(command):
             first.lxc(*command.split())  # covey refuses these sizes, because the pool has no quotas
@@ -124,7 +124,7 @@ def each_write_to_a_stopped_instance_suspends_its_failover() -> None:
     twin = Watch(first, home, "twin")
     twin.update()
     create(home, "origin", *NEVER, count=1)
-    twin.notices_commands("copy origin twin --refresh")
+    twin.notices_commands("copy origin twin --refresh --replace")
 
 
 @test(300)

@@ -46,7 +46,7 @@ VOLUME = {"type": "copy", "pool": "pool", "name": "{}", "location": "node2"}
 ON_VOLUMES = [
     Hold("copy", "transfer", "POST", VOLUMES + "?target=node3", {"name": "copy-of-{}", "source": VOLUME}),
     Hold("refresh", "transfer", "POST", VOLUMES + "?target=node3",
-         {"name": "older", "source": VOLUME | {"refresh": True}}),
+         {"name": "older", "source": VOLUME | {"refresh": True, "replace": True}}),
     Hold("move", "transfer", "POST", VOLUMES + "/{}?target=node2", {"name": "{}", "to_member": "node3"}),
 ]
 # Their claims last for seconds, or they need another server or a backup target.

@@ -21,7 +21,7 @@ INSTANCES = "/1.0/instances"
 VOLUMES = "/1.0/storage-pools/default/volumes/custom"
 IMAGE = {"type": "image", "alias": "busybox"}
 COPY = {"type": "copy"}
-REFRESH = COPY | {"refresh": True}
+REFRESH = COPY | {"refresh": True, "replace": True}
 WAIT_SECONDS = 10  # of a user's request for a busy object
 
 

@@ -127,10 +127,14 @@ def restrictions_hold(member):
     """A restore cannot bring back what the project now forbids."""
     member.rest.post("/1.0/projects", {"name": "tight", "config": {"features.images": "false"}})
     member.lxc("init", "--empty", "c", "-s", "default", "--project", "tight", "-c", "security.privileged=true")
-    member.lxc("snapshot", "c", "free", "--project", "tight")
+    member.lxc("snapshot", "c", "privileged", "--project", "tight")
     member.lxc("config", "unset", "c", "security.privileged", "--project", "tight")
+    member.lxc("config", "device", "add", "c", "etc", "disk", "source=/etc", "path=/mnt", "--project", "tight")
+    member.lxc("snapshot", "c", "free", "--project", "tight")
+    member.lxc("config", "device", "remove", "c", "etc", "--project", "tight")
     member.lxc("project", "set", "tight", "restricted=true")
-    refused(403, "security.privileged", member.rest.put, "/1.0/instances/c?project=tight", {"restore": "free"})
+    refused(403, "not backed by a pool", member.rest.put, "/1.0/instances/c?project=tight", {"restore": "free"})
+    member.rest.put("/1.0/instances/c?project=tight", {"restore": "privileged"})
     assert "security.privileged" not in member.rest.get("/1.0/instances/c?project=tight")["config"]
     member.lxc("delete", "c", "--project", "tight")
 

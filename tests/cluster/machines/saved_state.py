@@ -95,7 +95,6 @@ def stops_within_quota(one, boot):
     assert disk_used(one) == 512 * MIB and state_files(one)
     one.covey("config", "set", "v1", "limits.memory=384MiB")
     fails(one, "--stateless", "start", "v1")
-    one.covey("config", "set", "v1", "security.protection.state=true")
     one.covey("start", "--all", check=False)
     assert instance(one)["stateful"] and state_files(one)
     one.covey("config", "set", "v1", "limits.memory=256MiB")
@@ -212,7 +211,8 @@ def state_needs_its_volumes(one, two):
         one.covey("stop", "v3", "--stateful")
     start_and_save()
     for command in (("restore", "default", "data", "empty"), ("set", "default", "data", "size=16MiB"),
-                    ("copy", "default/other", "default/data", "--refresh", *where, "--destination-target", one.name)):
+                    ("copy", "default/other", "default/data", "--refresh", "--replace", *where,
+                     "--destination-target", one.name)):
         fails(one, 'saved state of instance "v3"', *volume, *command)
     one.covey("config", "device", "set", "v3", "data", "source=other")
     fails(one, 'volume of device "data" was changed or replaced', "start", "v3")

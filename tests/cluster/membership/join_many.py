@@ -123,7 +123,7 @@ def join_by_raw_request():
 
 @test(120)
 def join_with_running_instances():
-    """Nothing is orphaned: a server whose instances run does not join; stopped ones are dropped with everything else of its own."""
+    """Nothing is orphaned: a server whose instances run does not join; stopped ones are dropped only on request, unless protected."""
     needs_covey("it joins and orphans them there")
     from harness import busybox_image
     cluster = Cluster(1)
@@ -135,6 +135,11 @@ def join_with_running_instances():
     refused(400, "Cannot join a cluster while instances are running", joiner.rest.put, "/1.0/cluster", body)
     assert joiner.rest.get("/1.0/instances/c1")["status"] == "Running"
     joiner.lxc("stop", "c1", "--force")
+    refused(400, "instances (1) and custom volumes (0)", joiner.rest.put, "/1.0/cluster", body)
+    body["discard_data"] = True
+    joiner.lxc("config", "set", "c1", "security.protection.delete=true")
+    refused(400, "is protected", joiner.rest.put, "/1.0/cluster", body)
+    joiner.lxc("config", "unset", "c1", "security.protection.delete")
     joiner.rest.put("/1.0/cluster", body)
     cluster.members.append(joiner)
     cluster.wait_online()

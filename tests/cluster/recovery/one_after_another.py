@@ -78,7 +78,7 @@ def one_after_another():
     create(one, "c1")
     one.lxc("init", "busybox", "c2", "--target", "node2")
     move = {"name": "c1", "migration": True, "live": False, "pool": "second"}
-    refresh = {"name": "c2", "source": {"type": "copy", "source": "c1", "refresh": True}}
+    refresh = {"name": "c2", "source": {"type": "copy", "source": "c1", "refresh": True, "replace": True}}
     with gate.holding(one, "/1.0/instances/c1", move) as moving:
         refreshing = begin("POST", "/1.0/instances", refresh)
         assert_waiting(one, refreshing)

@@ -73,7 +73,7 @@ def check_taken_names(member: Member) -> None:
 
 def check_running_users(member: Member) -> None:
     for command in ("storage volume restore default a first", "storage volume delete default a",
-                    "storage volume copy default/free default/b --refresh", "copy a b --refresh"):
+                    "storage volume copy default/free default/b --refresh --replace", "copy a b --refresh --replace"):
         fails(member, "", command)
 
 
@@ -81,7 +81,7 @@ def check_server_volume(member: Member) -> None:
     """The volume with the server's images is neither replaced nor taken away."""
     run(member, "storage volume create default images", "config set storage.images_volume=default/images")
     for command in ("delete default images", "rename default images other",
-                    "copy default/free default/images --refresh"):
+                    "copy default/free default/images --refresh --replace"):
         fails(member, "used by", f"storage volume {command}")
     assert glob.glob(f"{member.dir}/images/{member.rest.get('/1.0/images/aliases/busybox')['target']}*")
     run(member, "config unset storage.images_volume")

@@ -124,7 +124,7 @@ def check_quota(member):
     fails(member, "cannot be made smaller", "copy", "large", "small", "-d", "root,size=10MiB", *project)
     member.covey("init", "--empty", "--vm", "small", "-d", "root,size=10MiB", "--target", member.name, *project,
                  stdin="")
-    fails(member, "limits.disk", "copy", "large", "small", "--refresh", *project)
+    fails(member, "limits.disk", "copy", "large", "small", "--refresh", "--replace", *project)
     os.truncate(f"{member.dir}/storage-pools/default/containers/counted_small/rootfs/root.img", 60 * MIB)
     fails(member, "its root device needs at least that size", "start", "small", *project)
     fails(member, "cannot be made smaller", "profile", "device", "set", "default", "root", "size=10MiB", *project)

@@ -88,7 +88,7 @@ def copies(one, other):
 
     one.lxc("storage", "volume", "snapshot", "default", "twin", "late")
     one.lxc("storage", "volume", "delete", "default", "twin/kept")
-    one.lxc(*copy, "default/twin", "second/data", "--refresh")
+    one.covey(*copy, "default/twin", "second/data", "--refresh", "--replace")
     assert names(one, "data", "second") == ["snap0", "late"], names(one, "data", "second")
     if not Cluster.single:
         one.lxc("storage", "volume", "delete", "default", "data", "--target", other.name)

@@ -75,7 +75,7 @@ def whiteouts(member, other):
     member.lxc("copy", "c1", "self:sent")
     member.lxc("copy", "c1", "copied")
     member.lxc("init", "busybox", "refreshed")
-    member.lxc("copy", "c1", "refreshed", "--refresh")
+    member.covey("copy", "c1", "refreshed", "--refresh", "--replace")
     for name in ("imported", "unpacked", "sent", "copied", "refreshed"):
         found = os.listdir(f"{root_of(member, name)}/root")
         assert "gone" in found and "node" not in found, (name, found)

@@ -54,7 +54,8 @@ def source_outlasts_its_copy_and_the_leader():
 def source_outlasts_its_refresh_and_the_leader():
     lab = create_source()
     lab.leader.covey("init", "busybox", "twin", "--target", "node3", stdin="")
-    check_renamed_source(lab, ("POST", INSTANCES, {"name": "twin", "source": SELF | {"refresh": True}}), "twin")
+    source = SELF | {"refresh": True, "replace": True}
+    check_renamed_source(lab, ("POST", INSTANCES, {"name": "twin", "source": source}), "twin")
 
 
 @test(300, cost="long")

@@ -236,6 +236,7 @@ def refresh(walk, instance):
     actions.stop(walk, twin)
     walk.take(walk.dice.choice(["snapshot", "delete_snapshot", "rename_snapshot"]), instance)
     actions.write(walk, instance)
+    walk.refused("is not a copy", copy_command(twin, instance) + " --stateless --refresh")
     walk.covey(copy_command(instance, twin) + " --stateless --refresh")
     twin.store(instance.files)
     twin.snapshots = instance.copy().snapshots

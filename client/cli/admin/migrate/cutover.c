@@ -79,6 +79,10 @@ json_t *marks_make(struct migration *run, const struct item *item, enum copy_sta
                                                 MARK_AUTOSTART, records ? item->autostart : "", MARK_LAST_USED,
                                                 records ? item->last_used : "", "boot.autostart",
                                                 state == COPY_DONE ? final_autostart(run, item) : "false"));
+        /* A protected copy could not be refreshed. */
+        const char *protection = json_text(json_object_get(item->wanted, "config"), "security.protection.delete");
+        json_object_set_new(marks, "security.protection.delete",
+                            json_string(state == COPY_DONE ? protection : "false"));
     }
     if (state >= COPY_COMPLETE && json_array_size(item->differences) > 0) {
         struct buf quoted = {0}; /* the name of a file need not be UTF-8 */
@@ -308,6 +312,37 @@ static bool follows_original(const struct item *item, const char *key)
                                            str_eq(key, "volatile.base_image") || str_eq(strrchr(key, '.'), ".hwaddr"));
 }
 
+static bool changes_only_by_name(const char *key)
+{
+    return str_prefix(key, "volatile.") || str_prefix(key, "image.") || str_prefix(key, "security.protection.");
+}
+
+/* A whole configuration changes neither the server's records nor a protection, so a request before it names them. */
+static int store_named_keys(struct migration *run, const struct item *item, json_t *present, json_t *wanted,
+                            struct error *err)
+{
+    json_t *changes = json_object(), *value = NULL;
+    const char *key = NULL;
+    json_object_foreach(present, key, value)
+    {
+        if (changes_only_by_name(key) && json_object_get(wanted, key) == NULL) {
+            json_object_set_new(changes, key, json_string(""));
+        }
+    }
+    json_object_foreach(wanted, key, value)
+    {
+        if (changes_only_by_name(key) && !json_equal(json_object_get(present, key), value)) {
+            json_object_set(changes, key, value);
+        }
+    }
+    if (item->kind != ITEM_INSTANCE || json_object_size(changes) == 0) {
+        json_decref(changes);
+        return STATUS_OK;
+    }
+    return migrate_send(run, &run->destination, "PATCH", copy_path(run, item, ""),
+                        json_pack("{s:o}", "config", changes), err);
+}
+
 /* Gives the copy the original's present configuration. */
 static int store_configuration(struct migration *run, const struct item *item, struct error *err)
 {
@@ -331,6 +366,10 @@ static int store_configuration(struct migration *run, const struct item *item, s
         }
     }
     json_object_update_new(config, marks_make(run, item, item->state));
+    if (store_named_keys(run, item, json_object_get(copy, "config"), config, err) != STATUS_OK) {
+        json_decref(body);
+        return (int)err->code;
+    }
     if (migrate_send(run, &run->destination, "PUT", copy_path(run, item, ""), body, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -7,6 +7,9 @@ json_t *transfer_request(struct migration *run, const struct item *item, const j
     json_t *request = json_deep_copy(item->wanted);
     json_t *source = json_pack("{s:s, s:s, s:s, s:b}", "type", "migration", "mode", offer != NULL ? "pull" : "push",
                                "certificate", run->certificate, "refresh", item->state != COPY_NONE);
+    if (item->state != COPY_NONE) { /* its marks show that it is the copy */
+        json_object_set_new(source, "replace", json_true());
+    }
     if (offer != NULL) {
         json_object_update_new(source,
                                json_pack("{s:o, s:O?}", "operation",

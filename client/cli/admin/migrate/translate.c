@@ -355,7 +355,8 @@ static void add_different_keys(const struct item *item, const json_t *present, j
     json_t *value = NULL;
     json_object_foreach((json_t *)wanted, key, value)
     {
-        if (!has_value(present, key, value) && !(item->kind == ITEM_INSTANCE && str_eq(key, "boot.autostart"))) {
+        const bool is_held_back = str_eq(key, "boot.autostart") || str_eq(key, "security.protection.delete");
+        if (!has_value(present, key, value) && !(item->kind == ITEM_INSTANCE && is_held_back)) {
             json_array_append_new(names, json_string(key));
         }
     }

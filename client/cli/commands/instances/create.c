@@ -437,6 +437,7 @@ static int copy_within_server(struct cli *cli, struct covey_client *client, cons
                                   "refresh", cli_switch(cli, "refresh"), "refresh_exclude_older",
                                   cli_switch(cli, "refresh-exclude-older"), "allow_inconsistent",
                                   cli_switch(cli, "allow-inconsistent")));
+    cli_add_replace(cli, json_object_get(request, "source"));
     json_object_set_new(request, "project", json_string(wanted ? wanted : project));
     json_object_set_new(request, "target", json_string(target ? target : ""));
     if (client_call(client, "Instances/CreateInstance", json_incref(request), operation, err) != STATUS_OK)
@@ -476,7 +477,7 @@ int copy_instance(struct cli *cli, struct covey_client *from, const char *source
                   const char *name, struct error *err)
 {
     json_t *request = NULL, *operation = NULL;
-    if (transfer_check_mode(cli, err) != STATUS_OK || cli_check_exclude_older(cli, to, err) != STATUS_OK)
+    if (transfer_check_mode(cli, err) != STATUS_OK || cli_check_refresh(cli, to, err) != STATUS_OK)
         return (int)err->code;
     if (from != to && cli_switch(cli, "volumes")) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "--volumes works only within one server or cluster");
@@ -542,19 +543,16 @@ static int set_rebuild_source(struct cli *cli, struct covey_client *client, json
 }
 
 /* Downloads the image and checks the request while the instance is still running. The request then names that image. */
-static int prepare_rebuild(struct cli *cli, struct covey_client *client, const json_t *instance, json_t *request,
-                           struct error *err)
+static int prepare_rebuild(struct cli *cli, struct covey_client *client, json_t *request, struct error *err)
 {
     json_t *final = NULL;
-    if (*json_text(json_object_get(request, "source"), "server") == '\0' &&
-        *json_text(json_object_get(instance, "config"), "volatile.container.oci") == '\0') {
-        return STATUS_OK;
-    }
+    const bool has_project = *json_text(json_object_get(request, "source"), "server") == '\0' &&
+                             *json_text(json_object_get(request, "source"), "project") != '\0';
     json_t *preparation = json_copy(request);
     json_object_set_new(preparation, "prepare", json_true());
     const int status = cli_call_wait(cli, client, "Instances/RebuildInstance", preparation, &final, err);
     const char *fingerprint = json_text(json_object_get(final, "metadata"), "fingerprint");
-    if (*fingerprint != '\0') {
+    if (*fingerprint != '\0' && !has_project) {
         json_object_set_new(request, "source", json_pack("{s:s,s:s}", "type", "image", "fingerprint", fingerprint));
     }
     json_decref(final);
@@ -581,7 +579,7 @@ static int rebuild_instance(struct cli *cli, struct covey_client *client, json_t
         return (int)err->code;
     }
     const bool runs = instance != NULL && is_active(instance);
-    const bool stopped = !runs || (prepare_rebuild(cli, client, instance, request, err) == STATUS_OK &&
+    const bool stopped = !runs || (prepare_rebuild(cli, client, request, err) == STATUS_OK &&
                                    cli_stop_and_keep(cli, client, instance, err) == STATUS_OK);
     json_decref(instance);
     if (!stopped) {

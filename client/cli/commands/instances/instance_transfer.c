@@ -4,6 +4,7 @@
 #include "client/cli/commands/instances/transfer.h"
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/extensions.h"
 #include "client/cli/core/remote.h"
 
 #include <stdlib.h>
@@ -51,6 +52,7 @@ static int start_receiving(struct cli *cli, const struct transfer_side *side, js
                         json_pack("{s:s, s:b, s:b, s:b}", "type", "migration", "instance_only",
                                   cli_switch(cli, "instance-only"), "refresh", cli_switch(cli, "refresh"),
                                   "refresh_exclude_older", cli_switch(cli, "refresh-exclude-older")));
+    cli_add_replace(cli, json_object_get(request, "source"));
     transfer_set_source(request, peer);
     return cli_call(cli, side->client, "Instances/CreateInstance", request, operation, err);
 }

@@ -65,11 +65,13 @@ static int call_and_wait(struct cli *cli, const struct volume_place *place, cons
 
 static json_t *creation_request(struct cli *cli, const struct volume_place *to, const char *type)
 {
-    return json_pack("{s:s, s:s, s:s, s:s, s:s, s:{s:s, s:b, s:b, s:b}}", "pool", to->pool, "type", "custom", "name",
-                     to->volume, "project", flag_or(cli, "target-project", to->project), "target",
-                     flag_or(cli, "destination-target", ""), "source", "type", type, "volume_only",
-                     cli_switch(cli, "volume-only"), "refresh", cli_switch(cli, "refresh"), "refresh_exclude_older",
-                     cli_switch(cli, "refresh-exclude-older"));
+    json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:s, s:{s:s, s:b, s:b, s:b}}", "pool", to->pool, "type", "custom",
+                                "name", to->volume, "project", flag_or(cli, "target-project", to->project), "target",
+                                flag_or(cli, "destination-target", ""), "source", "type", type, "volume_only",
+                                cli_switch(cli, "volume-only"), "refresh", cli_switch(cli, "refresh"),
+                                "refresh_exclude_older", cli_switch(cli, "refresh-exclude-older"));
+    cli_add_replace(cli, json_object_get(request, "source"));
+    return request;
 }
 
 /* A request about the source volume, without its snapshot; the pool and the name go into the given fields. */
@@ -132,7 +134,7 @@ static int copy_to_server(struct cli *cli, const struct volume_place *from, cons
 static int copy_volume(struct cli *cli, const struct volume_place *from, const struct volume_place *to,
                        struct error *err)
 {
-    if (cli_check_exclude_older(cli, to->client, err) != STATUS_OK) {
+    if (cli_check_refresh(cli, to->client, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (from->client != to->client) {

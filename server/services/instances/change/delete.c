@@ -2,6 +2,7 @@
 #include "delete_rows.h"
 #include "proto/core/hint.h"
 #include "server/cluster/agents.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/base/features.h"
 #include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
@@ -9,7 +10,6 @@
 #include "server/services/instances/create/create.h"
 #include "server/services/instances/create/creation_epoch.h"
 #include "server/services/instances/handlers.h"
-#include "server/services/instances/policy/delete_protection.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/run/lifecycle.h"
 
@@ -250,7 +250,8 @@ static int delete_prepare(struct sql *sql, void *ud, const char *uuid, struct er
     if (status != STATUS_OK) {
         return status;
     }
-    if (copied_source_check_unread(sql, as_source(in->id), in->caller, err) != STATUS_OK) {
+    if (data_guard_instance(sql, in->id, LOSS_DELETION, err) != STATUS_OK ||
+        copied_source_check_unread(sql, as_source(in->id), in->caller, err) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_exec(sql, err, "UPDATE instances SET phase = " SQL_PHASE_DELETING ", operation = ?2 WHERE id = ?1", "is",
@@ -347,8 +348,8 @@ int delete_instance(struct rpc_call *call, const Covey__V1__DeleteInstanceReques
     if (checks == STATUS_OK && code_alive(instance_live_status(instance, spec, arena))) {
         checks = error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is running");
     }
-    if (checks == STATUS_OK && config_flag(&instance->expanded.config, "security.protection.delete", false)) {
-        checks = delete_protection_refuse(instance->project, instance->name, "Container is protected", err);
+    if (checks == STATUS_OK && data_guard_protects(&instance->expanded.config)) { /* before the wait for copies */
+        checks = data_guard_refuse(instance->project, instance->name, LOSS_DELETION, err);
     }
     if (checks == STATUS_OK) {
         checks = copied_source_await_unread(as_source(instance->id), in.caller, err);

@@ -1,8 +1,10 @@
 /* Rebuilds a stopped instance. It gets a new root volume, from an image or empty, and keeps its name, settings and
  * devices. One transaction switches it over, so a crash leaves either the former root or the new one. On the leader. */
 #include "rebuild_options.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/base/features.h"
 #include "server/model/instances/image_requirements.h"
+#include "server/model/instances/oci_rules.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/admission_audit.h"
@@ -37,6 +39,15 @@ struct rebuild {
 
 /* ---- steps ---- */
 
+/* An application that has volumes gets only a new program: rebuild_check_data() refuses data on its root disk. */
+static int guard_root(struct sql *sql, const struct rebuild *in, struct error *err)
+{
+    const bool has_image = *in->image != '\0' || rebuild_is_remote(in->source);
+    const bool keeps_data = settings_get(&in->instance->own.config, OCI_INSTANCE_KEY) != NULL &&
+                            in->spec->n_volumes > 0 && has_image && !in->discards_data;
+    return keeps_data ? STATUS_OK : data_guard_instance(sql, in->instance->id, LOSS_REBUILD, err);
+}
+
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct rebuild *in = ud;
@@ -56,7 +67,8 @@ static int compose_settings(struct sql *sql, const struct rebuild *in, struct in
     if (in->source != NULL && !rebuild_is_remote(in->source)) {
         source.project = in->source->project;
     }
-    if (instance_load_id(sql, in->instance->id, in->arena, now, err) != STATUS_OK ||
+    if (guard_root(sql, in, err) != STATUS_OK ||
+        instance_load_id(sql, in->instance->id, in->arena, now, err) != STATUS_OK ||
         (*in->image != '\0' && image_find(sql, (*now)->project_id, &source, in->arena, &image, err) != STATUS_OK) ||
         (*in->image != '\0' && source_check_type("image", image.type, (*now)->type, err) != STATUS_OK)) {
         return (int)err->code;
@@ -118,7 +130,8 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
     if (sql_changes(sql) != 1) {
         return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
-    if (store_image(sql, in, err) != STATUS_OK || saved_state_forget(sql, in->instance, err) != STATUS_OK ||
+    if (store_image(sql, in, err) != STATUS_OK || data_origin_store(sql, DATA_OF_INSTANCE, id, "", err) != STATUS_OK ||
+        saved_state_forget(sql, in->instance, err) != STATUS_OK ||
         replicas_mark(sql, &(struct replica_filter){.instance = id}, REPLICA_OUTDATED, err) != STATUS_OK ||
         content_change_mark_instance(sql, id, err) != STATUS_OK ||
         config_put(sql, id, "volatile.apply_template", *in->image != '\0' ? "create" : NULL, err) != STATUS_OK) {
@@ -268,7 +281,7 @@ static int check_rebuild(struct sql *sql, void *ud, struct error *err)
     }
     in->image = "";
     if (rebuild_is_remote(in->source)) {
-        return STATUS_OK; /* the operation admits the image when it has it */
+        return guard_root(sql, in, err); /* the operation admits the image when it has it */
     }
     if (str_eq(in->source->type, "image")) {
         if (image_find(sql, in->instance->project_id, in->source, in->arena, &image, err) != STATUS_OK ||
@@ -287,7 +300,8 @@ int rebuild_instance(struct rpc_call *call, const Covey__V1__RebuildInstanceRequ
     const char *project = project_or_default(request->project);
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    struct rebuild in = {.arena = arena, .source = request->source, .image = ""};
+    struct rebuild in = {
+        .arena = arena, .source = request->source, .image = "", .discards_data = request->discard_data};
     char volume[37];
     if (source_check(request->source, err) != STATUS_OK) {
         return (int)err->code;
@@ -306,6 +320,7 @@ int rebuild_instance(struct rpc_call *call, const Covey__V1__RebuildInstanceRequ
     }
     if (checks == STATUS_OK) {
         in.instance = instance;
+        in.spec = spec;
         checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_rebuild, &in, NULL, err);
     }
     uuid_new(volume);

@@ -9,10 +9,12 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/change.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/strictness.h"
+#include "server/model/keys/project_name.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/apply/change_job.h"
@@ -23,6 +25,7 @@
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/handlers.h"
 #include "server/services/instances/machines/new_hardware.h"
+#include "server/services/instances/policy/edit_rules.h"
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/read/unfinished.h"
@@ -95,7 +98,7 @@ static int check_preconditions(const struct instance_update *update, const struc
 }
 
 static int plan_settings(struct sql *sql, const struct instance_update *update, const struct change_plan *plan,
-                         struct error *err)
+                         struct edit *edit, struct error *err)
 {
     const Covey__V1__UpdateInstanceRequest *request = update->request;
     const struct instance *before = plan->before;
@@ -108,11 +111,49 @@ static int plan_settings(struct sql *sql, const struct instance_update *update, 
     settings_from_map(&own->config, request->config, request->n_config, update->arena);
     devices_from_map(&own->devices, request->devices, request->n_devices, update->arena);
     /* A client that refreshes a copy sends the configuration of the original, with its UUID and MAC addresses. */
-    const char *uuid = settings_get(&own->config, "volatile.uuid");
-    if (uuid == NULL || str_eq(uuid, instance_uuid(before))) {
+    const char *uuid = settings_get(&own->config, "volatile.uuid"), *origin = NULL;
+    const bool is_foreign = uuid != NULL && !str_eq(uuid, instance_uuid(before));
+    if (is_foreign && data_origin_load(sql, DATA_OF_INSTANCE, before->id, update->arena, &origin, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *edit = (struct edit){.stored = &before->own.config,
+                          .removed = edit_sole_removal(&before->own, own),
+                          .has_etag = !str_empty(request->if_match),
+                          .is_from_origin = is_foreign && str_eq(uuid, origin)};
+    if (request->update_mask == NULL) {
+        return edit_keep_records(edit, &own->config, update->arena, err);
+    }
+    return is_foreign ? instance_keep_own_macs(sql, before->id, &before->own.config, &own->config, update->arena, err)
+                      : STATUS_OK;
+}
+
+/* Only a request that names a protection may lift it. A refreshed copy keeps its own, whatever its original has. */
+static int plan_protection(struct sql *sql, const struct instance_update *update, const struct change_plan *plan,
+                           const struct edit *edit, struct error *err)
+{
+    struct instance *after = plan->after;
+    struct arena *arena = update->arena;
+    struct spec expanded = {0};
+    struct settings named = {0};
+    if (instance_expand(sql, after->profile_ids, after->profile_count, &after->own, &expanded, arena, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct settings lifted = edit_lifted_protections(&plan->before->expanded.config, &expanded.config, arena);
+    if (edit->is_from_origin) {
+        settings_overlay(&after->own.config, &lifted, arena);
         return STATUS_OK;
     }
-    return instance_keep_own_macs(sql, before->id, &before->own.config, &own->config, update->arena, err);
+    changes_from_map(&named, update->request->config, update->request->n_config, arena);
+    for (size_t i = 0; i < lifted.count; i++) {
+        const char *key = lifted.items[i].key;
+        if (settings_get(&named, key) == NULL && !str_eq(key, edit->removed)) {
+            return edit_refuse_lifting(
+                key, arena_printf(arena, "covey config set %s%s", after->name, project_option(after->project, arena)),
+                err);
+        }
+    }
+    return STATUS_OK;
 }
 
 static int plan_profiles(struct sql *sql, const struct instance_update *update, struct instance *after,
@@ -169,9 +210,11 @@ static int complete_plan(struct sql *sql, const struct instance_update *update, 
                                         .admin = update->admin,
                                         .tenant = !update->admin,
                                         .strict = update->strict};
+    struct edit edit = {0};
     if (check_preconditions(update, plan->before, err) != STATUS_OK ||
-        plan_settings(sql, update, plan, err) != STATUS_OK ||
+        plan_settings(sql, update, plan, &edit, err) != STATUS_OK ||
         plan_profiles(sql, update, plan->after, err) != STATUS_OK ||
+        plan_protection(sql, update, plan, &edit, err) != STATUS_OK ||
         plan_row(update->request, plan->after, err) != STATUS_OK) {
         return (int)err->code;
     }

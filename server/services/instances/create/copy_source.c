@@ -128,6 +128,7 @@ static int read_source(struct sql *sql, void *ud, struct error *err)
     if (read_rows(sql, ud, err) != STATUS_OK) {
         return (int)err->code;
     }
+    in->transfer->identity = instance_uuid(in->out->instance);
     return root_transfer_from(sql, in->transfer, in->out->instance, in->out->snapshot, &in->out->spec, err);
 }
 

@@ -4,6 +4,7 @@
 #include "creation_epoch.h"
 #include "import_overrides.h"
 #include "server/cluster/cluster.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/base/features.h"
 #include "server/core/base/instance_sizes.h"
 #include "server/core/base/keys.h"
@@ -291,6 +292,20 @@ static int compose_settings(struct sql *sql, struct creation *work, struct error
 
 /* ---- the transaction ---- */
 
+/* A transfer may reveal the original later, or correct this. */
+static const char *find_origin(const struct creation *work)
+{
+    struct settings sent = {0};
+    if (work->original.instance != NULL) {
+        return instance_uuid(work->original.instance);
+    }
+    if (!work->source->has_original) {
+        return "";
+    }
+    settings_from_map(&sent, work->request->config, work->request->n_config, work->arena);
+    return settings_get(work->backup != NULL ? &work->backup->was : &sent, "volatile.uuid");
+}
+
 static int insert_instance(struct sql *sql, struct creation *work, const char *uuid, struct error *err)
 {
     const struct placement_member *member = placement_member_of(&work->place, work->place.member);
@@ -313,6 +328,7 @@ static int insert_instance(struct sql *sql, struct creation *work, const char *u
         }
     }
     if (creation_epoch_record(sql, id, err) != STATUS_OK ||
+        data_origin_store(sql, DATA_OF_INSTANCE, id, find_origin(work), err) != STATUS_OK ||
         spec_store(sql, "instance", id, &work->own, work->arena, err) != STATUS_OK ||
         (work->source->insert != NULL && work->source->insert(sql, work, id, uuid, err) != STATUS_OK) ||
         (is_copy(work) && work->request->source->override_snapshot_profiles &&

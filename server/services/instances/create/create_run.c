@@ -2,6 +2,7 @@
  * failure, volumes and row are removed. A new leader may repeat every step. */
 #include "create.h"
 #include "server/cluster/cluster.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/base/features.h"
 #include "server/core/operations/interrupt.h"
 #include "server/model/instances/oci_rules.h"
@@ -113,6 +114,7 @@ static int write_created(struct sql *sql, void *ud, struct buf *result, struct e
         root_transfer_set_profiles(&in->transfer, instance->profiles, instance->profile_count);
     }
     if (root_transfer_store(sql, &in->transfer, instance->id, err) != STATUS_OK ||
+        data_origin_store(sql, DATA_OF_INSTANCE, instance->id, in->transfer.identity, err) != STATUS_OK ||
         (in->source->complete != NULL && in->source->complete(sql, &in->transfer, instance->id, err) != STATUS_OK) ||
         creation_keep_snapshots(sql, instance, err) != STATUS_OK) {
         return (int)err->code;

@@ -1,10 +1,11 @@
 /* Refreshes an instance from another one, in this cluster or on another server. Its member builds a new root volume
  * beside the present one, so that only differences travel, and fetches the missing snapshots. One transaction switches
  * the instance over. The configuration stays: a client that wants the source's stores it afterwards. Only the size of a
- * machine's root device follows a disk that has grown.
+ * machine's root device follows a disk that has grown. The instance must be a copy of the source, and not protected.
  * Thread: an operation's. */
 #include "refresh.h"
 #include "server/cluster/agents.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/base/features.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/source.h"
@@ -22,6 +23,8 @@
 #include "server/services/volumes/content_change.h"
 #include "source_table.h"
 #include <string.h>
+
+#define UUID_KEY "volatile.uuid"
 
 typedef Covey__Internal__V1__InstanceSpec InstanceSpec;
 
@@ -56,10 +59,52 @@ static int read_target(struct sql *sql, void *ud, struct error *err)
     return snapshots_load(sql, &filter, in->arena, &in->present, &in->present_count, err);
 }
 
+/* The snapshots of a copy have the UUID of the instance that they were taken of. */
+static bool has_snapshot_of(const struct snapshot *snapshots, size_t count, const char *uuid, struct arena *arena)
+{
+    for (size_t i = 0; i < count && uuid != NULL; i++) {
+        struct settings was = {0};
+        settings_from_map(&was, snapshots[i].was->config, snapshots[i].was->n_config, arena);
+        if (str_eq(settings_get(&was, UUID_KEY), uuid)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* `original` is NULL on another server. */
+static int guard_target(struct sql *sql, const struct instance *target, const struct instance *original,
+                        struct refresh_source source, struct arena *arena, struct error *err)
+{
+    const struct snapshot_filter filter = {.instance = target->id, .operation = ""};
+    struct snapshot *snapshots = NULL;
+    size_t count = 0;
+    if (data_guard_instance(sql, target->id, LOSS_REFRESH, err) != STATUS_OK ||
+        snapshots_load(sql, &filter, arena, &snapshots, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (original != NULL) {
+        source.identity = instance_uuid(original);
+        source.row = original->id;
+    }
+    source.has_snapshot |= has_snapshot_of(snapshots, count, source.identity, arena);
+    return data_guard_origin(sql, DATA_OF_INSTANCE, target->id, &source, err);
+}
+
+static int guard_transfer(struct sql *sql, const struct refresh *in, struct error *err)
+{
+    const struct refresh_source source = {.identity = in->transfer.identity,
+                                          .has_snapshot =
+                                              in->transfer.identity == NULL && in->transfer.has_common_snapshot,
+                                          .replaces = in->request->source->replace};
+    return guard_target(sql, in->now, in->from.instance, source, in->arena, err);
+}
+
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct refresh *in = ud;
-    if ((in->disk_bytes > 0 &&
+    if (guard_transfer(sql, in, err) != STATUS_OK ||
+        (in->disk_bytes > 0 &&
          disk_size_follow(sql, in->now->id, in->disk_bytes, false, in->arena, err) != STATUS_OK) ||
         root_transfer_begin(sql, &in->transfer, in->now, err) != STATUS_OK ||
         config_put(sql, in->now->id, MACHINE_GENERATION_KEY, NULL, err) != STATUS_OK) {
@@ -74,7 +119,9 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
 {
     const struct refresh *in = ud;
     const struct instance *now = in->now;
-    if (sql_exec(sql, err, "UPDATE instances SET volume = ?3 WHERE id = ?1 AND node_id = ?2", "iis", now->id,
+    if (guard_transfer(sql, in, err) != STATUS_OK ||
+        data_origin_store(sql, DATA_OF_INSTANCE, now->id, in->transfer.identity, err) != STATUS_OK ||
+        sql_exec(sql, err, "UPDATE instances SET volume = ?3 WHERE id = ?1 AND node_id = ?2", "iis", now->id,
                  (int64_t)now->member, in->transfer.id) != STATUS_OK) {
         return (int)err->code;
     }
@@ -145,8 +192,17 @@ static int transfer_and_switch(struct refresh *in, struct error *err)
     return transfer_write(transfer, "refresh-over", write_switch, in, err);
 }
 
+/* LXD and Incus do not offer the UUID of the source, but their clients send it with its configuration. */
+static const char *sent_uuid(const Covey__V1__CreateInstanceRequest *request, struct arena *arena)
+{
+    struct settings sent = {0};
+    settings_from_map(&sent, request->config, request->n_config, arena);
+    return settings_get(&sent, UUID_KEY);
+}
+
 static int refresh_from_server(struct refresh *in, struct error *err)
 {
+    in->transfer.identity = sent_uuid(in->request, in->arena);
     if (root_transfer_from_server(&in->transfer, in->now->member, in->request->source, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -264,6 +320,17 @@ static Covey__V1__StringList *snapshot_profiles(const Covey__V1__CreateInstanceR
     return request->source->override_snapshot_profiles ? request->profiles : NULL;
 }
 
+/* Without the UUID, the origin is left to the operation, which has the other server's offer. */
+static int guard_request(struct sql *sql, const struct refresh_request *in, const struct instance *original,
+                         struct error *err)
+{
+    const struct refresh_source source = {.identity = sent_uuid(in->request, in->arena),
+                                          .replaces = in->request->source->replace};
+    return original == NULL && source.identity == NULL
+               ? data_guard_instance(sql, in->target->id, LOSS_REFRESH, err)
+               : guard_target(sql, in->target, original, source, in->arena, err);
+}
+
 static int check_request(struct sql *sql, void *ud, struct error *err)
 {
     struct refresh_request *in = ud;
@@ -291,7 +358,9 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     if (source_is_migration(in->request->source)) {
-        return source_check_type("source", instance_type_of(in->request->type), in->target->type, err);
+        return source_check_type("source", instance_type_of(in->request->type), in->target->type, err) == STATUS_OK
+                   ? guard_request(sql, in, NULL, err)
+                   : (int)err->code;
     }
     if (strchr(in->request->source->source, '/') != NULL) {
         return error_invalid(err, "source.refresh",
@@ -303,7 +372,10 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
     if (from.instance->id == in->target->id) {
         return error_invalid(err, "source.refresh", "refresh: source and target are the same instance");
     }
-    return source_check_type("source", from.instance->type, in->target->type, err);
+    if (source_check_type("source", from.instance->type, in->target->type, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return guard_request(sql, in, from.instance, err);
 }
 
 static int keep_source(struct sql *sql, void *ud, const char *uuid, struct error *err)
@@ -342,6 +414,10 @@ int instance_refresh(struct rpc_call *call, const Covey__V1__CreateInstanceReque
                          .request = &stored.base,
                          .prepare = keep_source,
                          .ud = &in};
+    struct settings identity = {0};
+    settings_set(&identity, UUID_KEY, sent_uuid(request, in.arena), in.arena);
+    stored.config = settings_to_map(&identity, &covey__v1__create_instance_request__config_entry__descriptor,
+                                    &stored.n_config, in.arena);
     stored.name = request->name;
     stored.project = (char *)in.project;
     stored.profiles = snapshot_profiles(request);

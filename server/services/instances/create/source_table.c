@@ -61,6 +61,7 @@ Covey__V1__InstanceSource *source_stored(const Covey__V1__InstanceSource *source
     out->container_only = source->container_only;
     out->override_snapshot_profiles = source->override_snapshot_profiles;
     out->refresh_exclude_older = source->refresh_exclude_older;
+    out->replace = source->replace;
     out->operation = source->operation;
     out->certificate = source->certificate;
     out->snapshots = source->snapshots;

@@ -9,6 +9,7 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/machines/saved_state.h"
+#include "server/services/instances/policy/edit_rules.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/volumes.h"
@@ -206,6 +207,21 @@ const char *destination_describe_namesakes(struct sql *sql, const struct instanc
                         there->name, names, place);
 }
 
+/* Other profiles must not lift a protection, so it becomes an own key. */
+static int keep_protection(struct sql *sql, const struct instance *now, struct instance *there, struct arena *arena,
+                           struct error *err)
+{
+    struct spec expanded = {0};
+    if (instance_expand(sql, there->profile_ids, there->profile_count, &there->own, &expanded, arena, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    struct settings config = edit_lifted_protections(&now->expanded.config, &expanded.config, arena);
+    settings_overlay(&config, &there->own.config, arena);
+    there->own.config = config;
+    return STATUS_OK;
+}
+
 int destination_compose(struct sql *sql, const struct instance *now, const struct destination *to, struct arena *arena,
                         struct instance *there, struct error *err)
 {
@@ -226,7 +242,8 @@ int destination_compose(struct sql *sql, const struct instance *now, const struc
         }
     }
     if ((there->project_id != now->project_id || to->more != NULL) &&
-        apply_request(sql, now, more, to->began, arena, there, err) != STATUS_OK) {
+        (apply_request(sql, now, more, to->began, arena, there, err) != STATUS_OK ||
+         keep_protection(sql, now, there, arena, err) != STATUS_OK)) {
         return (int)err->code;
     }
     int64_t snapshots = 0;

@@ -5,11 +5,11 @@
 #include "covey/internal/v1/instance.pb-c.h"
 #include "proto/core/hint.h"
 #include "proto/rpc/later.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/base/features.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/services/instances/handlers.h"
 #include "server/services/instances/instance.h"
-#include "server/services/instances/policy/delete_protection.h"
 #include "server/services/instances/run/transition.h"
 
 enum { TIMEOUT_S_DEFAULT = 300, TIMEOUT_S_MAX = 24 * 3600 };
@@ -204,8 +204,8 @@ static void on_deleted(struct sequence *sequence, const struct error *failure)
         sequence_answer(sequence, failure);
     } else if (destruction->is_protected) {
         struct error refusal = ERROR_INIT;
-        delete_protection_refuse(project_or_default(sequence->instance.project), sequence->instance.name,
-                                 "The instance is protected", &refusal);
+        data_guard_refuse(project_or_default(sequence->instance.project), sequence->instance.name, LOSS_DELETION,
+                          &refusal);
         sequence_answer(sequence, &refusal);
     } else {
         rpc_run_later(destruction->kills > 0 ? BUSY_PAUSE_MS : 0, request_kill, destruction);
@@ -237,7 +237,7 @@ static void on_inspected(int status, const ProtobufCMessage *response, const str
     }
     bool is_protected = false;
     destruction->is_protected =
-        parse_bool(find_key(instance, "security.protection.delete"), &is_protected) == 0 && is_protected;
+        parse_bool(find_key(instance, DELETE_PROTECTION_KEY), &is_protected) == 0 && is_protected;
     destruction->is_ephemeral = instance->ephemeral;
     /* A move or a restart may have stopped the instance, and would start it again. */
     const bool will_start =

@@ -213,7 +213,7 @@ static int examine(struct sql *sql, struct findings_of_round *findings, struct m
         fix = arena_printf(arena, "Run \"covey stop --force %s\", and then", object);
     } else if (for_volume != NULL) {
         fix = arena_printf(arena, "A volume is missing, so %s. Then run", for_volume);
-    } else if (!instance->ephemeral) {
+    } else if (!instance_ends_with_stop(instance)) {
         fix = arena_printf(arena,
                            "If it is to stay stopped, run \"covey stop %s\". Otherwise look for the cause with \"covey "
                            "logs %s\", and run",

@@ -92,7 +92,8 @@ bool instance_awaits_deletion(const struct instance *instance, const Covey__Inte
                               struct arena *arena)
 {
     struct power_report host = {0};
-    return instance->ephemeral && attach_member_ready(instance->member) && !attach_member_stopping(instance->member) &&
+    return instance_ends_with_stop(instance) && attach_member_ready(instance->member) &&
+           !attach_member_stopping(instance->member) &&
            power_ask_host(instance->member, spec, arena, &host, ERROR_IGNORED) == STATUS_OK && str_empty(host.crash) &&
            power_observe(&instance->power, &host) == POWER_EXITED && !restarts_automatically(instance, &host);
 }
@@ -190,7 +191,7 @@ static int settle_stop(struct instance *instance, const Covey__Internal__V1__Ins
     }
     const enum power_event event = power_observe(&instance->power, &host);
     if (restart_has_failed(instance, &host) ||
-        (event == POWER_EXITED && (instance->ephemeral || restarts_automatically(instance, &host)))) {
+        (event == POWER_EXITED && (instance_ends_with_stop(instance) || restarts_automatically(instance, &host)))) {
         return STATUS_OK; /* the report deletes or restarts it */
     }
     if (event == POWER_EXITED && moves && !str_empty(host.crash)) {

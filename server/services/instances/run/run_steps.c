@@ -14,11 +14,13 @@
 #include "server/agent/runtimes.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/base/features.h"
 #include "server/core/base/levels.h"
 #include "server/core/base/view.h"
 #include "server/core/operations/warn.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/sql_values.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/apply/disk_size.h"
 #include "server/services/instances/apply/pass.h"
@@ -99,6 +101,20 @@ struct stop_record {
     bool to_delete, by_operation;
 };
 
+static int mark_unless_protected(struct sql *sql, int64_t id, struct error *err)
+{
+    struct error refusal = ERROR_INIT;
+    if (data_guard_instance(sql, id, LOSS_DELETION, &refusal) == STATUS_OK) {
+        return sql_exec(sql, err, "UPDATE instances SET phase = " SQL_PHASE_DELETING ", operation = '' WHERE id = ?1",
+                        "i", id);
+    }
+    if (refusal.cause == CAUSE_PROTECTED) {
+        return STATUS_OK;
+    }
+    *err = refusal;
+    return (int)err->code;
+}
+
 static int write_stopped(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct stop_record *in = ud;
@@ -116,9 +132,12 @@ static int write_stopped(struct sql *sql, void *ud, struct buf *result, struct e
         (in->asked.event == POWER_STOP_DONE && resolve_autostart_warning(sql, in->instance, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    return in->to_delete ? sql_exec(sql, err, "UPDATE instances SET phase = ?2, operation = '' WHERE id = ?1", "ii", id,
-                                    (int64_t)PHASE_DELETING)
-                         : STATUS_OK;
+    return in->to_delete ? mark_unless_protected(sql, id, err) : STATUS_OK;
+}
+
+bool instance_ends_with_stop(const struct instance *instance)
+{
+    return instance->ephemeral && !data_guard_protects(&instance->expanded.config);
 }
 
 int instance_record_stop(struct op *op, const struct instance *instance, struct power_change *change, bool to_delete,
@@ -134,13 +153,18 @@ int instance_record_stop(struct op *op, const struct instance *instance, struct 
 }
 
 struct copied_instance {
-    int64_t id;
+    int64_t id, is_kept;
     bool is_needed;
 };
 
 static int read_is_needed(struct sql *sql, void *ud, struct error *err)
 {
     struct copied_instance *in = ud;
+    if (sql_get_int(sql, &in->is_kept, err,
+                    "SELECT count(*) FROM instances WHERE id = ?1 AND phase = " SQL_PHASE_CREATED, "i",
+                    in->id) != STATUS_OK) {
+        return (int)err->code;
+    }
     return copied_source_is_needed(sql, in->id, &in->is_needed, err);
 }
 
@@ -150,6 +174,9 @@ int instance_remove_ephemeral(struct op *op, const struct instance *instance,
     struct copied_instance copied = {.id = instance->id};
     if (daemon_read(the_daemon, DB_LOCAL, read_is_needed, &copied, NULL, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (copied.is_kept != 0) { /* the guard has refused to mark the row */
+        return STATUS_OK;
     }
     if (copied.is_needed) { /* the row is marked, so the reconciler removes it */
         if (op != NULL) {

@@ -46,7 +46,7 @@ static int find_coming_start(const struct instance *instance, struct arena *aren
     const enum power_event observed = power_observe(&now->power, &host);
     if (host.alive || !is_unchanged(instance, now) || instance_restarts_after(now, &host)) {
         *transition = restarts;
-    } else if (observed == POWER_EXITED && now->ephemeral) {
+    } else if (observed == POWER_EXITED && instance_ends_with_stop(now)) {
         *transition = deletes;
     } else if (observed == POWER_STOP_DONE || (observed == POWER_EXITED && str_empty(host.crash))) {
         *transition = NULL; /* a long job, such as a backup, may delay the record */

@@ -3,6 +3,7 @@
 #include "snapshot_restore.h"
 
 #include "attached_volumes.h"
+#include "server/core/base/data_guard.h"
 #include "server/core/base/features.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
@@ -111,8 +112,10 @@ static int keep_protection(struct sql *sql, const struct instance *now, struct r
         return (int)err->code;
     }
     const struct protection_keys_change change = {&instance_keys, &now->own.config, &now->expanded.config,
-                                                  &inherited.config};
+                                                  &inherited.config, instance_type_name(now->type)};
     out->kept = protection_keys_keep(&change, &out->own.config, arena);
+    out->kept =
+        protection_options_keep(&now->expanded.devices, &inherited.devices, &out->own.devices, out->kept, arena);
     keep_dependent(&now->expanded.devices, &out->own.devices, out, arena);
     keep_dependent(&now->expanded.devices, &inherited.devices, out, arena);
     return STATUS_OK;
@@ -227,6 +230,7 @@ static int read_allowed(struct sql *sql, void *ud, struct error *err)
     struct restoring *in = ud;
     const char **shared = skips_shared(in->which, in->stateful) ? &in->shared : NULL;
     if (read_restoring(sql, in, err) != STATUS_OK ||
+        data_guard_instance(sql, in->instance_id, LOSS_ROLLBACK, err) != STATUS_OK ||
         (in->with_volumes &&
          attached_volumes_find_restorable(sql, &in->target, in->which, shared, &in->volumes, err) != STATUS_OK)) {
         return err->code;
@@ -249,8 +253,9 @@ int instance_restore_settings(struct sql *sql, const struct instance *now, const
         return err->code;
     }
     *kept = next.kept;
+    /* The next stop must not delete an instance that has been made persistent since. */
     return sql_exec(sql, err, "UPDATE instances SET ephemeral = ?2, architecture = ?3 WHERE id = ?1", "iii", now->id,
-                    (int64_t)was->ephemeral, (int64_t)architecture_id(was->architecture));
+                    (int64_t)(was->ephemeral && now->ephemeral), (int64_t)architecture_id(was->architecture));
 }
 
 static int write_restored(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -568,7 +573,8 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
     if (in->disk_only && feature_require(sql, FEATURE_RELEASE_0_4, err) != STATUS_OK) { /* for the next leader */
         return error_prefix(err, "Cannot restore only the disk yet");
     }
-    if ((in->stateful && check_stateful(sql, in, err) != STATUS_OK) || check_settings(sql, in, err) != STATUS_OK ||
+    if (data_guard_instance(sql, in->found->id, LOSS_ROLLBACK, err) != STATUS_OK ||
+        (in->stateful && check_stateful(sql, in, err) != STATUS_OK) || check_settings(sql, in, err) != STATUS_OK ||
         check_volumes(sql, in, err) != STATUS_OK) {
         return err->code;
     }

@@ -58,7 +58,7 @@ export function forAll(targets: Instance[], work: (instance: Instance) => Promis
 }
 
 async function stopAndDelete(listed: Instance): Promise<void> {
-  // The server checks the protection only after the stop, which already deletes an ephemeral instance.
+  // The server checks the protection only at the deletion, and a refusal must leave the instance running.
   const instance = await get<Instance>(instanceUrl(listed));
   if (isTrue(instance.expanded_config["security.protection.delete"])) {
     throw new Error("It is protected by security.protection.delete");
