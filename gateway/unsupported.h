@@ -1,6 +1,7 @@
 /* Refuses those parameters of LXD's and Incus's REST APIs that covey lacks and whose omission would give a wrong
- * result. Other unknown parameters are ignored, as those servers do, except in the rules of ACLs and in new certificates. The API definition has no field for either kind,
- * so only the gateway sees them. Runs on the connection's thread. */
+ * result. Other unknown parameters are ignored, as those servers do, except in the rules of ACLs and in new
+ * certificates. The API definition has no field for either kind, so only the gateway sees them. Runs on the
+ * connection's thread. */
 #ifndef COVEY_GATEWAY_UNSUPPORTED_H
 #define COVEY_GATEWAY_UNSUPPORTED_H
 

@@ -166,6 +166,7 @@ PROFILE = {
                      "security.syscalls.whitelist"),
     **each(TEXT, "environment.NOTE user.note raw.qemu raw.qemu.conf"),
     **each(USER_DATA, "cloud-init.user-data cloud-init.vendor-data"),
+    **each(("a: b\n",), "user.meta-data user.network-config user.user-data user.vendor-data"),
     **each(WORD, "placement.group placement.spread.among placement.together"),
     **each(("1",), "nonesuch user. user.a.b/c environment.a.b environment.lower linux.sysctl.net/ipv4/ip_forward "
                    "limits.kernel.nonesuch limits.hugepages.4MB image.os volatile.base_image"),

@@ -90,11 +90,11 @@ int restrictions_load_for(struct sql *sql, int64_t project, bool tenant, struct 
 
 int restrictions_hint(const struct restrictions *restrictions, const char *project, struct error *err)
 {
-    if (!restrictions->implied || err->code != STATUS_PERMISSION_DENIED) {
-        return (int)err->code;
+    if (err->code == STATUS_PERMISSION_DENIED && restrictions->implied) {
+        error_hint(err, "an administrator can do this, or allow it with a restricted.* key of the project \"%s\"",
+                   project);
     }
-    return error_hint(err, "an administrator can do this, or allow it with a restricted.* key of the project \"%s\"",
-                      project);
+    return (int)err->code;
 }
 
 const char *restriction_value(const struct restrictions *restrictions, const char *key)

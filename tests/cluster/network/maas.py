@@ -604,7 +604,7 @@ def maas_keys():
         ("maas.api.key", KEY + "x", "Invalid API key"),
         ("maas.api.key", KEY + ":x", "CONSUMER:TOKEN:SECRET"),
         ("maas.machine", "a&b", "must be a host name"))]
-    assert member.rest.get("/1.0")["config"] == config
+    assert member.rest.get("/1.0?reveal=*")["config"] == config
 
     twin = NIC | {"parent": "lo", "hwaddr": "00:16:3e:00:00:08"}
     refused(FAILS, "MAC address", create, member, "twins", {"eth0": twin, "eth1": twin | {"name": "eth1"}})

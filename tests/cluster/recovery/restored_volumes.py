@@ -90,7 +90,8 @@ def volumes_of_one_name_are_restored_onto_one_server() -> None:
     run(first, f"storage volume create default data-{second.name} --target {first.name}",
         f"backup create off default/data-{second.name} on-{first.name} on-{second.name}",
         f"backup create off on-{home.name} --no-volumes")
-    target = {key: value for key, value in first.rest.get("/1.0")["config"].items() if key.startswith("backups.target")}
+    config = first.rest.get("/1.0?reveal=*")["config"]
+    target = {key: value for key, value in config.items() if key.startswith("backups.target")}
     new = cluster.add()
     new.bootstrap(target)
     for _ in range(2):

@@ -363,7 +363,9 @@ static void launch_with_input(void **state)
     logged("\"config\":{\"user.a\":\"flag\",\"user.b\":\"2\"},\"devices\":{\"d\":{\"type\":\"none\"}}");
     expect(run_input("- x\n", "$COMPAT/lxc init -q a c1"), 1, "", "Error: yaml: expected a map\n");
     expect(run_input("config: x\n", "$COMPAT/lxc init -q a c1"), 1, "", "Error: yaml: \"config\" must be a map\n");
-    expect(run_input("c2\nc3\n", "$C init -q a c1; cat"), 0, "c2\nc3\n", "");
+    expect(run_input("config: {user.c: piped}\n", "$C init -q a c1"), 0, "", "");
+    logged("\"config\":{\"user.c\":\"piped\"}");
+    expect(run_input("c2\nc3\n", "cat >$T/list; { read -r name; $C init -q a $name; cat; } <$T/list"), 0, "c3\n", "");
 }
 
 static void trust_add(void **state)

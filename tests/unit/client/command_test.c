@@ -225,7 +225,8 @@ static void completes(void **state)
     complete("covey", (char *[]){"config", "set", "c1", "limits.mem"}, 4,
              "limits.memory=\nlimits.memory.enforce=\nlimits.memory.hugepages=\nlimits.memory.swap=\nlimits.memory.swap.priority=\n");
     complete("covey", (char *[]){"config", "set", "c1", "security.nesting="}, 4, "security.nesting=true\nsecurity.nesting=false\n");
-    complete("covey", (char *[]){"config", "unset", "c1", "us"}, 4, "user.\n");
+    complete("covey", (char *[]){"config", "unset", "c1", "us"}, 4,
+             "user.meta-data\nuser.network-config\nuser.user-data\nuser.vendor-data\nuser.\n");
     complete("covey", (char *[]){"launch", "i", "-c", "security.nesting=f"}, 4, "security.nesting=false\n");
     complete("covey", (char *[]){"network", "set", "n", "ipv4.dhcp."}, 4, "ipv4.dhcp.ranges=\nipv4.dhcp.expiry=\nipv4.dhcp.gateway=\nipv4.dhcp.routes=\n");
     complete("lxd", (char *[]){"wa"}, 1, "waitready\n");
