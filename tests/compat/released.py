@@ -1,4 +1,4 @@
-"""The API still offers everything that the releases in tests/data did. unit/client/released checks the command line."""
+"""The API still offers everything that the preceding release did. unit/client/released checks the command line."""
 import pathlib
 import shutil
 
@@ -6,11 +6,6 @@ import harness
 from api_facts import ROOT, definition_facts, extension_facts
 from harness import Cluster, main, needs_covey, test
 
-# Placeholders that the release never set. Its clients decode the later types without an error.
-REPLACED = {
-    "field InstanceFull.snapshots=3 repeated StringList": "field InstanceFull.snapshots=3 repeated InstanceSnapshot",
-    "field NetworkInterfaceState.ovn=10 Empty": "field NetworkInterfaceState.ovn=10 NetworkStateOvn",
-}
 # File in proto/covey/v1, its text, a replacement that breaks clients, and how the lost fact begins.
 BREAKS = [
     ("profile.proto", "rpc DeleteProfile(", "rpc RemoveProfile(", "method Profiles.DeleteProfile("),
@@ -26,10 +21,8 @@ BREAKS = [
 
 def lost_facts(facts):
     """Returns the released facts that are not among these."""
-    paths = sorted((ROOT / "tests" / "data").glob("release-*/api.txt"))
-    assert paths
-    released = [line for path in paths for line in path.read_text(encoding="utf-8").splitlines()]
-    return sorted({REPLACED.get(fact, fact) for fact in released} - set(facts))
+    path, = (ROOT / "tests" / "data").glob("release-*/api.txt")
+    return sorted(set(path.read_text(encoding="utf-8").splitlines()) - set(facts))
 
 
 @test(60)

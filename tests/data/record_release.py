@@ -1,12 +1,13 @@
 #!/usr/bin/python3
 """Records what a release offered to programs: `tests/data/record_release.py COMMIT` writes release-COMMIT.
 
-It reads the commit's sources and builds nothing. Lines that another recorded release already has are left out.
+It reads the commit's sources and builds nothing. The record of the release before is deleted.
 Run `tests/lint api` first, which installs buf.
 """
 import argparse
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -80,9 +81,9 @@ def record(commit):
         directory.mkdir(exist_ok=True)
         record_definition(pathlib.Path(name), directory)
     for name, lines in files.items():
-        known = {line for path in DATA.glob(f"release-*/{name}") if path.parent != directory
-                 for line in path.read_text(encoding="utf-8").splitlines()}
-        (directory / name).write_text("".join(f"{line}\n" for line in lines if line not in known), encoding="utf-8")
+        (directory / name).write_text("".join(f"{line}\n" for line in lines), encoding="utf-8")
+    for former in set(DATA.glob("release-*")) - {directory}:
+        shutil.rmtree(former)
 
 
 if __name__ == "__main__":

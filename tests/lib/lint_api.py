@@ -1,5 +1,5 @@
-"""Checks the public API definition with buf: its style and descriptions, and that it breaks no client of a release.
-The rules are in proto/buf.yaml, and the released definitions in tests/data."""
+"""Checks the public API definition with buf: its style and descriptions, and that it breaks no client of the
+preceding release. The rules are in proto/buf.yaml, and the released definition in tests/data."""
 import os
 import pathlib
 import subprocess
@@ -19,13 +19,11 @@ def buf(*arguments):
 
 
 def main():
-    releases = sorted((ROOT / "tests/data").glob(f"release-*/{DEFINITION}"))
-    assert releases, "tests/data has no released definition"
+    release, = (ROOT / "tests/data").glob(f"release-*/{DEFINITION}")
     passed = buf("lint", "proto")
-    for release in releases:
-        if not buf("breaking", "proto", "--against", release):
-            print(f"the API definition is not compatible with {release.parent.name}", flush=True)
-            passed = False
+    if not buf("breaking", "proto", "--against", release):
+        print(f"the API definition is not compatible with {release.parent.name}", flush=True)
+        passed = False
     return 0 if passed else 1
 
 

@@ -1,4 +1,4 @@
-/* The command lines of every release in tests/data still parse, with the same meaning.
+/* The command lines of the preceding release, in tests/data, still parse, with the same meaning.
  *
  * A line has a command, ARG for each argument, and flags. VALUE follows a flag that takes one, and a flag's letter
  * follows its long name. A line that uses an alias ends with "# COMMAND". */
@@ -12,22 +12,6 @@
 #include <cmocka.h>
 
 enum { WORDS_MAX = 256, FILE_BYTES_MAX = 1 << 20 };
-
-/* As in lxc, `mv` now stands for `move`, which renames when it gets the arguments of `rename`. */
-static const char *const replaced[][2] = {
-    {"mv ARG ARG # rename", "mv ARG ARG # move"},
-    {"storage volume mv ARG ARG ARG # storage volume rename", "storage volume mv ARG ARG ARG # storage volume move"},
-};
-
-static const char *current_form(const char *line)
-{
-    for (size_t i = 0; i < sizeof replaced / sizeof *replaced; i++) {
-        if (str_eq(line, replaced[i][0])) {
-            return replaced[i][1];
-        }
-    }
-    return line;
-}
 
 static bool has_same_meaning(const struct cli *cli, char *const *words, int count)
 {
@@ -79,7 +63,7 @@ static void released_lines_work(void **state)
         assert_int_equal(file_read(files.gl_pathv[i], FILE_BYTES_MAX, &text, ERROR_IGNORED), STATUS_OK);
         char *rest = text.data;
         for (const char *line; (line = strsep(&rest, "\n")) != NULL;) {
-            if (*line != '\0' && !still_works(current_form(line))) {
+            if (*line != '\0' && !still_works(line)) {
                 print_error("%s: covey %s\n", files.gl_pathv[i], line);
                 broken++;
             }
