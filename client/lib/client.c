@@ -2,6 +2,7 @@
 #include "failover.h"
 #include "covey/v1/server.pb-c.h"
 #include "proto/rpc/backoff.h"
+#include "server_version.h"
 #include "warnings.h"
 #include <errno.h>
 #include <pthread.h>
@@ -224,7 +225,6 @@ static int set_mask(ProtobufCMessage *message, const json_t *mask, struct arena 
     int status = STATUS_OK;
     for (size_t i = 0; i < count && !status; i++) {
         const char *path = json_string_value(json_array_get(paths, i));
-        /* Servers before 0.4 ignore an unknown field. */
         const char *name = arena_strndup(arena, path ? path : "", path ? strcspn(path, ".") : 0);
         if (!path)
             status = error_invalid(err, "update_mask", "update_mask: each path must be a string");
@@ -315,35 +315,10 @@ static int call_message(struct covey_client *client, const struct method *method
     return status;
 }
 
-static bool masks_a_key(const ProtobufCMessage *request)
-{
-    const ProtobufCFieldDescriptor *field = request ? protobuf_c_message_descriptor_get_field_by_name(request->descriptor, "update_mask") : NULL;
-    const Google__Protobuf__FieldMask *mask = field ? *(Google__Protobuf__FieldMask *const *)((const char *)request + field->offset) : NULL;
-    for (size_t i = 0; mask && i < mask->n_paths; i++)
-        if (strchr(mask->paths[i], '.'))
-            return true;
-    return false;
-}
-
-/* An older server would apply the whole map or nothing, and report success. */
-static int check_masks_keys(struct covey_client *client, struct arena *arena, struct error *err)
-{
-    Covey__V1__GetServerRequest request = COVEY__V1__GET_SERVER_REQUEST__INIT;
-    request.with_covey_version = true;
-    ProtobufCMessage *server = NULL;
-    if (call_message(client, registry_method_by_name("covey.v1.Server", "GetServer"), &request.base, &server, arena, NULL, err))
-        return (int)err->code;
-    const char *version = codec_get_string(server, "environment.covey_version"); /* empty in 0.1, and for untrusted clients */
-    if (strverscmp(version, "0.4") >= 0 || !str_eq(codec_get_string(server, "auth"), "trusted"))
-        return STATUS_OK;
-    error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, "update_mask: single keys need version 0.4 on the server; name the whole field instead");
-    return error_field(err, "update_mask");
-}
-
 int client_call_message(struct covey_client *client, const struct method *method, const ProtobufCMessage *request, ProtobufCMessage **response,
                         struct arena *arena, const struct covey_options *options, struct error *err)
 {
-    if (masks_a_key(request) && check_masks_keys(client, arena, err))
+    if (server_version_check(client, request, arena, err))
         return (int)err->code;
     return call_message(client, method, request, response, arena, options, err);
 }

@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 
 enum {
-    FRESH_MS = 10 * 60 * 1000, /* the version does not cover client addresses, and members before 0.5 have none */
+    FRESH_MS = 10 * 60 * 1000, /* the version does not cover client addresses */
     QUESTION_MS = 2000,
     FILE_BYTES_MAX = 1 << 20,
     NAME_DIGITS = 16,

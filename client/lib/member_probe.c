@@ -23,7 +23,6 @@ static enum probe_result classify_answer(int status, const Covey__V1__Connection
     switch (status) {
     case STATUS_OK:
         return response->cannot_serve ? PROBE_CANNOT_SERVE : PROBE_SERVES;
-    case STATUS_UNIMPLEMENTED:   /* a member before 0.5, which only a call can test */
     case STATUS_UNAUTHENTICATED: /* the call will replace its token */
         return PROBE_SERVES;
     case STATUS_UNAVAILABLE:

@@ -81,7 +81,7 @@ void client_members_on_move(struct client_members *members, client_move_hook *ho
     pthread_mutex_unlock(&members->lock);
 }
 
-/* Begins with the present member, or after it if it has no leader. Members before 0.5 are so tried in turn. */
+/* Begins with the present member, or after it if it has no leader. */
 static void order_candidates(const struct client_members *members, struct addresses *ordered)
 {
     AUTO(addresses_clear) struct addresses all = {0};

@@ -42,7 +42,6 @@ static enum progress take(struct watch *watch, const Covey__V1__Event *event)
 static int follow(struct watch *watch, enum progress *progress, struct error *err)
 {
     json_t *request = json_deep_copy(watch->filter);
-    json_object_set_new(request, "from", json_integer((json_int_t)watch->position)); /* for members before 0.4 */
     json_object_set_new(request, "after", json_integer((json_int_t)watch->position));
     struct covey_stream *stream = NULL;
     watch->has_messages = false;

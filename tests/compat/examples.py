@@ -1,14 +1,11 @@
-"""Runs the example programs of 0.3, and builds a small C program with each way of finding the library."""
-import glob
+"""Runs the example in C, and builds a small C program with each way of finding the library."""
 import os
 import shutil
 import subprocess
 
 import harness
-import prepare
 from harness import ROOT, Cluster, client_certificate, main, needs_covey, test
 
-PROTO = os.path.join(ROOT, "proto")
 TEN_LINES = """#include <covey/covey.h>
 #include <covey/v1/server.pb-c.h>
 #include <stdio.h>
@@ -21,7 +18,6 @@ int main(int argc, char **argv)
     return printf("%s\\n", status ? err.text : argv[0]) < 0;
 }
 """
-FORMER_NODE = os.path.join(os.environ.get("COVEY_CACHE_DIR", "/var/cache/covey"), "node", "bin", "node")
 PROJECT = """cmake_minimum_required(VERSION 3.25)
 project(ten LANGUAGES C)
 %s
@@ -47,12 +43,6 @@ def library_folder():
     return os.path.dirname(run("find", installed(), "-name", "libcovey.so").splitlines()[0])
 
 
-def contract():
-    """The public .proto files, named as protoc expects."""
-    found = sorted(os.listdir(os.path.join(PROTO, "covey", "v1")))
-    return [f"covey/v1/{name}" for name in found if name.endswith(".proto")]
-
-
 def in_c(folder, sources):
     environment = dict(os.environ, PKG_CONFIG_PATH=os.path.join(library_folder(), "pkgconfig"))
     flags = run("pkg-config", "--cflags", "--libs", "covey", env=environment).split()
@@ -61,61 +51,23 @@ def in_c(folder, sources):
     return [program], {"LD_LIBRARY_PATH": library_folder()}
 
 
-def in_python(folder, sources):
-    files = [*contract(), *glob.glob("google/*/*.proto", root_dir=PROTO)]
-    run("protoc", "-I", PROTO, f"--python_out={folder}", *files)
-    return ["/usr/bin/python3", os.path.join(sources, "launch.py")], {"PYTHONPATH": folder}
-
-
-def in_python_with_released_stubs(folder, sources):
-    proto = os.path.join(sources, "..", "..", "proto")
-    files = [name for part in ("covey/v1", "google/api") for name in glob.glob(f"{part}/*.proto", root_dir=proto)]
-    run("protoc", "-I", proto, f"--python_out={folder}", *files)
-    return ["/usr/bin/python3", os.path.join(sources, "launch.py")], {"PYTHONPATH": folder}
-
-
-def in_go(folder, sources):
-    os.mkdir(os.path.join(folder, "src"))
-    run("protoc", "-I", PROTO, f"--go_out={folder}/src", f"--go-grpc_out={folder}/src", *contract())
-    environment = dict(os.environ, GO111MODULE="off", GOPATH=f"{folder}:/usr/share/gocode", GOFLAGS="-p=2")
-    program = os.path.join(folder, "launch")
-    run("go", "build", "-o", program, os.path.join(sources, "go", "launch.go"), env=environment, seconds=400)
-    return [program], {}
-
-
-def in_node(folder, sources):
-    """The program gives an IP address as the TLS server name, which Node.js 26 refuses before it connects."""
-    shutil.copy(os.path.join(sources, "node", "launch.mjs"), folder)
-    run("npm", "install", "--no-audit", "--no-fund", "@grpc/grpc-js", "@grpc/proto-loader", cwd=folder)
-    return [FORMER_NODE, os.path.join(folder, "launch.mjs")], {"PROTO": PROTO}
-
-
 @test(600, real_network=True, cost="long", needs="packages")
 def examples():
-    """The programs of 0.3 are built with this version's definition. Of this version's own, only that in C is here;
-    grpc_clients.py runs the others."""
+    """grpc_clients.py runs the examples in the other languages."""
     needs_covey("covey's own contract")
-    if not os.access(FORMER_NODE, os.X_OK):
-        raise harness.Skip(f"{FORMER_NODE} is missing; see deploy/deps")
-    run("bash", "-c", 'set -o pipefail; git -C "$0" archive "$1" client/examples proto | tar -x', ROOT,
-        prepare.version("0.3"), cwd=harness.CURRENT.dir)
-    released, current = (os.path.join(root, "client", "examples") for root in (harness.CURRENT.dir, ROOT))
     cluster = Cluster(3)
     cluster.import_image()
     keys = client_certificate()
     shutil.copy(os.path.join(cluster[1].dir, "cluster.crt"), os.path.dirname(keys))
     cluster[1].covey("config", "trust", "add", keys + ".crt", "--name", "examples")
-    programs = [(language, released) for language in (in_c, in_python, in_python_with_released_stubs, in_go, in_node)]
-    for number, (language, sources) in enumerate([*programs, (in_c, current)]):
-        name = f"example{number}"
-        folder = os.path.join(harness.CURRENT.dir, name)
-        os.mkdir(folder)
-        command, environment = language(folder, sources)
-        arguments = [cluster[2].core_address, os.path.dirname(keys), "busybox", name]
-        said = run(*command, *arguments, env=os.environ | environment)
-        assert "before:" in said and "instance-started" in said, said
-        assert "output: hello from " in said and said.endswith("exit code: 0\n"), said
-        assert cluster[3].rest.get(f"/1.0/instances/{name}/state")["status"] == "Running"
+    folder = os.path.join(harness.CURRENT.dir, "example")
+    os.mkdir(folder)
+    command, environment = in_c(folder, os.path.join(ROOT, "client", "examples"))
+    arguments = [cluster[2].core_address, os.path.dirname(keys), "busybox", "example"]
+    said = run(*command, *arguments, env=os.environ | environment)
+    assert "before:" in said and "instance-started" in said, said
+    assert "output: hello from " in said and said.endswith("exit code: 0\n"), said
+    assert cluster[3].rest.get("/1.0/instances/example/state")["status"] == "Running"
 
 
 @test(800, cost="long", needs="packages")

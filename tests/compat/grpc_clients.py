@@ -124,13 +124,13 @@ def client_packages_fail_over():
 
 
 @test(900, real_network=True, cost="long", needs="packages")
-def examples_of_0_4():
-    """The programs of release 0.4 run unchanged, first with the packages of that release, and then with this tree's.
+def examples_of_0_5():
+    """The programs of release 0.5 run unchanged, first with the packages of that release, and then with this tree's.
     The latter start while their token's member is down, and so need the addresses that the former have stored."""
-    released = pathlib.Path(harness.CURRENT.dir, "0.4")
+    released = pathlib.Path(harness.CURRENT.dir, "0.5")
     released.mkdir()
     run("bash", "-c", 'set -o pipefail; git -C "$0" archive "$1" CMakeLists.txt LICENSE client deploy proto | tar -x',
-        ROOT, prepare.version("0.4"), cwd=released)
+        ROOT, prepare.version("0.5"), cwd=released)
     earlier, current = ([Client(*entry) for entry in client_packages.install(tree, released, name).items()]
                         for name, tree in (("earlier", released), ("current", ROOT)))
     cluster = Cluster(3)

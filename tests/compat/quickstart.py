@@ -1,4 +1,4 @@
-"""deploy/quickstart: starting, repeating, restarting and removing the demo, in both of its layouts."""
+"""deploy/quickstart: starting, repeating, restarting and removing the demo."""
 import contextlib
 import glob
 import json
@@ -11,7 +11,7 @@ import harness
 import leftovers
 import machines
 import user_host
-from harness import PORT, ROOT, Member, execute, main, needs_covey, test, wait_until
+from harness import PORT, ROOT, execute, main, needs_covey, test, wait_until
 from rest import Client
 
 PING = "1 packets received"
@@ -131,30 +131,6 @@ def quickstart():
     demo.remove()
     demo.run("down")
     demo.run("status", code=3)
-
-
-@test(600, alone=True, cost="long", needs="packages")
-def quickstart_earlier_layout():
-    """Earlier versions ran the members on the loopback addresses. This demo was interrupted before node3 joined."""
-    demo = Demo(home_mode=0o755)
-    os.mkdir(demo.dir, 0o711)
-    for name, text in ((".covey-demo", ""), (".view", demo.dir)):
-        with open(os.path.join(demo.dir, name), "w", encoding="ascii") as file:
-            file.write(text)
-    members = [Member(number, f"127.0.0.1{number}") for number in (1, 2)]
-    for member in members:
-        member.dir = os.path.join(demo.dir, str(member.index))
-        os.mkdir(member.dir, 0o711)
-        member.start()
-    members[0].bootstrap()
-    members[1].join(members[0])
-    for member in reversed(members):
-        member.stop()
-    said = demo.run()
-    assert said.count("RUNNING") == 3 and "created by an earlier version" in said, said
-    assert not os.path.exists("/sys/class/net/covey-demo")
-    demo.assert_apis_on_loopback()
-    demo.remove()
 
 
 @test(900, alone=True, real_network=True, cost="long", needs="packages")

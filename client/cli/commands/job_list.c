@@ -50,9 +50,6 @@ int job_list_print(struct cli *cli, struct covey_client *client, struct error *e
 {
     json_t *reply = NULL;
     int status = cli_call(cli, client, "Jobs/ListJobs", NULL, &reply, err);
-    if (status == STATUS_UNIMPLEMENTED) {
-        return error_set(err, STATUS_UNIMPLEMENTED, "Listing jobs needs a leader of version 0.5 or later");
-    }
     if (status == STATUS_OK) {
         status = print_jobs(cli, json_object_get(reply, "jobs"), err);
     }
@@ -71,8 +68,7 @@ int job_list_append(struct cli *cli, struct covey_client *client, struct error *
     }
     int status = cli_call(cli, client, "Jobs/ListJobs", NULL, &reply, &why);
     /* The list of operations is empty in a project that the client cannot see, and that is no error. */
-    if (status != STATUS_OK && status != STATUS_UNIMPLEMENTED && status != STATUS_NOT_FOUND &&
-        status != STATUS_PERMISSION_DENIED) {
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND && status != STATUS_PERMISSION_DENIED) {
         *err = why;
         return status;
     }

@@ -212,7 +212,7 @@ static int add_exposed(struct cli *cli, struct covey_client *client, struct colu
     if (!takes_more_columns(cli))
         return STATUS_OK;
     struct error why = ERROR_INIT;
-    if (cli_mark_exposed(cli, client, instances, &any, &why) != STATUS_OK && why.code != STATUS_UNIMPLEMENTED)
+    if (cli_mark_exposed(cli, client, instances, &any, &why) != STATUS_OK)
         line_fprintf(stderr, "Warning: The exposed ports are unknown: %s\n", why.text);
     if (any)
         chosen->chosen[chosen->count++] = exposed;

@@ -154,17 +154,12 @@ static json_t *show_member(struct view *view, const json_t *member)
 
 int cli_print_pool_usage(struct cli *cli, struct covey_client *client, const char *pool, struct error *err)
 {
-    struct error failure = ERROR_INIT;
     json_t *usage = NULL;
     if (cli_is_stock(cli)) {
         return STATUS_OK;
     }
-    if (cli_call(cli, client, "StorageUsage/GetStoragePoolUsage", json_pack("{s:s}", "name", pool), &usage, &failure) !=
+    if (cli_call(cli, client, "StorageUsage/GetStoragePoolUsage", json_pack("{s:s}", "name", pool), &usage, err) !=
         STATUS_OK) {
-        if (failure.code == STATUS_UNIMPLEMENTED) {
-            return STATUS_OK;
-        }
-        *err = failure;
         return (int)err->code;
     }
     const json_t *members = json_object_get(usage, "members");

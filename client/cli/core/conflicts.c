@@ -10,8 +10,8 @@ enum { PAUSE_STEP_MS = 20, PAUSE_MS_MAX = 500 };
 bool conflicts_retry(struct conflicts *conflicts, int status, struct error *err)
 {
     if (status == STATUS_ALREADY_EXISTS && conflicts->may_create) {
-        conflicts->may_create = false;     /* a second refusal has another cause */
-    } else if (status != STATUS_ABORTED) { /* servers before 0.4 give no reason, so only the status counts */
+        conflicts->may_create = false; /* a second refusal has another cause */
+    } else if (status != STATUS_ABORTED) {
         return false;
     }
     conflicts->count++;

@@ -13,16 +13,13 @@
 /* The manual is needed most when the server is in trouble. */
 enum { SERVER_TIMEOUT_MS = 2000 };
 
-#define FIRST_RELEASE_WITH_MANUAL "0.5"
-
 /* Finds the address at which the server serves the manual. The caller frees it. */
 static int find_address(struct covey_client *client, char **address, struct error *err)
 {
     const struct covey_options options = {.timeout_ms = SERVER_TIMEOUT_MS};
     json_t *server = NULL;
     *address = NULL;
-    if (client_call_options(client, "Server/GetServer", json_pack("{s:b}", "with_covey_version", 1), &server, NULL,
-                            &options, err) != STATUS_OK) {
+    if (client_call_options(client, "Server/GetServer", json_object(), &server, NULL, &options, err) != STATUS_OK) {
         return err->code;
     }
     const json_t *environment = json_object_get(server, "environment");
@@ -31,9 +28,7 @@ static int find_address(struct covey_client *client, char **address, struct erro
         found = json_string_value(json_array_get(json_object_get(environment, "addresses"), 0));
     }
     int status = STATUS_OK;
-    if (strverscmp(json_text(environment, "covey_version"), FIRST_RELEASE_WITH_MANUAL) < 0) {
-        status = error_set(err, STATUS_UNIMPLEMENTED, "Only covey %s and later serve it", FIRST_RELEASE_WITH_MANUAL);
-    } else if (str_empty(found)) {
+    if (str_empty(found)) {
         status = error_set(err, STATUS_FAILED_PRECONDITION,
                            "It has no network address; run \"covey config set core.https_address=:8443\"");
     } else {

@@ -53,7 +53,7 @@ export async function openSessions(dial) {
   };
 }
 
-// Connect cancels a call with close(), which first ends the request stream normally. A server before 0.5 would take
+// Connect cancels a call with close(), which first ends the request stream normally. The server could take
 // that for a complete input. destroy() sends only the reset, with the code CANCEL for an AbortError.
 function resetOnClose(stream) {
   stream.close = (code, done) => {

@@ -70,13 +70,12 @@ function readLines(path) {
 }
 
 async function connectCluster(config, { addresses: given, fingerprint }, token) {
-  // Two clusters may have the same certificate, so the name also depends on the address. That of version 0.4 did not.
-  const earlier = join(config, "members", fingerprint);
-  const stored = `${earlier}-${sha256(given[0]).slice(0, 16)}`;
+  // Two clusters may have the same certificate, so the name also depends on the address.
+  const stored = join(config, "members", `${fingerprint}-${sha256(given[0]).slice(0, 16)}`);
   const identity = loadIdentity(config);
   const members = await Members.open({
     given,
-    known: (readLines(stored)?.slice(1) ?? readLines(earlier) ?? []).filter(Boolean),
+    known: (readLines(stored)?.slice(1) ?? []).filter(Boolean),
     reach: (addresses) => reach(addresses, fingerprint, identity),
     store(version, addresses) {
       try {

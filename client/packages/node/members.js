@@ -1,5 +1,5 @@
 // A session manager that keeps its list of members current, and leaves a member that cannot serve.
-import { Code, createClient } from "@connectrpc/connect";
+import { createClient } from "@connectrpc/connect";
 import { openPlainTransport, openSessions } from "./calls.js";
 import { Cluster } from "./covey/v1/cluster_pb.js";
 import { Connections } from "./covey/v1/connection_pb.js";
@@ -7,7 +7,7 @@ import { Server } from "./covey/v1/server_pb.js";
 
 const CHECK_MS = 10000;
 const QUESTION = { timeoutMs: 5000 };
-const FRESH_MS = 600000; // the version of the list does not cover client addresses, and members before 0.5 have none
+const FRESH_MS = 600000; // the version of the list does not cover client addresses
 const PROBES_MAX = 16; // at a time; a later check tries other addresses
 
 const unique = (...lists) => [...new Set(lists.flat())];
@@ -16,9 +16,8 @@ const unique = (...lists) => [...new Set(lists.flat())];
 async function askStatus(sessions) {
   try {
     return await createClient(Connections, openPlainTransport(sessions)).checkConnection({}, QUESTION);
-  } catch (error) {
-    // Only a call can test a member before 0.5.
-    return error.code === Code.Unimplemented ? { cannotServe: false, membersVersion: "" } : undefined;
+  } catch {
+    return undefined;
   }
 }
 

@@ -6,8 +6,6 @@
 #include <string.h>
 #include <sys/utsname.h>
 
-#define OLDEST_VERSION "0.4" /* with Instances.RunCommand */
-
 static bool is_on(const json_t *config, const char *key, bool fallback)
 {
     bool value = fallback;
@@ -95,9 +93,7 @@ static void survey_member(struct selftest *test, struct selftest_member *member,
     }
     describe_member(test, member, target, server);
     const json_t *environment = json_object_get(server, "environment");
-    if (strverscmp(json_text(environment, "covey_version"), OLDEST_VERSION) < 0) {
-        member->obstacle = "the member needs covey " OLDEST_VERSION " or later";
-    } else if (uname(&here) == 0 && !str_eq(here.machine, json_text(environment, "kernel_architecture"))) {
+    if (uname(&here) == 0 && !str_eq(here.machine, json_text(environment, "kernel_architecture"))) {
         member->obstacle = "the member has another architecture; run the selftest there";
     }
 }

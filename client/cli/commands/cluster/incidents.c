@@ -151,7 +151,6 @@ static bool is_outage(const json_t *incident)
 void incident_print(struct incident_printer *printer, const json_t *incident, bool planned)
 {
     print_heading(incident, planned);
-    /* A server before 0.5 sends neither the summary nor the affected objects. */
     if (printer->has_details || is_outage(incident) || str_empty(json_text(incident, "summary"))) {
         print_details(incident, !(printer->omits_outage && is_outage(incident)));
     } else if (print_briefly(incident)) {
@@ -164,31 +163,6 @@ void incident_print(struct incident_printer *printer, const json_t *incident, bo
     free(manual);
 }
 
-/* A server before 0.4 lists its problems without grouping them. */
-static int report_problems(struct cli *cli, struct covey_client *client, bool is_data, struct error *err)
-{
-    json_t *reply = NULL;
-    const json_t *one = NULL;
-    size_t index = 0;
-    if (cli_call(cli, client, "Diagnosis/ListProblems", json_object(), &reply, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const json_t *problems = json_object_get(reply, "problems"), *printed = is_data ? NULL : problems;
-    const int status = is_data ? cli_print(cli, NULL, reply, err) : STATUS_OK;
-    json_array_foreach(printed, index, one)
-    {
-        const char *location = json_text(one, "location");
-        line_printf("[%s] %s%s%s\n  Fix: %s\n", json_text(one, "check"), location, *location != '\0' ? ": " : "",
-                    json_text(one, "description"), json_text(one, "fix"));
-    }
-    cli->exit_code = json_array_size(problems) > 0;
-    if (!is_data && cli->exit_code == 0) {
-        cli_say(cli, "No problems found\n");
-    }
-    json_decref(reply);
-    return status;
-}
-
 int doctor_report(struct cli *cli, struct covey_client *client, bool has_details, struct error *err)
 {
     struct incident_printer printer = {cli, client, has_details};
@@ -197,13 +171,8 @@ int doctor_report(struct cli *cli, struct covey_client *client, bool has_details
     if (report_check_format(cli, &is_data, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int called = cli_call(cli, client, "Overview/GetIncidentReport", json_object(), &report, err);
-    if (called == STATUS_UNIMPLEMENTED) {
-        *err = (struct error)ERROR_INIT;
-        return report_problems(cli, client, is_data, err);
-    }
-    if (called != STATUS_OK) {
-        return called;
+    if (cli_call(cli, client, "Overview/GetIncidentReport", json_object(), &report, err) != STATUS_OK) {
+        return (int)err->code;
     }
     const json_t *incidents = json_object_get(report, "incidents"), *planned = json_object_get(report, "planned");
     const size_t serious = json_array_size(incidents), count = serious + json_array_size(planned);

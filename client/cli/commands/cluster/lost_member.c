@@ -23,16 +23,6 @@ static void print_notes(const json_t *response)
     }
 }
 
-static int explain_failure(struct error *err)
-{
-    if (err->code != STATUS_UNIMPLEMENTED) {
-        return (int)err->code;
-    }
-    return error_set(
-        err, STATUS_UNIMPLEMENTED,
-        "This command needs version 0.5 on the member that you ask and on the leader. Upgrade those first");
-}
-
 /* ---- remove ---- */
 
 static const char *outcome_text(const char *outcome)
@@ -54,7 +44,7 @@ static int show_removal(struct covey_client *client, const char *member, bool *n
     json_auto_t *plan = NULL;
     if (client_call(client, "LostMembers/GetRemovalPlan", json_pack("{s:s}", "name", member), &plan, err) !=
         STATUS_OK) {
-        return explain_failure(err);
+        return (int)err->code;
     }
     const json_t *objects = json_object_get(plan, "objects");
     if (json_array_size(objects) > 0) {
@@ -107,7 +97,7 @@ static int remove_by_force(struct cli *cli, struct covey_client *client, const c
     const bool asks = !cli_switch(cli, "yes");
     bool needs_host_off = false;
     json_auto_t *held = member_instances(client, member);
-    /* An older server has no plan, and neither has a cluster that an upgrade blocks. */
+    /* A cluster that an upgrade blocks has no plan. */
     if (asks && show_removal(client, member, &needs_host_off, ERROR_IGNORED) != STATUS_OK) {
         warn_of_names("These instances will be deleted, unless they have a replica or are on shared storage", held,
                       NULL);
@@ -168,7 +158,7 @@ static int request_give_up(struct cli *cli, struct covey_client *client, const c
     }
     const int status = client_call_options(client, "LostMembers/GiveUp", request, response, NULL,
                                            &(struct covey_options){.timeout_ms = GIVE_UP_MS}, err);
-    return status == STATUS_OK ? status : explain_failure(err);
+    return status;
 }
 
 int run_cluster_give_up(struct cli *cli, struct error *err)

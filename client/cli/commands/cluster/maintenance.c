@@ -261,7 +261,7 @@ static int show_plan(struct cli *cli, const struct state_change *change, bool *s
 {
     json_t *plan = NULL;
     if (cli_call(cli, change->client, "Cluster/GetMemberStatePlan", request_of(cli, change), &plan, err) != STATUS_OK) {
-        return err->code == STATUS_UNIMPLEMENTED ? error_prefix(err, "The server cannot plan this") : (int)err->code;
+        return (int)err->code;
     }
     const json_t *outcomes = json_object_get(plan, "instances");
     json_t *offline = find_offline(change->client, outcomes);
@@ -280,13 +280,8 @@ static int show_plan(struct cli *cli, const struct state_change *change, bool *s
 
 static int confirm(struct cli *cli, struct state_change *change, bool *sure, struct error *err)
 {
-    struct error failure = ERROR_INIT;
-    const int planned = show_plan(cli, change, &change->allows_stop, &failure);
-    if (planned == STATUS_UNIMPLEMENTED) { /* the leader may run an earlier version */
-        warn("No plan is available", failure.text);
-    } else if (planned != STATUS_OK) {
-        *err = failure;
-        return planned;
+    if (show_plan(cli, change, &change->allows_stop, err) != STATUS_OK) {
+        return (int)err->code;
     }
     char *question = xasprintf(
         "Are you sure you want to %s cluster member \"%s\"? (yes/no) [default=no]: ", change->action, change->member);

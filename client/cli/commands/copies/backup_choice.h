@@ -1,16 +1,15 @@
-/* Asks the server's catalog which backups to use. Servers before 0.4 cannot answer, so for them the same module
- * (server/model/backups/backup_catalog.h) runs here, on their list of backups. The caller releases all results. */
+/* Asks the server's catalog which backups to use. The caller releases all results. */
 #ifndef COVEY_CLI_COMMANDS_COPIES_BACKUP_CHOICE_H
 #define COVEY_CLI_COMMANDS_COPIES_BACKUP_CHOICE_H
 
 #include "client/cli/core/cli.h"
 
-/* Returns an array of StoredBackup. For an older server, it adds the verdicts that are known there. */
+/* Returns an array of StoredBackup. */
 int backup_fetch_list(struct covey_client *client, const char *target, json_t **backups, struct error *err);
 /* Returns the project that holds this project's volumes. One that no longer exists counts as having its own. */
 const char *backup_project_of_volumes(struct covey_client *client, const char *project);
 
-/* Returns the target that has a StoredBackup. Servers before 0.5 choose only in the requested one. */
+/* Returns the target that has a StoredBackup. A list of one target's backups may leave it out. */
 const char *backup_target_of(const json_t *backup, const char *requested);
 
 /* `source` is an instance or POOL/VOLUME. Returns a ChosenBackup. */

@@ -103,11 +103,6 @@ int run_backup_clean(struct cli *cli, struct error *err)
     int status = json_object_update_new(request, fields) == 0
                      ? recover_call(client, CLEAN_METHOD, json_incref(request), &plan, err)
                      : error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
-    if (status == STATUS_UNIMPLEMENTED) {
-        status =
-            error_set(err, STATUS_FAILED_PRECONDITION,
-                      "This command needs servers of version 0.5 or later; use \"covey backup delete\" until then");
-    }
     if (status == STATUS_OK) {
         status = carry_out(cli, client, request, plan, err);
     }

@@ -14,9 +14,8 @@ struct sending {
     char *target;
 };
 
-/* Consumes the request, and prints the keys. Sets *with_volumes if the server has chosen the instance's volumes. */
-static int send_backup(const struct sending *in, const char *method, json_t *request, bool *with_volumes,
-                       struct error *err)
+/* Consumes the request, and prints the keys. */
+static int send_backup(const struct sending *in, const char *method, json_t *request, struct error *err)
 {
     json_t *operation = NULL, *final = NULL;
     if (request == NULL) {
@@ -33,7 +32,6 @@ static int send_backup(const struct sending *in, const char *method, json_t *req
             cli_say(in->cli, "%s\n", json_string_value(json_array_get(volumes, i)));
         }
     }
-    *with_volumes = volumes != NULL;
     json_decref(operation);
     json_decref(final);
     return status;
@@ -60,42 +58,17 @@ static int send_volume(const struct sending *in, const char *pool, const char *n
 {
     json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:b}", "pool", pool, "type", "custom", "volume", name, "target",
                                 member, "volume_only", cli_switch(in->cli, "backup-no-snapshots"));
-    return send_backup(in, "Backups/CreateVolumeBackup", complete_request(in, request), &(bool){false}, err) ==
-                   STATUS_OK
+    return send_backup(in, "Backups/CreateVolumeBackup", complete_request(in, request), err) == STATUS_OK
                ? STATUS_OK
                : error_prefix(err, "Volume \"%s/%s\"", pool, name);
-}
-
-/* A server of version 0.2 backs up only the instance. */
-static int send_attached(const struct sending *in, const char *name, struct error *err)
-{
-    json_t *instance = NULL, *device = NULL;
-    const char *device_name = NULL;
-    int status =
-        cli_call(in->cli, in->client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &instance, err);
-    json_object_foreach(json_object_get(instance, "expanded_devices"), device_name, device)
-    {
-        const char *pool = json_text(device, "pool"), *source = json_text(device, "source");
-        if (status == STATUS_OK && str_eq(json_text(device, "type"), "disk") && *pool != '\0' && *source != '\0') {
-            source += str_prefix(source, "custom/") ? strlen("custom/") : 0;
-            char *volume = xasprintf("%.*s", (int)strcspn(source, "/"), source);
-            status = send_volume(in, pool, volume, json_text(instance, "location"), err);
-            free(volume);
-        }
-    }
-    json_decref(instance);
-    return status;
 }
 
 static int send_instance(const struct sending *in, const char *name, struct error *err)
 {
     const bool alone = cli_switch(in->cli, "backup-no-volumes");
-    bool with_volumes = false;
     json_t *request = json_pack("{s:s, s:b, s:b}", "instance", name, "instance_only",
                                 cli_switch(in->cli, "backup-no-snapshots"), "without_volumes", alone);
-    if (send_backup(in, "Backups/CreateInstanceBackup", complete_request(in, request), &with_volumes, err) !=
-            STATUS_OK ||
-        (!alone && !with_volumes && send_attached(in, name, err) != STATUS_OK)) {
+    if (send_backup(in, "Backups/CreateInstanceBackup", complete_request(in, request), err) != STATUS_OK) {
         return error_prefix(err, "Instance \"%s\"", name);
     }
     return STATUS_OK;
@@ -116,7 +89,7 @@ static int send_named(const struct sending *in, const char *name, struct error *
 static int send_database(const struct sending *in, struct error *err)
 {
     json_t *request = json_pack("{s:s}", "backup_target", in->target);
-    return send_backup(in, "BackupTargets/CreateDatabaseBackup", request, &(bool){false}, err);
+    return send_backup(in, "BackupTargets/CreateDatabaseBackup", request, err);
 }
 
 /* One failure does not prevent the other backups. */

@@ -117,8 +117,7 @@ static int print_report(struct cli *cli, struct covey_client *client, const char
 void cli_show_protection(struct cli *cli, struct covey_client *client, const char *instance)
 {
     struct error err = ERROR_INIT;
-    if (!cli_is_stock(cli) && print_report(cli, client, instance, "Protection", &err) != STATUS_OK &&
-        err.code != STATUS_UNIMPLEMENTED) {
+    if (!cli_is_stock(cli) && print_report(cli, client, instance, "Protection", &err) != STATUS_OK) {
         printf("\nProtection:\n");
         print_item("Unknown: ", err.text);
     }
@@ -179,9 +178,6 @@ static int plan_and_apply(struct cli *cli, const char *method, json_t *request, 
     json_object_update_new(request, json_pack("{s:o, s:b}", "instances", names, "dry_run", true));
     if (status == STATUS_OK) {
         status = cli_call(cli, client, method, json_incref(request), &trial, err);
-    }
-    if (status == STATUS_UNIMPLEMENTED) {
-        error_set(err, STATUS_UNIMPLEMENTED, "This command needs version 0.3 on all members");
     }
     const json_t *plan = json_object_get(trial, "metadata");
     if (status == STATUS_OK) {

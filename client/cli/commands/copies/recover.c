@@ -263,10 +263,6 @@ int run_backup_import(struct cli *cli, struct error *err)
                 backup.project, project);
     }
     int status = start_import(cli, client, json_incref(request), &operation, err);
-    if (status == STATUS_UNIMPLEMENTED) { /* an earlier version */
-        *err = (struct error)ERROR_INIT;
-        status = recover_call(client, "BackupTargets/ImportStoredBackup", json_incref(request), &operation, err);
-    }
     if (status == STATUS_OK) {
         status = cli_wait(cli, client, operation, NULL, err);
     }

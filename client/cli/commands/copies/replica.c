@@ -82,7 +82,6 @@ static void print_replicas(const json_t *replicas)
 void cli_show_replicas(struct cli *cli, struct covey_client *client, const char *instance)
 {
     json_t *list = NULL;
-    /* An older server does not have this method. */
     if (cli_call(cli, client, "Replicas/ListInstanceReplicas", json_pack("{s:s}", "instance", instance), &list,
                  ERROR_IGNORED) == STATUS_OK &&
         json_array_size(json_object_get(list, "replicas")) > 0) {
@@ -317,9 +316,7 @@ static void print_loss(const json_t *plan)
 {
     const json_t *lossless = json_object_get(plan, "lossless"), *notes = json_object_get(plan, "notes");
     const long long seconds = (long long)json_number_value(json_object_get(plan, "data_loss_seconds"));
-    /* An older server reports only `final`, which says less. */
-    if (json_is_true(lossless) ||
-        (seconds == 0 && json_is_true(json_object_get(json_object_get(plan, "replica"), "final")))) {
+    if (json_is_true(lossless)) {
         puts("The replica has the last changes, so none of the replicated data would be lost.");
     } else if (seconds > 0) {
         line_printf("All changes since then would be lost: about %lld s, until %s was last heard.\n", seconds,

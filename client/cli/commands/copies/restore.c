@@ -290,21 +290,9 @@ static int check_only(struct restore *run, struct error *err)
                : error_set(err, STATUS_FAILED_PRECONDITION, "The restore would have failures: %zu", run->failures);
 }
 
-/* Version 0.2 lacks the method. Later versions refuse this request, which names no backup. */
-static int check_server(struct restore *run, struct error *err)
-{
-    struct error why = ERROR_INIT;
-    restore_call(run, "BackupRecovery/RecoverBackup",
-                 json_pack("{s:s, s:b}", "backup_target", run->target, "dry_run", true), &why);
-    return why.code == STATUS_UNIMPLEMENTED
-               ? error_set(err, STATUS_FAILED_PRECONDITION,
-                           "This command needs servers of version 0.3 or later. Upgrade them, or use their own client")
-               : STATUS_OK;
-}
-
 static int restore(struct restore *run, bool ask, struct error *err)
 {
-    if (check_server(run, err) != STATUS_OK || restore_plan(run, err) != STATUS_OK) {
+    if (restore_plan(run, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool was_quiet = cli_show_plan_if(run->cli, ask && !cli_switch(run->cli, "dry-run"));

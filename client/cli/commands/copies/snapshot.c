@@ -25,8 +25,7 @@ static const char *split_snapshot_name(char *name)
     return slash + 1;
 }
 
-/* Adds --disk-volumes to the request as this field, or releases the request after a failure. An older server would
- * ignore the field, and leave the volumes out. */
+/* Adds --disk-volumes to the request as this field, or releases the request after a failure. */
 static int add_disk_volumes(struct cli *cli, struct covey_client *client, json_t *request, const char *field,
                             struct error *err)
 {

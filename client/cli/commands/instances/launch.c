@@ -344,8 +344,7 @@ static int complete_instance(struct launch *launch, const char *name, struct err
     if (call_by_name(launch, "Instances/GetInstance", name, &instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool application = is_application(instance),
-               has_streams = *json_text(json_object_get(instance, "expanded_config"), "oci.streams") != '\0';
+    const bool application = is_application(instance);
     json_decref(instance);
     if (launch->special != NULL && !application) {
         error_set(err, STATUS_FAILED_PRECONDITION, "%s needs an OCI image", launch->special);
@@ -353,10 +352,6 @@ static int complete_instance(struct launch *launch, const char *name, struct err
                           cli_flag(launch->cli, "launch-publish") != NULL
                               ? "for other instances, use \"covey expose\" or a proxy device"
                               : "other instances cannot have such a value, so leave it out");
-    }
-    if (launch->special != NULL && !has_streams) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "%s needs version 0.3 or later on all members",
-                         launch->special);
     }
     if (!application || json_object_size(launch->fillable) == 0) {
         return STATUS_OK;

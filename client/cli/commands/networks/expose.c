@@ -191,13 +191,9 @@ static int expose(struct exposing *in, struct error *err)
     json_object_update_new(in->request,
                            json_pack("{s:s, s:s*, s:b}", "project", cli_project(in->cli, in->client), "network",
                                      cli_flag(in->cli, "expose-network"), "replace", cli_switch(in->cli, "force")));
-    int status = cli_call(in->cli, in->client, "Exposures/ExposeInstances", json_incref(in->request), &in->change, err);
-    if (status == STATUS_UNIMPLEMENTED) {
-        *err = (struct error)ERROR_INIT;
-        status = expose__on_older_server(in->cli, in->client, in->request, &in->change, err);
-    }
-    if (status != STATUS_OK) {
-        return status;
+    if (cli_call(in->cli, in->client, "Exposures/ExposeInstances", json_incref(in->request), &in->change, err) !=
+        STATUS_OK) {
+        return (int)err->code;
     }
     const json_t *exposures = json_object_get(in->change, "exposures");
     if (json_array_size(exposures) == 0) {
@@ -231,14 +227,9 @@ static int unexpose(struct exposing *in, struct error *err)
     if (begin_request(in, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status =
-        cli_call(in->cli, in->client, "Exposures/UnexposeInstances", json_incref(in->request), &in->change, err);
-    if (status == STATUS_UNIMPLEMENTED) {
-        error_set(err, STATUS_FAILED_PRECONDITION, "This command needs servers of version 0.4 or later");
-        return error_hint(err, "until then, use \"%s network load-balancer\"", in->cli->program);
-    }
-    if (status != STATUS_OK) {
-        return status;
+    if (cli_call(in->cli, in->client, "Exposures/UnexposeInstances", json_incref(in->request), &in->change, err) !=
+        STATUS_OK) {
+        return (int)err->code;
     }
     const json_t *removed = json_object_get(in->change, "exposures"),
                  *released = json_object_get(in->change, "released_addresses");

@@ -22,11 +22,4 @@ void cli_warn_of_exposures(struct cli *cli, const char *arg);
 /* Gives each exposed instance of the array the key "exposed", with one endpoint on each line. */
 int cli_mark_exposed(struct cli *cli, struct covey_client *client, json_t *instances, bool *any, struct error *err);
 
-/* ---- expose_fallback.c ---- */
-
-/* Carries out an ExposeInstancesRequest on a server of version 0.3, which has only the methods of load balancers. The
- * caller releases *change, an ExposureChange. */
-int expose__on_older_server(struct cli *cli, struct covey_client *client, const json_t *request, json_t **change,
-                            struct error *err);
-
 #endif

@@ -45,24 +45,16 @@ static int read_exposures(struct cli *cli, struct covey_client *client, const ch
     *exposures = json_array();
     json_array_extend(*exposures, json_object_get(reply, "exposures"));
     json_decref(reply);
-    if (status == STATUS_UNIMPLEMENTED) {
-        error_set(err, STATUS_UNIMPLEMENTED, "Listing exposed ports needs servers of version 0.4 or later");
-        return error_hint(err, "until then, use \"%s network load-balancer list\"", cli->program);
-    }
     return status;
 }
 
-/* Like read_exposures(), but with the ports of proxy devices and forwards, unless the leader has version 0.4. */
+/* Like read_exposures(), but with the ports of proxy devices and forwards. */
 static int read_ports(struct cli *cli, struct covey_client *client, const char *instance, json_t **ports,
                       struct error *err)
 {
     json_t *reply = NULL;
     const int status =
         cli_call(cli, client, "Exposures/ListInstancePorts", json_pack("{s:s}", "instance", instance), &reply, err);
-    if (status == STATUS_UNIMPLEMENTED) {
-        *err = (struct error)ERROR_INIT;
-        return read_exposures(cli, client, instance, ports, err);
-    }
     *ports = json_array();
     json_array_extend(*ports, json_object_get(reply, "ports"));
     json_decref(reply);
@@ -192,7 +184,7 @@ void cli_show_exposures(struct cli *cli, struct covey_client *client, const char
     if (cli_is_stock(cli)) {
         return;
     }
-    if (read_ports(cli, client, instance, &ports, &why) != STATUS_OK && why.code != STATUS_UNIMPLEMENTED) {
+    if (read_ports(cli, client, instance, &ports, &why) != STATUS_OK) {
         line_printf("\nExposed:\n  Unknown: %s\n", why.text);
     }
     for (size_t i = 0; i < json_array_size(ports); i++) {

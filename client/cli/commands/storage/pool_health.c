@@ -69,7 +69,7 @@ void pool_health_add(struct cli *cli, struct covey_client *client, const json_t 
     }
     if (cli_call(cli, client, "DiskHealth/GetStoragePoolHealth", json_pack("{s:s}", "name", json_text(pool, "name")),
                  &reply, &why) != STATUS_OK) {
-        if (why.code != STATUS_PERMISSION_DENIED && why.code != STATUS_UNIMPLEMENTED && why.code != STATUS_NOT_FOUND) {
+        if (why.code != STATUS_PERMISSION_DENIED && why.code != STATUS_NOT_FOUND) {
             json_object_set_new(shown, "health", json_sprintf("unknown: %s", why.text));
         }
         return;

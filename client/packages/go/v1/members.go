@@ -16,17 +16,15 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
-	"google.golang.org/grpc/status"
 )
 
 const (
 	checkInterval   = 10 * time.Second
 	questionTimeout = 5 * time.Second
-	listLife        = 10 * time.Minute // the version does not cover client addresses, and members before 0.5 have none
+	listLife        = 10 * time.Minute // the version does not cover client addresses
 	probesMax       = 16               // at a time; a later check tries other addresses
 )
 
@@ -52,18 +50,13 @@ type cluster struct {
 
 // loadMembers reads the file. Two clusters may have the same certificate, so its name also depends on the address.
 func (c *cluster) loadMembers(config string) {
-	earlier := filepath.Join(config, "members", c.fingerprint) // of version 0.4
 	digest := sha256.Sum256([]byte(c.given[0]))
-	c.file = fmt.Sprintf("%s-%x", earlier, digest[:8])
-	data, err := os.ReadFile(c.file)
+	c.file = fmt.Sprintf("%s-%x", filepath.Join(config, "members", c.fingerprint), digest[:8])
+	data, _ := os.ReadFile(c.file) // absent at the first use
 	if _, list, found := strings.Cut(string(data), "\n"); found {
 		c.members = strings.Fields(list)
 	}
 	c.addresses = unique(c.given, c.members)
-	if err != nil {
-		data, _ = os.ReadFile(earlier) // usually absent too
-		c.addresses = unique(c.given, strings.Fields(string(data)))
-	}
 }
 
 // keepChecking runs until the program closes the connection.
@@ -142,10 +135,7 @@ func (c *cluster) prefer(address string) {
 func askStatus(ctx context.Context, channel *grpc.ClientConn) *ConnectionStatus {
 	ctx, cancel := context.WithTimeout(ctx, questionTimeout)
 	defer cancel()
-	found, err := NewConnectionsClient(channel).CheckConnection(ctx, &Empty{})
-	if status.Code(err) == codes.Unimplemented { // only a call can test a member before 0.5
-		return &ConnectionStatus{}
-	}
+	found, _ := NewConnectionsClient(channel).CheckConnection(ctx, &Empty{}) // nil without an answer
 	return found
 }
 

@@ -97,11 +97,11 @@ def _read_lines(path: Path) -> Optional[list[str]]:
 
 
 def _connect_cluster(config: Path, cluster: _Cluster, token: Optional[str]) -> grpc.Channel:
-    # Two clusters may have the same certificate, so the name also depends on the address. That of version 0.4 did not.
+    # Two clusters may have the same certificate, so the name also depends on the address.
     digest = hashlib.sha256(cluster.addresses[0].encode()).hexdigest()[:16]
     stored = config / "members" / f"{cluster.fingerprint}-{digest}"
     lines = _read_lines(stored)
-    members = lines[1:] if lines else _read_lines(config / "members" / cluster.fingerprint) or []
+    members = lines[1:] if lines else []
     first, certificate = _reach(cluster.addresses + members, cluster.fingerprint)
     key, own = _identity(config)
     credentials = grpc.ssl_channel_credentials(certificate.public_bytes(serialization.Encoding.PEM), key, own)

@@ -14,7 +14,7 @@ from ._calls import with_project
 
 CHECK_SECONDS = 10
 QUESTION_SECONDS = 5
-FRESH_SECONDS = 600  # the version of the list does not cover client addresses, and members before 0.5 have none
+FRESH_SECONDS = 600  # the version of the list does not cover client addresses
 PROBES_MAX = 16  # at a time; a later check tries other addresses
 
 
@@ -22,8 +22,8 @@ def _ask_status(channel: grpc.Channel) -> Optional[Any]:
     """The member's ConnectionStatus, or None if it does not answer."""
     try:
         return v1.ConnectionsStub(channel).CheckConnection(v1.Empty(), timeout=QUESTION_SECONDS)
-    except grpc.RpcError as error:  # only a call can test a member before 0.5
-        return v1.ConnectionStatus() if error.code() == grpc.StatusCode.UNIMPLEMENTED else None
+    except grpc.RpcError:
+        return None
 
 
 def _discover(channel: grpc.Channel, given: list[str], former: list[str]) -> Optional[list[str]]:

@@ -12,7 +12,6 @@ export function Advice({ text = "" }: { text?: string }): JSX.Element {
   );
 }
 
-/** An earlier leader names no section. */
 export function ManualLink({ to }: { to?: string }): JSX.Element | null {
   return to ? (
     <a class="manual" href={manualUrl(to)} target="_blank" rel="noopener">

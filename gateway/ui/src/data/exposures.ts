@@ -1,9 +1,8 @@
 /** The ports of instances that are reachable from outside. */
-import { ApiError, type Query, apiUrl, get, getTagged } from "./api";
+import { type Query, apiUrl, get, getTagged } from "./api";
 import { type Resource, useLoaded } from "./resource";
 import type { Exposure, InstancePort } from "./types";
 
-const NOT_IMPLEMENTED = 501;
 /** A DHCP lease changes where a forward leads, and causes no event. */
 const PORTS_POLL_MS = 15_000;
 const CHANGES_PORTS =
@@ -18,36 +17,18 @@ export interface Ports {
   warnings: string[];
 }
 
-function unlessUnknown(error: unknown): null {
-  if (error instanceof ApiError && error.status === NOT_IMPLEMENTED) {
-    return null;
-  }
-  throw error;
-}
-
-/** The value is null while the leader runs a version without exposures. */
-export function useExposures(query: Query): Resource<Exposure[] | null> {
+export function useExposures(query: Query): Resource<Exposure[]> {
   const url = apiUrl("/exposures", query);
-  return useLoaded(url, () => get<Exposure[]>(url).catch(unlessUnknown), /^(network-load-balancer-|instance-renamed)/);
+  return useLoaded(url, () => get<Exposure[]>(url), /^(network-load-balancer-|instance-renamed)/);
 }
 
-async function readPorts(query: Query): Promise<Ports | null> {
-  const all = await getTagged<InstancePort[]>(apiUrl("/instance-ports", query)).catch(unlessUnknown);
-  if (all) {
-    return { ports: all.value, warnings: all.warnings };
-  }
-  const exposures = await get<Exposure[]>(apiUrl("/exposures", query)).catch(unlessUnknown);
-  const balanced = { type: "load-balancer", target_socket: "", location: "", device: "", profile: "" };
-  return (
-    exposures && {
-      ports: exposures.map((one) => ({ ...one, ...balanced, id: `${endpointOf(one)} ${one.backend}` })),
-      warnings: ["The ports of proxy devices and forwards are shown when the leader has been upgraded."],
-    }
-  );
+async function readPorts(query: Query): Promise<Ports> {
+  const { value, warnings } = await getTagged<InstancePort[]>(apiUrl("/instance-ports", query));
+  return { ports: value, warnings };
 }
 
-/** Every port that leads to an instance. The value is null while the leader runs a version without exposures. */
-export function usePorts(query: Query): Resource<Ports | null> {
+/** Every port that leads to an instance. */
+export function usePorts(query: Query): Resource<Ports> {
   return useLoaded(apiUrl("/instance-ports", query), () => readPorts(query), CHANGES_PORTS, PORTS_POLL_MS);
 }
 

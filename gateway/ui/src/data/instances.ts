@@ -1,6 +1,6 @@
 /** The instances of all projects. The list is loaded once, and then follows the events. */
 import { ApiError, type Query, apiUrl, forEachLimited, get, messageOf, segments } from "./api";
-import { type TimelineEntry, type TrackedOperation, lastEvent, lastFinished, streamEpoch } from "./events";
+import { type TimelineEntry, type TrackedOperation, lastEvent, streamEpoch } from "./events";
 import { MACHINE, decodeName } from "./format";
 import type { Resource } from "./resource";
 import { identity, isDown, isOffline, members, outage } from "./session";
@@ -35,11 +35,6 @@ export function instanceKey({ project, name }: InstanceName): string {
 /** `suffix` must already be encoded. */
 export function instanceUrl({ project, name }: InstanceName, suffix = "", query: Query = {}): string {
   return apiUrl(segments`/instances/${name}` + suffix, { project, ...query });
-}
-
-/** A leader before version 0.5 lists only the name, project and member of an instance whose member does not answer. */
-export function isPlaceholder(instance: Instance): boolean {
-  return !instance.type;
 }
 
 export function isActive(instance: Instance): boolean {
@@ -171,13 +166,6 @@ function applyEvent(entry?: TimelineEntry): void {
   }
 }
 
-/** A leader before 0.5 emits no lifecycle event for the place that a moved instance leaves. */
-function applyOperation(operation?: TrackedOperation): void {
-  if (operation && (MOVES.test(operation.description) || operation.description.startsWith("Rebalancing"))) {
-    markStale();
-  }
-}
-
 /** Returns the stop function. */
 export function followInstances(): () => void {
   const offlineMembers = (): string =>
@@ -189,7 +177,6 @@ export function followInstances(): () => void {
   const subscriptions = [
     streamEpoch.subscribe(() => markStale()),
     lastEvent.subscribe(applyEvent),
-    lastFinished.subscribe(applyOperation),
     outage.subscribe((reason) => reason || markStale()),
     members.subscribe(() => {
       if (offline !== offlineMembers()) {

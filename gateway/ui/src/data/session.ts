@@ -49,9 +49,9 @@ export function isClustered(): boolean {
   return server.value?.environment?.server_clustered ?? false;
 }
 
-/** An evacuated member keeps that status when it is offline, and a leader before 0.5 tells that only in its message. */
-export function isDown({ status, message, evacuated_offline: isGone }: Member): boolean {
-  return status === "Offline" || (isGone ?? (status === "Evacuated" && message.startsWith("No heartbeat")));
+/** An evacuated member keeps that status when it is offline. */
+export function isDown({ status, evacuated_offline: isGone }: Member): boolean {
+  return status === "Offline" || (isGone ?? false);
 }
 
 export function isOffline(name: string): boolean {

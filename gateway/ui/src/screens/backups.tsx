@@ -51,7 +51,7 @@ export function useStoredBackups(target: string): Resource<StoredBackup[]> {
   return useResource<StoredBackup[]>(target && apiUrl(segments`/backup-targets/${target}/backups`), /^config-|backup/);
 }
 
-/** Later backups first. Only servers before 0.4 leave the order to the clocks. */
+/** Later backups first. */
 function byOrder(a: StoredBackup, b: StoredBackup): number {
   return (b.order ?? 0) - (a.order ?? 0) || Date.parse(b.created_at) - Date.parse(a.created_at);
 }

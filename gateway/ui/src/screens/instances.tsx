@@ -8,7 +8,7 @@ import { type Order, SortHeader, type SortKey, compareKeys } from "../components
 import { useWritable } from "../components/writable";
 import { endpointOf, usePorts } from "../data/exposures";
 import { capitalize, formatBytes, formatPercent, plural, MACHINE, typeName } from "../data/format";
-import { instanceKey, instances, isPlaceholder } from "../data/instances";
+import { instanceKey, instances } from "../data/instances";
 import { useMeasures } from "../data/measures";
 import type { Resource } from "../data/resource";
 import { operates } from "../data/roles";
@@ -67,9 +67,6 @@ function statusOf(instance: Instance): string {
 
 /** The copies that are set up to outlive the instance's host. The server knows whether they `fail` to do so. */
 function protectionOf(instance: Instance, pools: StoragePool[], fail: boolean): string {
-  if (isPlaceholder(instance)) {
-    return fail ? "None" : "Unknown";
-  }
   const { expanded_config: config, expanded_devices: devices } = instance;
   const pool = rootDisk(devices)?.[1].pool;
   const copies = [

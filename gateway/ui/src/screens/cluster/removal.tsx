@@ -58,7 +58,7 @@ function Fate({ object: { name, project, outcome, advice } }: { object: RemovalO
 
 function Plan({ plan: { value, error } }: { plan: Resource<RemovalPlan> }): JSX.Element {
   if (error) {
-    // An earlier leader has no plan, and neither has a cluster that an upgrade blocks.
+    // A cluster that an upgrade blocks has no plan.
     return (
       <Notice>
         The plan is not available: {error}. The member's instances and custom volumes are deleted, unless they are

@@ -11,7 +11,7 @@ import { Verdicts } from "../../components/verdicts";
 import { Writable } from "../../components/writable";
 import { apiUrl } from "../../data/api";
 import { formatBytes, formatDuration, formatTime, typeName } from "../../data/format";
-import { instanceKey, instanceUrl, instances, isActive, isPlaceholder, markStale } from "../../data/instances";
+import { instanceKey, instanceUrl, instances, isActive, markStale } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { operates } from "../../data/roles";
 import { link, navigate } from "../../data/route";
@@ -107,20 +107,15 @@ function Details({ instance }: { instance: Instance }): JSX.Element {
 }
 
 function Summary({ instance }: { instance: Instance }): JSX.Element {
-  // With `recursion`, the leader answers from the database if the instance's member does not answer.
-  const url = isPlaceholder(instance) ? instanceUrl(instance, "", { recursion: 1 }) : "";
-  const stored = useResource<Instance>(url, /^(instance|profile)-updated/);
-  const record = url ? stored.value : instance;
   const placement = useResource<Placement>(isClustered() ? instanceUrl(instance, "/placement") : "");
   return (
     <>
-      {stored.error && <Notice>{stored.error}</Notice>}
-      {record && <ImportNotesCard instance={record} />}
-      <Details instance={{ ...(record ?? instance), status: instance.status }} />
-      {record && <ResourcesCard instance={record} />}
+      <ImportNotesCard instance={instance} />
+      <Details instance={instance} />
+      <ResourcesCard instance={instance} />
       <PortsCard project={instance.project} instance={instance.name} />
       <ProtectionCard instance={instance} />
-      {record && <DevicesCard instance={record} />}
+      <DevicesCard instance={instance} />
       <UsageHistory url={(range) => instanceUrl(instance, "/history", { range })} />
       {isClustered() && (
         <Card title="Why it is on this member">

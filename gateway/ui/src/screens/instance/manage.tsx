@@ -5,7 +5,7 @@ import { AskButton } from "../../components/dialog";
 import { Action, notify } from "../../components/feedback";
 import { apiUrl, change, segments, update } from "../../data/api";
 import { command } from "../../data/format";
-import { instanceUrl, isActive, isPlaceholder } from "../../data/instances";
+import { instanceUrl, isActive } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { navigate } from "../../data/route";
 import { TAGS_KEY, formatTags, parseTags, tagsOf } from "../../data/tags";
@@ -87,7 +87,6 @@ function TagsButton({ instance }: Props): JSX.Element {
       label="Tags"
       title={`Tags of ${name}`}
       button="Save"
-      disabled={isPlaceholder(instance)}
       text={
         isInherited ? "These tags come from a profile. Other tags replace them; without any, they stay." : undefined
       }

@@ -25,9 +25,8 @@ interface Props {
 }
 
 function Loss({ plan }: { plan: Plan }): JSX.Element {
-  const { lossless, replica, data_loss_seconds: seconds, former_location: former } = plan;
-  // A leader before version 0.5 reports only `final`.
-  if (lossless || (!seconds && replica?.final)) {
+  const { lossless, data_loss_seconds: seconds, former_location: former } = plan;
+  if (lossless) {
     return <Notice tone="good">The replica has the last changes, so none of the replicated data would be lost.</Notice>;
   }
   const amount = seconds > 0 ? `: about ${formatDuration(seconds)}, until ${former} was last heard` : "";

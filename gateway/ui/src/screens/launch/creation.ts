@@ -222,14 +222,11 @@ function applicationNeed(options: Options): string | undefined {
 }
 
 async function complete(named: Pick<Instance, "project" | "name">, creation: Creation): Promise<void> {
-  const { config, expanded_config } = await get<Instance>(instanceUrl(named));
+  const { config } = await get<Instance>(instanceUrl(named));
   const isApplication = Boolean(config["volatile.container.oci"]);
   const need = applicationNeed(creation.options);
   if (need && !isApplication) {
     throw new Error(`${need} needs an OCI image`);
-  }
-  if (need && !expanded_config["oci.streams"]) {
-    throw new Error(`${need} needs version 0.3 or later on all members`);
   }
   if (isApplication && !isFromRegistry(creation) && creation.disks.fillable.length > 0) {
     await change<UpdateInstanceRequest>("PATCH", instanceUrl(named), { devices: filledDisks(creation) });

@@ -191,7 +191,7 @@ export function ExposuresCard({ project, network }: Required<Scope>): JSX.Elemen
   const rows = value
     ?.filter((one) => one.network === network)
     .map((one) => ({ ...one, id: `${endpointOf(one)} ${one.backend}` }));
-  return value === null ? null : (
+  return (
     <Card
       title="Exposed ports"
       actions={
@@ -252,7 +252,7 @@ function opener({ type, project, instance, device, profile }: InstancePort): JSX
 export function PortsCard({ project, instance }: { project: string; instance: string }): JSX.Element | null {
   const { value, error } = usePorts({ project, instance });
   const isBalanced = ({ type }: InstancePort): boolean => type === "load-balancer";
-  return value === null ? null : (
+  return (
     <Card
       title="Exposed ports"
       actions={

@@ -82,7 +82,6 @@ function plans(next: string[], actions?: AdvisedAction[]): JSX.Element[] {
   return next.map((text, index) => step({ text, actions: index === next.length - 1 ? actions : [] }));
 }
 
-/** An earlier version has no summary. */
 function summaryOf({ summary, failed }: Incident): string {
   return summary ?? failed[0]?.text ?? "";
 }
