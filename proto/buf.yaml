@@ -19,3 +19,5 @@ lint:
   disallow_comment_ignores: true
 breaking:
   use: [FILE]
+  ignore_only:
+    FIELD_NO_DELETE: [covey/v1/options.proto] # annotations are in no request or response

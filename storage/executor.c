@@ -6,7 +6,6 @@
  * WAL that readers kept from being reused. */
 #include "db_private.h"
 #include "row_watch.h"
-#include "write_keys.h"
 
 #include <errno.h>
 #include <string.h>
@@ -61,15 +60,9 @@ int executor_authorize(void *ud, int action, const char *a, const char *b, const
 }
 
 /* ---- what a write says of itself ---- */
-struct further_keys {
-    char keys[DB_FURTHER_KEYS_MAX][DB_KEY_BYTES_MAX + 1];
-    size_t count;
-};
-
 static _Thread_local struct running {
     struct db *db;
     struct request *request;
-    struct further_keys *further;
 } running; /* its fn, on this thread */
 
 bool db_writes(void)
@@ -97,28 +90,9 @@ void db_then(void (*then)(void *ud), void *ud)
     running.request->then_ud = ud;
 }
 
-int db_key_find(const char *key, struct buf *result, bool *found, struct error *err)
-{
-    covey_assert(running.db);
-    return request_ids_find(&running.db->ids, key, result, found, err);
-}
-
-void db_key_add(const char *key)
-{
-    covey_assert(running.db && running.further->count < DB_FURTHER_KEYS_MAX && strlen(key) <= DB_KEY_BYTES_MAX);
-    memcpy(running.further->keys[running.further->count++], key, strlen(key) + 1);
-}
-
-void db_mark_replayed(void)
-{
-    covey_assert(running.request);
-    running.request->replayed = true;
-}
-
 /* fn and everything that can refuse its work afterwards. */
 static int request_execute(struct db *db, struct request *request, struct capture_mark mark, struct error *err)
 {
-    struct further_keys further = {0};
     bool found = false;
     int status = STATUS_OK;
     if (request->key[0]) {
@@ -130,7 +104,7 @@ static int request_execute(struct db *db, struct request *request, struct captur
     }
     db->capture.doomed[0] = '\0';
     db->in_request = true;
-    running = (struct running){db, request, &further};
+    running = (struct running){db, request};
     status = request->fn(db->exec, request->fn_ud, &request->result, err);
     running = (struct running){0};
     db->in_request = false;
@@ -152,8 +126,6 @@ static int request_execute(struct db *db, struct request *request, struct captur
         status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "The write changes %zu bytes of rows, more than the limit of %d", bytes, DB_REQUEST_BYTES_MAX);
     if (status == STATUS_OK && request->key[0])
         status = request_ids_add(&db->ids, request->key, &request->result, err);
-    for (size_t i = 0; i < further.count && status == STATUS_OK; i++)
-        status = request_ids_add(&db->ids, further.keys[i], &request->result, err);
     return status;
 }
 

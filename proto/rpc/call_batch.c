@@ -21,8 +21,6 @@ enum {
     FEW_CALLS = 3, /* or while fewer than this many calls are in flight, because waiting would gain nothing. */
     BATCH_CALLS_MAX = 256,
     BATCH_BYTES_MAX = 1 << 20,
-    /* How long to send no batches to a member that does not support them. The member may be upgraded later. */
-    BATCH_UNKNOWN_MS = 60 * 1000,
 };
 
 typedef Covey__Internal__V1__BunchRequest request_t;
@@ -78,11 +76,8 @@ static void on_bunch(void *ud, int status, grpc_byte_buffer *buffer, const struc
     struct error local = *err;
     struct arena arena;
     const response_t *response = NULL;
-    bool unknown = status == STATUS_UNIMPLEMENTED && answered;
 
     arena_init(&arena);
-    if (unknown)
-        atomic_store(&sent->channel->no_bunches_until_ms, time_mono_ms() + BATCH_UNKNOWN_MS);
     send_next(sent->channel, sent->taken);
     if (buffer != NULL) {
         response = (const response_t *)rpc__unpack(run_method->output, buffer, true, &arena, &local);
@@ -99,8 +94,6 @@ static void on_bunch(void *ud, int status, grpc_byte_buffer *buffer, const struc
         }
         if (response != NULL)
             answer_one(sent->calls[i], sent->channel, response->answers[i]);
-        else if (unknown)
-            sent->calls[i]->kind->alone(sent->calls[i], sent->channel);
         else
             sent->calls[i]->kind->answered(sent->calls[i], NULL, &local, answered);
     }
@@ -201,8 +194,7 @@ static void send_soon(void *ud)
 static bool is_taken(const struct rpc_channel *channel, const struct method *method, size_t bytes)
 {
     return method->route == RPC_ROUTE_LEADER && method != run_method && bytes <= RPC_BRIEF_BYTES_MAX &&
-           !atomic_load(&channel->methods_alone[method->index]) &&
-           time_mono_ms() >= atomic_load(&channel->no_bunches_until_ms);
+           !atomic_load(&channel->methods_alone[method->index]);
 }
 
 static void enqueue_call(struct batched_call *call, struct rpc_channel *channel)

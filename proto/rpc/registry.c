@@ -214,7 +214,6 @@ static void field_fill(struct field_info *info, const ProtobufCMessageDescriptor
         info->header = nonnull(options->header);
         info->body_name = nonnull(options->body_name);
         info->enum_of = str_empty(options->enum_of) ? NULL : enum_source(message, field, options->enum_of);
-        info->api_level = options->api_level;
         info->grpc_only = options->grpc_only || info->enum_of;
     }
     if (field->type == PROTOBUF_C_TYPE_MESSAGE) {

@@ -85,7 +85,6 @@ struct field_info {
     bool explicit_presence; /* proto3 `optional`, or a real oneof */
     const struct message_info *message; /* for message fields (for maps: the entry), else NULL */
     bool grpc_only;                     /* REST neither writes nor reads it */
-    unsigned api_level;                 /* the API level that added it to a request; 0 when not set */
     const ProtobufCFieldDescriptor *enum_of; /* the string field of the same message that this enum repeats, or NULL */
 };
 

@@ -175,7 +175,6 @@ struct rpc_channel {
     struct tls_pin *pin; /* NULL for local sockets */
     char *peer;          /* who is at the other end, for texts */
     _Atomic(void *) *methods; /* registered call handles by method index */
-    atomic_int_least64_t no_bunches_until_ms; /* the peer does not know them */
     atomic_bool *methods_alone;               /* by index: the peer takes none of these in bunches */
     pthread_mutex_t bunch_lock; /* protects the rest */
     unsigned bunches;           /* under way */

@@ -1,7 +1,6 @@
 /* See backup_identity.h. */
 #include "backup_identity.h"
 
-#include "server/core/base/features.h"
 #include "server/model/sql_values.h"
 #include <stdlib.h>
 
@@ -20,18 +19,9 @@ struct backup_identity backup_identity_standalone(struct arena *arena)
 
 int backup_identity_read(struct sql *sql, struct arena *arena, struct backup_identity *out, struct error *err)
 {
-    bool known = false;
     *out = (struct backup_identity){.former = "", .epoch = 1};
-    if (feature_check(sql, FEATURE_BACKUP_IDENTITY, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    struct sql_stmt *row =
-        sql_query(sql,
-                  known ? "SELECT iif(backup_id = '', uuid, backup_id), epoch, former_backup_id FROM cluster"
-                          " WHERE uuid <> ''"
-                        : "SELECT uuid, epoch, (SELECT substr(fingerprint, 1, 16) FROM nodes WHERE id = 1) FROM cluster"
-                          " WHERE uuid <> ''",
-                  "");
+    struct sql_stmt *row = sql_query(
+        sql, "SELECT iif(backup_id = '', uuid, backup_id), epoch, former_backup_id FROM cluster WHERE uuid <> ''", "");
     if (sql_next(row)) {
         out->id = arena_strdup(arena, sql_text(row, 0));
         out->epoch = (uint64_t)sql_int(row, 1);
@@ -44,13 +34,6 @@ int backup_identity_read(struct sql *sql, struct arena *arena, struct backup_ide
 
 int backup_identity_inherit(struct sql *sql, struct error *err)
 {
-    bool known = false;
-    if (feature_check(sql, FEATURE_BACKUP_IDENTITY, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!known) { /* the step will record the former ID */
-        return STATUS_OK;
-    }
     struct arena arena;
     arena_init(&arena);
     const struct backup_identity own = backup_identity_standalone(&arena);

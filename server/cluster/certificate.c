@@ -9,7 +9,6 @@
 #include "covey/v1/cluster.rpc.h"
 
 #include "server/core/base/change.h"
-#include "server/core/base/features.h"
 #include "server/core/base/state.h"
 
 #include "server/core/base/identity.h"
@@ -71,21 +70,15 @@ static int read_change(struct sql *sql, void *ud, struct error *err)
 
 int certificate_generation(struct sql *sql, int64_t *out, struct error *err)
 {
-    bool known = false;
     *out = 0;
-    int status = feature_check(sql, FEATURE_CERTIFICATE_GENERATION, &known, err);
-    return status != STATUS_OK || !known ? status : sql_get_int(sql, out, err, "SELECT certificate_generation FROM cluster WHERE id = 1", "");
+    return sql_get_int(sql, out, err, "SELECT certificate_generation FROM cluster WHERE id = 1", "");
 }
 
 static int commit_change(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct change *change = ud;
-    int64_t pending = 0, generation = 0;
-    int status = certificate_generation(sql, &generation, err);
-    if (status == STATUS_OK && generation == 0) {
-        status = feature_refuse(FEATURE_CERTIFICATE_GENERATION, NULL, err);
-    }
-    status = status == STATUS_OK ? sql_get_int(sql, &pending, err, "SELECT count(*) FROM nodes WHERE state = 1", "") : status;
+    int64_t pending = 0;
+    int status = sql_get_int(sql, &pending, err, "SELECT count(*) FROM nodes WHERE state = 1", "");
     if (status == STATUS_OK && pending > 0) {
         status = error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION, "A server is joining the cluster, try again later");
     }

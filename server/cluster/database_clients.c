@@ -2,7 +2,6 @@
 #include "database_clients.h"
 
 #include "proto/core/hint.h"
-#include "server/core/base/features.h"
 #include "server/model/sql_values.h"
 
 bool member_is_database_client(uint64_t id)
@@ -33,9 +32,6 @@ int database_clients_admit(struct sql *sql, uint64_t member, struct arena *arena
     }
     if (after == before) {
         return STATUS_OK; /* the member has the role already */
-    }
-    if (feature_require(sql, FEATURE_RELEASE_0_5, err) != STATUS_OK) {
-        return error_prefix(err, "Cannot add the role \"database-client\" yet");
     }
     if (after == 0) {
         return error_invalid(err, "roles", "At least one member must be without the role \"database-client\"");

@@ -2,17 +2,11 @@
 #include "failover_mark.h"
 
 #include "server/core/base/daemon.h"
-#include "server/core/base/features.h"
 #include "server/core/warnings/list.h"
 
 int member_mark_failed_over(struct sql *sql, uint64_t member, struct error *err)
 {
-    bool known = false;
-    if (feature_check(sql, FEATURE_CONDITIONS, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return known ? sql_exec(sql, err, "INSERT OR IGNORE INTO nodes_healed (node_id) VALUES (?1)", "i", (int64_t)member)
-                 : STATUS_OK;
+    return sql_exec(sql, err, "INSERT OR IGNORE INTO nodes_healed (node_id) VALUES (?1)", "i", (int64_t)member);
 }
 
 int member_unmark_failed_over(struct sql *sql, uint64_t member, struct error *err)

@@ -1,7 +1,6 @@
 /* See group_config.h. */
 #include "group_config.h"
 
-#include "server/core/base/features.h"
 #include "server/model/keys/cluster_group_keys.h"
 #include "storage/db.h"
 
@@ -22,9 +21,6 @@ int group_config_load(struct sql *sql, const char *group, struct settings *confi
 
 static int store_config(struct sql *sql, const char *group, const struct settings *config, struct error *err)
 {
-    if (feature_require(sql, FEATURE_GROUP_CONFIG, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     int status = sql_exec(sql, err, "DELETE FROM cluster_groups_config WHERE cluster_group_id = " GROUP_ID, "s", group);
     for (size_t i = 0; i < config->count && status == STATUS_OK; i++) {
         status = sql_exec(

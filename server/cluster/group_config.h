@@ -5,7 +5,7 @@
 
 #include "server/core/base/settings.h"
 
-/* The result lives in the arena. It is empty for an unknown group, and until all members have been upgraded. */
+/* The result lives in the arena. It is empty for an unknown group. */
 int group_config_load(struct sql *sql, const char *group, struct settings *config, struct arena *arena,
                       struct error *err);
 /* Validates and applies `changes`, in which an empty value removes a key. With `replace`, no other key remains. */

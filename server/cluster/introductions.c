@@ -1,6 +1,5 @@
 /* See introductions.h. */
 #include "introductions.h"
-#include "server/core/base/features.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/sql_values.h"
 
@@ -20,11 +19,6 @@ int introduction_record(struct sql *sql, const char *fingerprint, int64_t former
                         struct error *err)
 {
     const int64_t expires_ns = time_unix_ns() + (int64_t)PENDING_MEMBER_KEEP_S * NS_PER_S;
-    bool stored = false;
-    const int status = feature_check(sql, FEATURE_INTRODUCTIONS, &stored, err);
-    if (status != STATUS_OK || !stored) {
-        return status;
-    }
     if (former_type == TYPE_SERVER) {
         return sql_exec(sql, err, "UPDATE introductions SET expires_at = ?2 WHERE fingerprint = ?1", "si", fingerprint,
                         expires_ns);

@@ -13,7 +13,6 @@
 #include "removal_report.h"
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
-#include "server/core/base/features.h"
 #include "server/model/storage/storage_keys.h"
 #include "covey/v1/cluster.rpc.h"
 
@@ -350,10 +349,6 @@ static int read_left(struct sql *sql, const struct removal *in, Covey__Internal_
                                 " JOIN storage_pools p ON p.id = l.storage_pool_id WHERE NOT (p." POOL_REMOTE ")"
                                 /* A replica in an unsearched pool may be newer than the database (services/transfer/unsearched.h). */
                                 " AND 'unsearched-' || ?1 || '-' || p.id NOT IN (SELECT volume FROM volume_copies)";
-    bool known = false;
-    if (feature_check(sql, FEATURE_REPLICAS, &known, err) != STATUS_OK || !known) {
-        return (int)err->code;
-    }
     struct sql_stmt *s = sql_query(sql, query, "i", (int64_t)in->id);
     while (sql_next(s)) {
         Covey__Internal__V1__LeftVolume *one = arena_alloc(in->arena, sizeof *one);

@@ -3,7 +3,6 @@
 #include "upgrade.h"
 
 #include "proto/core/program.h"
-#include "server/core/base/features.h"
 #include "server/core/base/state.h"
 #include <errno.h>
 #include <inttypes.h>

@@ -2,7 +2,6 @@
  * here_now and confirm_call on queue threads, without waiting. */
 #include "route.h"
 
-#include "request_level.h"
 #include "request_mask.h"
 #include "request_spelling.h"
 #include "proto/rpc/bytes.h"
@@ -241,9 +240,6 @@ int route_call(void *ud, struct rpc_call *call, const ProtobufCMessage *request,
     if (status != STATUS_OK || member == 0 || member == daemon_id(daemon)) {
         return status;
     }
-    if (request_level_check(call, request, member, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     /* Every stream to a holder carries files or archives, except that of a command. */
     const bool carries_files = (method->server_streaming || method->client_streaming) && method->route == RPC_ROUTE_HOLDER && !str_eq(method->name, "RunCommand");
     *channel = carries_files ? member_bulk_channel(daemon, member, err) : member_channel(daemon, member, err);
@@ -266,8 +262,7 @@ struct rpc_channel *route_now(void *ud, struct rpc_call *call)
     if (leader == 0 || leader == daemon_id(daemon) || rpc_call_method(call)->own_operations) {
         return NULL;
     }
-    /* Likewise, route_call() looks for fields that an older leader would ignore. */
-    return request_level_is_current(leader) ? member_channel(daemon, leader, ERROR_IGNORED) : NULL;
+    return member_channel(daemon, leader, ERROR_IGNORED);
 }
 
 bool here_now(void *ud, struct rpc_call *call, const ProtobufCMessage *request)

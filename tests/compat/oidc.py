@@ -18,7 +18,6 @@ from harness import (EventStream, certificate_body, client_certificate, main, ne
 from oidc_provider import AUDIENCE, SECRET, BearerClient, Provider, encode
 
 TOLERANCE_S = 60
-RELEASED_SCHEMA = 22
 WARNING = "OIDC provider unavailable"
 
 
@@ -286,32 +285,6 @@ def oidc_tokens():
     for check in (check_settings, check_challenge, check_bad_tokens, check_identities, check_grpc, check_browser_logins,
                   check_stream_expiry, check_keys, check_issuer_removed):
         check(cluster, provider)
-    provider.close()
-
-
-@test(180, cost="long")
-def oidc_upgrade():
-    """An earlier version would take an account for an unknown certificate, so OIDC waits for the last member."""
-    needs_covey("OIDC")
-    steps = len(list(pathlib.Path(harness.ROOT, "storage", "schema").glob("[0-9]*.sql")))
-    cluster = harness.Cluster(0, formed=False)
-    for _ in range(2):
-        member = cluster.add(start=False)
-        member.extra_environment = {"COVEY_TEST_SCHEMA_LEVEL_BUMP": str(RELEASED_SCHEMA - steps)}
-        member.start()
-    cluster.form()
-    provider = Provider(cluster)
-    secret = cluster[1].rest.post("/1.0/auth/logins", {})["secret"]
-    reply = cluster[2].tls().request("POST", "/1.0/auth/login", {"secret": secret})
-    cookie = {"Cookie": reply.headers["Set-Cookie"].split(";")[0]}
-    for member in cluster:
-        refused(400, "until all members are upgraded", provider.configure, cluster[1])
-        member.extra_environment = {}
-        member.restart()
-        cluster.wait_online(60)
-        assert len(member.tls().get("/1.0/auth/logins", headers=cookie)) == 1
-    wait_until(lambda: provider.configure(cluster[1]) is None, 60, "the end of the upgrade")
-    assert cluster[1].tls().get("/1.0", headers=log_in(cluster, provider, "alice"))["auth_user_method"] == "oidc"
     provider.close()
 
 

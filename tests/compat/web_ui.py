@@ -8,7 +8,6 @@ import boot_media
 import foreign
 import harness
 import machines
-from api_level import announcing
 from background import SHORT_OFFLINE, speed_up
 from browser import run_script
 from clock import Clock
@@ -17,7 +16,6 @@ from host_cluster import HostCluster
 from ovn_lab import Central
 
 DAY_S = 24 * 3600
-LEVEL_OF_0_4 = 8
 
 
 @test(400, cost="long", needs="machine")
@@ -209,24 +207,6 @@ def login_expiry():
     assert valid(old, young, newest) == [False, False, True]
     allow("")
     assert valid(newest) == [False]
-
-
-@test(180, cost="long")
-def login_expiry_waits_for_the_last_member():
-    """A leader of version 0.4 would not shorten the logins when the key is removed."""
-    cluster = harness.Cluster(0, formed=False)
-    for _ in range(2):
-        member = cluster.add(start=False)
-        member.extra_environment |= announcing(LEVEL_OF_0_4)
-        member.start()
-    cluster.form()
-    cluster[1].extra_environment.clear()
-    cluster[1].restart()
-    cluster.wait_online(60)
-    cookie = log_in(cluster[1], cluster[1].rest.post("/1.0/auth/logins", {})["secret"])
-    for member in cluster:
-        refused(400, "upgrade", member.rest.patch, "/1.0", {"config": {"core.login_expiry": "30d"}})
-        assert member.tls().get("/1.0/auth/identity", headers=cookie)["login"]
 
 
 @test(180)

@@ -189,7 +189,6 @@ static int fill_directory(const struct runtime_start *start, json_t *image, cons
     return written ? STATUS_OK : (int)err->code;
 }
 
-/* Members of version 0.2 refuse to receive an index in a move. The key cannot be set while there is such a member. */
 static void prepare_log_index(const struct runtime_start *start, bool is_application)
 {
     const char *path = arena_printf(start->view->arena, "%s/" CONSOLE_INDEX, start->logs);

@@ -14,7 +14,6 @@
 #include "server/agent/system/kernel_modules.h"
 #include "server/model/device_rules.h"
 #include <errno.h>
-#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -172,22 +171,6 @@ static int set_group(struct limits *limits, json_t *next, struct error *err)
     return write_limits(limits->host, limits->key, next, err);
 }
 
-static atomic_uint updates; /* under way, possibly for a leader that has given up on them */
-
-/* Needs no busy mark. During an update, the record may be outdated, so the result is false. */
-static bool has_limits(const struct host *host, const InstanceSpec *spec)
-{
-    if (atomic_load(&updates) > 0)
-        return false;
-    char *key = instances__key(spec->project, spec->name);
-    json_t *wanted = compute_limits(host, spec, ERROR_IGNORED), *applied = read_limits(host, key);
-    const bool same = json_equal(wanted, applied);
-    json_decref(wanted);
-    json_decref(applied);
-    free(key);
-    return same;
-}
-
 static int configure_capture(struct host *host, const InstanceSpec *spec, struct error *err)
 {
     char *key = instances__key(spec->project, spec->name);
@@ -260,7 +243,6 @@ void instances__apply_limits(const struct host_job *job, const InstanceSpec *spe
                              struct item_failures *failures)
 {
     const unsigned groups = changed_groups(requested);
-    atomic_fetch_add(&updates, 1);
     AUTO(limits_close) struct limits limits = limits_open(job->host, job->instance->key, spec, arena);
     for (enum limit_group group = 0; group < LIMIT_GROUPS; group++) {
         const bool is_requested = (groups & group_bit(group)) != 0;
@@ -273,7 +255,6 @@ void instances__apply_limits(const struct host_job *job, const InstanceSpec *spe
             item_failures__add(failures, limit_group_name(group), is_requested ? &why : ERROR_IGNORED, arena);
         }
     }
-    atomic_fetch_sub(&updates, 1);
     health__follow(job->host, spec, false);
 }
 
@@ -284,63 +265,4 @@ int instances__resize_root(const struct host_job *job, const InstanceSpec *spec,
         return (int)err->code;
     }
     return runs ? disk_growth__grow_root(job, spec, err) : STATUS_OK;
-}
-
-/* ---- for leaders before version 0.4 ---- */
-
-/* Their changes wait for their sweep, so the sweep must not wait for a busy container without need. */
-static int confirm_limits(struct host *host, const InstanceSpec *spec, struct error *err)
-{
-    if (kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err) != STATUS_OK) {
-        return error_prefix(err, "Instance \"%s\"", spec->name);
-    }
-    health__follow(host, spec, false);
-    return configure_capture(host, spec, err);
-}
-
-static int apply_all_limits(const struct host_job *job, const InstanceSpec *spec, struct error *err)
-{
-    AUTO(arena_clear) struct arena arena;
-    struct item_failures failures = {0};
-    arena_init(&arena);
-    instances__apply_limits(job, spec, NULL, &arena, &failures);
-    if (failures.count == 0) {
-        return STATUS_OK;
-    }
-    *err = failures.items[0].why;
-    return (int)err->code;
-}
-
-static int apply_with_job(struct host *host, const InstanceSpec *spec, struct apply_options options, bool resizes,
-                          struct error *err)
-{
-    AUTO(host_job_end) struct host_job *job = NULL;
-    const struct host_job_request request = {
-        .kind = HOST_JOB_APPLY, .spec = spec, .call = options.call, .until_ms = options.until_ms};
-    if (host_job_begin(host, request, &job, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const bool runs = instances__alive(instances__status(host, spec, NULL));
-    if (runs &&
-        (disk_growth__check_root(job, spec, err) != STATUS_OK || apply_all_limits(job, spec, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    return resizes ? instances__resize_root(job, spec, runs, err) : STATUS_OK;
-}
-
-int instances__apply(struct host *host, const InstanceSpec *spec, struct apply_options options, struct error *err)
-{
-    if (instances__check_spec(spec, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const bool runs = instances__alive(instances__status(host, spec, NULL));
-    const bool resizes = !options.running_only && !options.keeps_root && spec->pool != NULL;
-    if (options.running_only && runs && has_limits(host, spec)) {
-        return confirm_limits(host, spec, err);
-    }
-    if (!options.running_only && (instances__check_change(host, spec, NULL, runs, err) != STATUS_OK ||
-                                  volumes__root_check_limit(host, spec, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    return runs || resizes ? apply_with_job(host, spec, options, resizes, err) : STATUS_OK;
 }

@@ -1,6 +1,5 @@
 /* The handlers that check and apply changes of an instance's configuration. They run on the agent's worker threads and
  * may block. */
-#include "covey/internal/v1/agent.rpc.h"
 #include "covey/internal/v1/change.rpc.h"
 #include "instance.h"
 #include "server/agent/devices/device_change.h"
@@ -259,68 +258,11 @@ static int apply_change(struct rpc_call *call, const ApplyChangeRequest *request
     return STATUS_OK;
 }
 
-/* ---- for leaders before version 0.4, which apply a change before they store it ---- */
-
-/* A busy instance does not keep the others from getting their limits, nor does any failure with running_only. */
-static int apply_instances(struct rpc_call *call, const Covey__Internal__V1__ApplyInstancesRequest *request,
-                           Covey__Internal__V1__InstanceKeys **response, struct error *err, void *ud)
-{
-    int status = STATUS_OK;
-    const int64_t wait_ms = request->busy_wait_ms > 0 ? request->busy_wait_ms : HOST_BUSY_WAIT_MS;
-    const struct apply_options options = {.running_only = request->running_only,
-                                          .keeps_root = request->keeps_roots,
-                                          .call = call,
-                                          .until_ms = time_mono_ms() + wait_ms};
-    bool refused = false; /* a refusal of the change takes precedence over a busy instance */
-    for (size_t i = 0; i < request->n_specs && (!refused || request->running_only); i++) {
-        struct error one = ERROR_INIT;
-        if (instances__apply(ud, request->specs[i], options, &one) && !refused) {
-            refused = one.cause != CAUSE_BUSY;
-            *err = one;
-            status = (int)one.code;
-        }
-    }
-    if (!status && request->n_specs == 1 && !request->running_only) {
-        idmap__next(ud, request->specs[0], rpc_arena(call), response);
-    }
-    return status;
-}
-
-static int follow_devices(struct rpc_call *call, const InstanceSpec *request, InstanceKeys **response,
-                          struct error *err, void *ud)
-{
-    AUTO(host_job_end) struct host_job *job = NULL;
-    struct device_change change = {.spec = request, .has_request = true, .arena = rpc_arena(call)};
-    if (admit_devices(ud, request, err) != STATUS_OK ||
-        host_job_begin_if_known(ud, (struct host_job_request){.spec = request, .call = call}, &job, err) != STATUS_OK ||
-        (job != NULL && devices__apply(job, &change, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    *response = change.keys;
-    if (change.keys != NULL) { /* the instance is running */
-        remove_unused_tpms(job, request, rpc_arena(call));
-    }
-    return STATUS_OK;
-}
-
-static int follow_disks(struct rpc_call *call, const InstanceSpec *request, Covey__V1__Empty **response,
-                        struct error *err, void *ud)
-{
-    InstanceKeys *keys = NULL; /* this older method returns no keys */
-    return follow_devices(call, request, &keys, err, ud);
-}
-
 void changes__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Internal_ChangeAgent, CheckChanges, check_changes),
         RPC_METHOD(Internal_ChangeAgent, ApplyChange, apply_change),
     };
-    static const struct rpc_binding earlier[] = {
-        RPC_METHOD(Internal_Agent, ApplyInstances, apply_instances),
-        RPC_METHOD(Internal_Agent, FollowDevices, follow_devices),
-        RPC_METHOD(Internal_Agent, FollowDisks, follow_disks),
-    };
     rpc_bind("covey.internal.v1.ChangeAgent", bindings, sizeof bindings / sizeof *bindings, host);
-    rpc_bind("covey.internal.v1.Agent", earlier, sizeof earlier / sizeof *earlier, host);
 }

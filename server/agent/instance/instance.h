@@ -63,14 +63,6 @@ void instances__apply_limits(const struct host_job *job, const InstanceSpec *spe
                              struct item_failures *failures);
 int instances__resize_root(const struct host_job *job, const InstanceSpec *spec, bool runs, struct error *err);
 
-struct apply_options {
-    bool running_only; /* skips stopped instances, the validation and the root's size */
-    bool keeps_root;   /* only validates the root's size */
-    struct rpc_call *call;
-    int64_t until_ms; /* monotonic; an instance that is still busy then fails with CAUSE_BUSY */
-};
-/* For leaders before version 0.4: checks the configuration, and applies the limits and the size. */
-int instances__apply(struct host *host, const InstanceSpec *spec, struct apply_options options, struct error *err);
 /* Records the limits with which a container starts. */
 int limits__remember(struct host *host, const InstanceSpec *spec, struct error *err);
 /* Applies the recorded limits again after a reboot from inside. */

@@ -39,7 +39,7 @@ void lan__free(void *state);
 const char *lan__find_loss(const struct network *network, const struct host_links *links);
 
 const struct lan_cluster *lan__cluster(void); /* NULL until it is registered */
-/* Returns NULL unless the network is a LAN and all members have been upgraded. */
+/* Returns NULL unless the network is a LAN. */
 struct lan *lan__find(const struct network *network);
 /* Whether a connected port of the bridge belongs to no instance, and passes the network's VLAN. */
 bool lan__has_uplink(const struct network *network);

@@ -27,12 +27,6 @@ const struct lan_cluster *lan__cluster(void)
     return registered;
 }
 
-/* Before the registration, the agent handles only instances that are running already. */
-static bool is_upgraded(void)
-{
-    return registered == NULL || registered->is_upgraded();
-}
-
 static struct lan *state_of(const struct network *network)
 {
     return network != NULL && network->driver->type == NETWORK_PHYSICAL ? network->driver_state : NULL;
@@ -41,7 +35,7 @@ static struct lan *state_of(const struct network *network)
 struct lan *lan__find(const struct network *network)
 {
     struct lan *lan = state_of(network);
-    return lan != NULL && lan->parent.is_lan && is_upgraded() ? lan : NULL;
+    return lan != NULL && lan->parent.is_lan ? lan : NULL;
 }
 
 /* ---- the parent ---- */
@@ -129,7 +123,7 @@ static int check_new_mtu(const struct network *now, const struct network *before
 {
     const bool is_new = before == NULL || !str_eq(network__get(now, "mtu"), network__get(before, "mtu")) ||
                         !str_eq(network__get(now, "parent"), network__get(before, "parent"));
-    if (!is_new || !parent->is_lan || !is_upgraded() || is_for_ovn(now) || !exceeds_mtu(now, parent)) {
+    if (!is_new || !parent->is_lan || is_for_ovn(now) || !exceeds_mtu(now, parent)) {
         return STATUS_OK;
     }
     error_invalid(err, "config.mtu", "Config key \"mtu\" must be at most %d, the MTU of the bridge %s",

@@ -26,7 +26,6 @@ struct lan_member {
 
 /* What the LANs need from the cluster. Only `ask` may block. */
 struct lan_cluster {
-    bool (*is_upgraded)(void); /* until then, a physical network behaves as in version 0.4 */
     size_t (*list_members)(struct arena *arena, struct lan_member **out);
     void (*ask)(struct lan_member *members, size_t count, struct arena *arena); /* calls ListLans */
     void (*changed)(void); /* a network has become a LAN or ceased to be one, without a request of the leader */

@@ -213,9 +213,6 @@ int changes__send(void *ud, const char *path, struct error *err)
         "{s:s, s:I, s:i, s:o, s:b, s:b, s:b, s:b}", "volume", path, "size", (json_int_t)source->host->map.size, "scope",
         (int)source->scope, "manifest", descriptor_path(source->manifest), "last", (int)source->last, "in_use",
         (int)source->in_use, "flush", (int)source->flush, "without_disk", (int)source->without_disk);
-    if (source->call != NULL && rpc_metadata(source->call, HIDDEN_ATTRIBUTES_KEY) == NULL) {
-        json_object_set_new(arguments, "without_hidden", json_true());
-    }
     if (source->earlier != NULL) {
         json_object_set_new(arguments, "earlier", json_string(source->earlier));
     }

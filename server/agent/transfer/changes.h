@@ -10,9 +10,6 @@
 #include "server/model/storage/copy_scope.h"
 
 #define CHANGES_MANIFEST VOLUME_MARKS "manifest" /* in a volume that expects another pass */
-/* In the metadata of a call: its target can set the trusted.* attributes of an unprivileged container's files. A member
- * of version 0.3 or earlier would fail, so it does not get them. */
-#define HIDDEN_ATTRIBUTES_KEY "covey-hidden-attributes"
 
 struct change_target {
     struct host *host;

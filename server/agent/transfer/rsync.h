@@ -15,7 +15,7 @@ struct rsync_lane {
     void *ud;
 };
 
-/* What was negotiated with another server. Members of one cluster leave all of them false. */
+/* What was negotiated with another server. */
 struct rsync_options {
     bool no_xattrs, no_delete, compress;
     bool checksums;    /* both ends compare the contents of files */

@@ -4,7 +4,6 @@
 
 #include "changes.h"
 #include "proto/core/cleanup.h"
-#include "rsync.h"
 #include "server/agent/storage/deltas.h"
 #include "server/agent/storage/mirror_marks.h"
 #include "server/agent/storage/spares.h"
@@ -21,7 +20,6 @@
 typedef Covey__Internal__V1__VolumeFrame Frame;
 
 #define SINCE_PREFIX "since " /* before the ID of a snapshot, in a request and in the answer that accepts it */
-#define DISK_REQUEST_0_2 "{\"changes\":true}"
 
 static const Frame no_frame = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
 
@@ -86,45 +84,6 @@ int sync__end(struct sync_talk *talk, int status, struct error *err)
     return status;
 }
 
-/* ---- rsync, which only targets of version 0.2 and earlier request ---- */
-
-static int lane_read(void *ud, const uint8_t **data, size_t *len, struct error *err)
-{
-    return sync__read(ud, data, len, err);
-}
-
-static int lane_write(void *ud, const void *data, size_t len, struct error *err)
-{
-    return sync__write(ud, data, len, err);
-}
-
-struct sync_sender {
-    struct host *host;
-    struct sync_talk *talk;
-};
-
-static int send_folder(void *ud, const char *path, struct error *err)
-{
-    const struct sync_sender *in = ud;
-    struct id_ranges ids;
-    Frame first = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
-    if (id_ranges_of_volume(path, in->host->map.size, &ids, err) != STATUS_OK) {
-        return err->code;
-    }
-    json_t *about = json_pack("{s:o}", "ids", id_ranges_json(&ids));
-    first.about = json_dumps(about, JSON_COMPACT);
-    json_decref(about);
-    id_ranges_free(&ids);
-    int status = rpc_send(in->talk->call, &first.base, err);
-    free(first.about);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    const struct rsync_job job = {.volume = path, .own = true};
-    const struct rsync_lane lane = {lane_read, lane_write, in->talk};
-    return rsync__exchange(in->host, &job, &lane, err);
-}
-
 /* ---- the source ---- */
 
 /* Every file is read, so a running container is frozen only if its pool cannot clone. */
@@ -139,10 +98,9 @@ static int read_source(const VolumeSpec *volume, struct change_source *source, s
 }
 
 /* An empty frame accepts the request. */
-static int serve_changes(struct host *host, const VolumeSpec *volume, enum copy_scope scope, struct sync_talk *talk,
-                         struct error *err)
+static int serve_changes(struct host *host, const VolumeSpec *volume, struct sync_talk *talk, struct error *err)
 {
-    struct change_source source = {.host = host, .scope = scope, .last = true, .call = talk->call};
+    struct change_source source = {.host = host, .scope = COPY_MIRROR, .last = true, .call = talk->call};
     if (sync__write(talk, NULL, 0, err) != STATUS_OK || changes__receive_manifest(&source, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -175,8 +133,7 @@ static int serve_since(struct host *host, const VolumeSpec *volume, const char *
     Frame answer = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
     answer.about = about;
     struct change_source source = {.host = host, .manifest = -1, .earlier = earlier.path, .call = talk->call};
-    int status =
-        is_known ? rpc_send(talk->call, &answer.base, err) : serve_changes(host, volume, COPY_MIRROR, talk, err);
+    int status = is_known ? rpc_send(talk->call, &answer.base, err) : serve_changes(host, volume, talk, err);
     if (is_known && status == STATUS_OK) {
         status = volumes__read(host, volume, send_difference, &source, err);
     }
@@ -198,20 +155,15 @@ int sync__serve(struct host *host, struct rpc_call *call, struct error *err)
     }
     if (status == STATUS_OK) {
         const VolumeSpec *volume = (const VolumeSpec *)codec_copy(&frame->volume->base, &asked);
-        json_t *about = json_loads(frame->about, 0, NULL); /* without it, use rsync */
+        json_t *about = json_loads(frame->about, 0, NULL);
         if (str_eq(frame->about, SYNC_MIRROR_REQUEST)) {
-            status = serve_changes(host, volume, COPY_MIRROR, &talk, err);
+            status = serve_changes(host, volume, &talk, err);
         } else if (str_prefix(frame->about, SINCE_PREFIX)) {
             status = serve_since(host, volume, frame->about, &talk, err);
-        } else if (str_eq(frame->about, DISK_REQUEST_0_2)) {
-            status = serve_changes(host, volume, COPY_MAPPED, &talk, err);
-            if (status == STATUS_OK) {
-                status = sync__write(&talk, NULL, 0, err);
-            }
         } else if (about != NULL) {
             status = streams__serve(host, volume, about, &talk, err);
         } else {
-            status = volumes__read_stable(host, volume, send_folder, &(struct sync_sender){host, &talk}, err);
+            status = error_set(err, STATUS_INVALID_ARGUMENT, "The first message requests nothing");
         }
         json_decref(about);
     }
@@ -252,7 +204,7 @@ int sync__receive(struct host *host, struct rpc_call *stream, const char *folder
     return changes__mirror(host, folder, is_delta ? former : folder, COPY_MIRROR, stream, err);
 }
 
-/* The similar volume may be missing, damaged or too small, or the source may run an earlier version. */
+/* The similar volume may be missing, damaged or too small. */
 bool sync__falls_back(const VolumeSpec *like, struct error *err)
 {
     const struct storage_driver *driver = like->pool != NULL ? driver__find(like->pool->driver, ERROR_IGNORED) : NULL;

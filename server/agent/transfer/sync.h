@@ -19,7 +19,7 @@ int sync__end(struct sync_talk *talk, int status, struct error *err);
 
 /* Handles the call on the source. */
 int sync__serve(struct host *host, struct rpc_call *call, struct error *err);
-/* The `about` of a first frame that requests the files that differ. Version 0.2 answers with UNIMPLEMENTED. */
+/* The `about` of a first frame that requests the files that differ. */
 #define SYNC_MIRROR_REQUEST "{\"mirror\":true}"
 /* Returns that `about` for an update of the volume at `former`. If that is trusted and is still a snapshot's mirror
  * (mirror_marks.h), it requests the difference to the snapshot instead. The caller frees the result. */

@@ -27,36 +27,26 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <malloc.h>
-#include <openssl/evp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-/* What a target says that needs no digest of the archive, as TLS sees to its bytes: former versions do. */
-#define UNDIGESTED_KEY "covey-undigested"
 
 enum { BREAK_PAUSE_MS = 500 };
 
 typedef Covey__Internal__V1__InstanceChunk Chunk;
 typedef Covey__Internal__V1__InstanceTotals Totals;
 
-/* Waits for the helper. Its error, if it had one; else *out is what it counted, with the digest (may be NULL) of what went through. */
-static int worker_totals(struct worker *worker, EVP_MD_CTX *digest, char sha256[65], Totals *out, struct error *err)
+/* Waits for the helper. Its error, if it had one; else *out is what it counted. */
+static int worker_totals(struct worker *worker, Totals *out, struct error *err)
 {
-    uint8_t hash[EVP_MAX_MD_SIZE];
-    unsigned len = 0;
     json_t *answer = NULL;
     int rc = worker__end(worker, &answer, err);
-    *sha256 = '\0';
-    if (!rc && digest && (EVP_DigestFinal_ex(digest, hash, &len) != 1 || len != 32))
-        rc = error_set(err, STATUS_INTERNAL, "Failed to compute a digest");
     if (!rc) {
-        hex_encode(hash, len, sha256);
         covey__internal__v1__instance_totals__init(out);
         out->entries = json_integer_value(json_object_get(answer, "entries"));
         out->bytes = json_integer_value(json_object_get(answer, "bytes"));
-        out->sha256 = sha256;
     }
     json_decref(answer);
     return rc;
@@ -87,52 +77,24 @@ static int send_logs(struct host *host, const InstanceSpec *spec, struct rpc_cal
     return rc;
 }
 
-/* One message, as rpc_send_from() does it. */
-static int send_digested(struct rpc_call *call, int fd, EVP_MD_CTX *digest, size_t *sent, struct error *err)
-{
-    uint8_t *data = xmalloc(TRANSFER_CHUNK_BYTES);
-    ssize_t n = 1;
-    for (*sent = 0; *sent < TRANSFER_CHUNK_BYTES && n != 0; *sent += n > 0 ? (size_t)n : 0) {
-        n = read(fd, data + *sent, TRANSFER_CHUNK_BYTES - *sent);
-        if (n < 0 && errno != EINTR)
-            break;
-    }
-    Chunk chunk = COVEY__INTERNAL__V1__INSTANCE_CHUNK__INIT;
-    chunk.data = (ProtobufCBinaryData){*sent, data};
-    int rc = n < 0 ? error_errno(err, errno, "Failed to read the volume") : STATUS_OK;
-    if (!rc && *sent > 0) {
-        EVP_DigestUpdate(digest, data, *sent);
-        rc = rpc_send(call, &chunk.base, err);
-    }
-    free(data);
-    return rc;
-}
-
 static int send_volume(struct host *host, const char *volume, struct rpc_call *call, struct error *err)
 {
     struct worker worker;
-    json_t *arguments = json_pack("{s:s, s:I, s:b}", "volume", volume, "size", (json_int_t)host->map.size,
-                                  "without_hidden", rpc_metadata(call, HIDDEN_ATTRIBUTES_KEY) == NULL);
+    json_t *arguments = json_pack("{s:s, s:I}", "volume", volume, "size", (json_int_t)host->map.size);
     int rc = worker__start(&worker, host, "pack", arguments, true, err);
     if (rc)
         return rc;
-    const bool digests = !rpc_metadata(call, UNDIGESTED_KEY);
-    EVP_MD_CTX *digest = digests ? EVP_MD_CTX_new() : NULL;
-    if (digests && (!digest || EVP_DigestInit_ex(digest, EVP_sha256(), NULL) != 1))
-        core_oom();
     Chunk last = COVEY__INTERNAL__V1__INSTANCE_CHUNK__INIT;
     for (size_t sent = 1; sent > 0 && !rc;) {
-        rc = digests ? send_digested(call, worker.ours, digest, &sent, err) : rpc_send_from(call, worker.ours, TRANSFER_CHUNK_BYTES, &sent, err);
+        rc = rpc_send_from(call, worker.ours, TRANSFER_CHUNK_BYTES, &sent, err);
         if (!rc && sent > 0)
             crash_point("fetch:half");
     }
-    char sha256[65];
     Totals totals;
-    int ended = worker_totals(&worker, digest, sha256, &totals, rc ? ERROR_IGNORED : err); /* what broke first tells why */
+    int ended = worker_totals(&worker, &totals, rc ? ERROR_IGNORED : err); /* what broke first tells why */
     rc = rc ? rc : ended;
     last.end = &totals;
     rc = rc ? rc : rpc_send(call, &last.base, err);
-    EVP_MD_CTX_free(digest);
     return rc;
 }
 
@@ -282,11 +244,10 @@ static int take(struct pull *in, json_t *args, const char *logs, struct error *e
         return rc;
     struct arena arena;
     Totals *totals = NULL, made;
-    char sha256[65];
     struct error why = ERROR_INIT;
     arena_init(&arena);
     rc = receive(in, worker.ours, logs, &arena, &totals, err);
-    int ended = worker_totals(&worker, NULL, sha256, &made, &why);
+    int ended = worker_totals(&worker, &made, &why);
     if (ended && (!rc || in->refused)) {
         rc = ended;
         *err = why;
@@ -410,8 +371,7 @@ static int pull_from(struct pull *in, const char *address, const char *method, c
     struct rpc_channel *channel = config->channel ? config->channel(config->ud, address) : NULL;
     if (!channel)
         return error_set(err, STATUS_UNAVAILABLE, "Cluster member at %s cannot be reached", address);
-    static const char *const metadata[] = {UNDIGESTED_KEY, "1", HIDDEN_ATTRIBUTES_KEY, "1", NULL};
-    struct rpc_options options = {.timeout_ms = HELPER_TRANSFER_MS_MAX, .metadata = metadata};
+    struct rpc_options options = {.timeout_ms = HELPER_TRANSFER_MS_MAX};
     const bool asks = str_eq(method, "SyncVolume") || str_eq(method, "FetchChanges"); /* both sides talk: its first message is the question */
     in->stream = rpc_open(channel, "covey.internal.v1.Agent", method, asks ? NULL : source, &options, err);
     int rc = !in->stream ? (int)err->code : asks ? rpc_send(in->stream, source, err) : STATUS_OK;

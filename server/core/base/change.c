@@ -15,7 +15,7 @@ struct running_change { /* allocated in the call's arena */
     struct db_written written; /* a copy for a blocking `then`; its result is in the same arena */
     struct buf result;
     struct review *review;
-    struct request_write write;
+    char key[REQUEST_KEY_BYTES];
 };
 
 static int running_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -103,11 +103,11 @@ int change_start(struct rpc_call *call, const struct change_kind *kind, const vo
         release_refused(kind, running->work);
         return status;
     }
-    struct request_write *write = &running->write;
-    request_write_init(write, call, kind->step, running_write_reviewed, running);
+    request_key_format(call, kind->step, running->key);
     struct db *db = state_enter_db(err);
-    int status = db != NULL ? db_write_start(db, write->key, request_write_run, write, running_done, running, err)
-                            : (int)err->code;
+    int status = db != NULL
+                     ? db_write_start(db, running->key, running_write_reviewed, running, running_done, running, err)
+                     : (int)err->code;
     if (status == STATUS_OK) {
         return RPC_LATER;
     }

@@ -78,11 +78,11 @@ int daemon_read(struct daemon *daemon, enum db_consistency consistency, db_read_
 int daemon_write_call(struct rpc_call *call, const char *step, db_write_fn fn, void *ud, struct buf *result,
                       bool *replayed, struct error *err)
 {
-    struct request_write write;
+    char key[REQUEST_KEY_BYTES];
     struct review *review = NULL;
-    request_write_init(&write, call, step, fn, ud);
-    struct reviewed_write reviewed = {&review, request_write_run, &write, {.requestor = rpc_caller(call)}};
-    const int status = write_reviewed(write.key, &reviewed, result, replayed, NULL, err);
+    request_key_format(call, step, key);
+    struct reviewed_write reviewed = {&review, fn, ud, {.requestor = rpc_caller(call)}};
+    const int status = write_reviewed(key, &reviewed, result, replayed, NULL, err);
     if (status != STATUS_OK) {
         review_discard(&review);
         return status;

@@ -5,6 +5,11 @@
 #include "covey/internal/v1/membership.pb-c.h"
 #include <stdbool.h>
 
+enum {
+    COVEY_API_LEVEL = 10, /* grows when members of two versions cannot serve together */
+    COVEY_API_FLOOR = 10, /* the oldest level that can serve beside this one */
+};
+
 struct level {
     int64_t schema; /* last schema step known */
     int64_t api;    /* COVEY_API_LEVEL */

@@ -40,8 +40,6 @@ void view_on_change(void (*fn)(void));
 
 #define VIEW_LOGIN_PROTOCOL "login" /* caller.protocol; the fingerprint is then the login's digest, and the username its owner */
 const char *view_oidc_issuer(const struct view *view); /* NULL unless OIDC is enabled */
-/* An expression for the column `account` of the table of logins, or NULL if the schema lacks the table yet. */
-int view_logins_account_column(struct sql *sql, const char **column, struct error *err);
 int view_logins_build(struct sql *sql, struct arena *arena, Covey__Internal__V1__View *view, struct error *err);
 /* Returns NULL if the login is unknown or has expired. */
 const Covey__Internal__V1__ViewLogin *view_login_find(const struct view *view, const char *digest);

@@ -1,7 +1,6 @@
 /* The view's part for browser logins: building it from the database, and finding a login. */
 #include "view.h"
 
-#include "features.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -12,33 +11,16 @@ const char *view_oidc_issuer(const struct view *view)
     return view_config(view, "oidc.client.id") != NULL ? view_config(view, "oidc.issuer") : NULL;
 }
 
-int view_logins_account_column(struct sql *sql, const char **column, struct error *err)
-{
-    bool has_logins = false, has_accounts = false;
-    if (feature_check(sql, FEATURE_LOGINS, &has_logins, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_LOGIN_ACCOUNTS, &has_accounts, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    *column = has_accounts ? "account" : has_logins ? "''" : NULL;
-    return STATUS_OK;
-}
-
 int view_logins_build(struct sql *sql, struct arena *arena, Covey__Internal__V1__View *view, struct error *err)
 {
-    const char *account = NULL;
     int64_t count = 0;
-    int status = view_logins_account_column(sql, &account, err);
-    if (status != STATUS_OK || account == NULL) {
-        return status;
-    }
     if (sql_get_int(sql, &count, err, "SELECT count(*) FROM logins WHERE active", "") != STATUS_OK) {
         return err->code;
     }
     view->logins = arena_alloc(arena, ((size_t)count + 1) * sizeof(view_login *));
-    const char *query = arena_printf(
-        arena, "SELECT digest, owner, local, certificate, expires_at, %s FROM logins WHERE active ORDER BY digest",
-        account);
-    struct sql_stmt *row = sql_query(sql, query, "");
+    struct sql_stmt *row = sql_query(
+        sql, "SELECT digest, owner, local, certificate, expires_at, account FROM logins WHERE active ORDER BY digest",
+        "");
     while (view->n_logins < (size_t)count && sql_next(row)) {
         view_login *login = view->logins[view->n_logins++] = arena_alloc(arena, sizeof *login);
         covey__internal__v1__view_login__init(login);

@@ -2,7 +2,6 @@
  * does not depend on the number of identities. */
 #include "view_roles.h"
 
-#include "features.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -90,14 +89,7 @@ static void drop_empty(const Covey__Internal__V1__View *base, Covey__Internal__V
 /* `*complete` says whether the table names every row that has changed after the position `since`. */
 static int read_position(struct sql *sql, int64_t since, int64_t *position, bool *complete, struct error *err)
 {
-    bool present = false;
     int64_t named = 0;
-    *position = VIEW_ROLES_NO_POSITION;
-    *complete = false;
-    const int status = feature_check(sql, FEATURE_PRINCIPAL_CHANGES, &present, err);
-    if (status != STATUS_OK || !present) {
-        return status;
-    }
     if (sql_get_int(sql, position, err, "SELECT coalesce(max(id), 0) FROM principal_changes", "") != STATUS_OK ||
         sql_get_int(sql, &named, err, "SELECT count(kind) FROM principal_changes WHERE id > ?1", "i", since) !=
             STATUS_OK) {

@@ -10,7 +10,6 @@
 #include "covey/v1/operation.pb-c.h"
 #include "ring.h"
 #include "server/core/base/daemon.h"
-#include "server/core/base/features.h"
 #include <jansson.h>
 
 enum { EVENTS_WATCHERS_MAX = 4096 };
@@ -26,7 +25,7 @@ void events_log(enum log_level level, const char *event, const char *line);
 /* The state of an operation changed. */
 void events_operation(const Covey__V1__Operation *operation, const char *project);
 
-/* For one container only: type "config" or "device"; metadata is taken. With FEATURE_RELEASE_0_3, `instance` may be several names joined by "/". */
+/* For one container only: type "config" or "device"; metadata is taken. `instance` may be several names joined by "/". */
 void events_guest(const char *type, const char *project, const char *instance, json_t *metadata);
 /* Handler of a call that streams these to the container's guest socket; `types` as in covey.internal.v1.WatchGuestRequest. */
 int events_watch_guest(struct rpc_call *call, const char *project, const char *instance, const char *types, struct error *err);

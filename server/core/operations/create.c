@@ -19,8 +19,7 @@ struct create {
     const struct op_spec *spec;
     struct op *op;
     char *requestor;
-    struct op_request_keys keys;
-    bool has_keys; /* the table has a column for them */
+    const char *key; /* see op__request_key() */
     bool inserted; /* by a transaction that need not have been committed */
 };
 
@@ -35,19 +34,18 @@ static void tell_created(const struct create *in)
     arena_clear(&arena);
 }
 
-#define INSERT_OPERATION(column, value) \
-    "INSERT INTO operations (uuid, node_id, project_id, type, class, status, created_at, updated_at, resources, metadata, may_cancel, requestor, request" column ")" \
-    " VALUES (?1, ?2, (SELECT id FROM projects WHERE name = ?3), ?4, ?5, ?6, ?7, ?7, ?8, ?9, ?10, ?11, ?12" value ")"
+#define INSERT_OPERATION \
+    "INSERT INTO operations (uuid, node_id, project_id, type, class, status, created_at, updated_at, resources, metadata, may_cancel, requestor, request, request_key)" \
+    " VALUES (?1, ?2, (SELECT id FROM projects WHERE name = ?3), ?4, ?5, ?6, ?7, ?7, ?8, ?9, ?10, ?11, ?12, ?13)"
 
 static int insert_values(struct sql *sql, const struct create *in, const char *project, struct error *err)
 {
     const struct op *op = in->op;
     const struct op_spec *spec = in->spec;
-    /* The types say how many arguments are read. */
-    return sql_exec(sql, err, in->has_keys ? INSERT_OPERATION(", request_key", ", ?13") : INSERT_OPERATION("", ""), in->has_keys ? "sisiiiissisbs" : "sisiiiissisb",
+    return sql_exec(sql, err, INSERT_OPERATION, "sisiiiissisbs",
         op->uuid, (int64_t)op->member, project, (int64_t)op->kind->type, (int64_t)op->kind->class, (int64_t)OP_RUNNING, op->created_ns,
         spec->resources_json != NULL ? spec->resources_json : "", spec->metadata_json != NULL ? spec->metadata_json : "", (int64_t)op->kind->may_cancel, in->requestor,
-        op->request != NULL ? op->request : (const uint8_t *)"", op->request_len, in->keys.stored);
+        op->request != NULL ? op->request : (const uint8_t *)"", op->request_len, in->key);
 }
 
 static int insert_prepared(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -81,7 +79,7 @@ static int insert_prepared(struct sql *sql, void *ud, struct buf *result, struct
 static int insert_row(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct create *in = ud;
-    const int status = op__find_by_request(sql, &in->keys, result, &in->has_keys, err);
+    const int status = op__find_by_request(sql, in->key, result, err);
     if (status != STATUS_OK || result->len > 0) {
         return status;
     }
@@ -267,7 +265,7 @@ int op_create(struct rpc_call *call, const struct op_spec *spec, Covey__V1__Oper
         return err->code;
     }
     struct op *op = make(call, spec);
-    struct create create = {.spec = spec, .op = op, .requestor = op__requestor_text(op), .keys = op__request_keys(call, spec->kind)};
+    struct create create = {.spec = spec, .op = op, .requestor = op__requestor_text(op), .key = op__request_key(call, spec->kind)};
     struct buf uuid = {0};
     int status = daemon_write_call(call, OPERATION_STEP, insert_row, &create, &uuid, NULL, err);
     free(create.requestor);
@@ -310,17 +308,16 @@ int op_start(struct rpc_call *call, const struct op_spec *spec, op_answer_fn ans
     struct op *op = make(call, spec);
     char *requestor = op__requestor_text(op);
     const struct start in = {
-        .create = {.spec = arena_memdup(arena, spec, sizeof *spec), .op = op, .requestor = arena_strdup(arena, requestor), .keys = op__request_keys(call, spec->kind)},
+        .create = {.spec = arena_memdup(arena, spec, sizeof *spec), .op = op, .requestor = arena_strdup(arena, requestor), .key = op__request_key(call, spec->kind)},
         .op = op, .answer = answer};
     free(requestor);
     return change_start(call, &creation, &in, sizeof in, err);
 }
 
-/* Runs only when the database does not remember the request, whose keys are `ud`. */
+/* Runs only when the database does not remember the request, whose key is `ud`. */
 static int not_seen(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    bool has_keys = false;
-    const int status = op__find_by_request(sql, ud, result, &has_keys, err);
+    const int status = op__find_by_request(sql, ud, result, err);
     return status == STATUS_OK && result->len == 0 ? STATUS_NOT_FOUND : status;
 }
 
@@ -328,8 +325,8 @@ int op_create_checked(struct rpc_call *call, const struct op_spec *spec, int che
 {
     if (checks != STATUS_OK) {
         struct error lookup = ERROR_INIT;
-        struct op_request_keys keys = op__request_keys(call, spec->kind);
-        const int status = daemon_write_call(call, OPERATION_STEP, not_seen, &keys, NULL, NULL, &lookup);
+        const char *key = op__request_key(call, spec->kind);
+        const int status = daemon_write_call(call, OPERATION_STEP, not_seen, (void *)key, NULL, NULL, &lookup);
         if (status == STATUS_NOT_FOUND || (status != STATUS_OK && err->not_leader)) {
             return checks;
         }

@@ -5,7 +5,6 @@
 #include "proto/core/cleanup.h"
 #include "proto/rpc/response_warnings.h"
 #include "proto/rpc/roles.h"
-#include "server/core/base/features.h"
 #include <string.h>
 
 enum {
@@ -79,12 +78,8 @@ static int prune_history(struct sql *sql, struct error *err)
                     "ii", oldest_end_ns(), (int64_t)EXPIRED_PER_WRITE_MAX);
 }
 
-int op__history_add(struct sql *sql, const Covey__V1__Operation *operation, bool *stored, struct error *err)
+int op__history_add(struct sql *sql, const Covey__V1__Operation *operation, struct error *err)
 {
-    const int status = feature_check(sql, FEATURE_OPERATION_HISTORY, stored, err);
-    if (status != STATUS_OK || !*stored) {
-        return status;
-    }
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     const ProtobufCBinaryData packed = pack_operation(operation, &arena);
@@ -155,18 +150,15 @@ void op__history_load_error(struct sql *sql, struct op *op)
     }
 }
 
-int op__history_find_request(struct sql *sql, const struct op_request_keys *keys, struct buf *uuid, bool *has_keys,
-                             struct error *err)
+int op__find_by_request(struct sql *sql, const char *key, struct buf *uuid, struct error *err)
 {
-    const int status = feature_check(sql, FEATURE_OPERATION_HISTORY, has_keys, err);
-    if (status != STATUS_OK || !*has_keys || keys->stored == NULL) {
-        return status;
+    if (key == NULL) {
+        return STATUS_OK;
     }
-    struct sql_stmt *row =
-        sql_query(sql,
-                  "SELECT uuid FROM operations WHERE request_key IN (?1, ?2) UNION ALL"
-                  " SELECT uuid FROM operations_history WHERE request_key IN (?1, ?2) AND ended_at >= ?3",
-                  "ssi", keys->scoped, keys->earlier, time_unix_ns() - (int64_t)DB_REQUEST_KEEP_S * 1000000000);
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT uuid FROM operations WHERE request_key = ?1 UNION ALL"
+                                     " SELECT uuid FROM operations_history WHERE request_key = ?1 AND ended_at >= ?2",
+                                     "si", key, time_unix_ns() - (int64_t)DB_REQUEST_KEEP_S * 1000000000);
     if (sql_next(row)) {
         buf_puts(uuid, sql_text(row, 0));
     }

@@ -8,9 +8,7 @@ static const struct job_kind_info kinds[JOB_KINDS] = {
     [JOB_START] = {"start", "start", "starts the instance"},
     [JOB_STOP] = {"stop", "stop", "shuts the instance down, or saves its state"},
     [JOB_FORCE_STOP] = {"force-stop", "stop", "kills the instance", true},
-    [JOB_FORCE_STOP_EPHEMERAL] =
-        {"force-stop-ephemeral", "stop",
-         "kills and deletes an ephemeral instance; also any forced stop on a member before 0.4", true},
+    [JOB_FORCE_STOP_EPHEMERAL] = {"force-stop-ephemeral", "stop", "kills and deletes an ephemeral instance", true},
     [JOB_RESTART] = {"restart", "restart", "shuts the instance down, and starts it"},
     [JOB_FORCE_RESTART] = {"force-restart", "restart", "kills the instance, and starts it", true},
     [JOB_FREEZE] = {"freeze", "freeze", "pauses the instance"},

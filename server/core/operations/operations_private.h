@@ -192,40 +192,26 @@ void op__render_result(Covey__V1__Operation *operation, struct arena *arena);
 void op__render_report(Covey__V1__Operation *operation, const ProtobufCMessage *report, struct arena *arena);
 
 /* history.c */
-/* Within the write that records the end. *stored stays false while a member lacks the table. */
-int op__history_add(struct sql *sql, const Covey__V1__Operation *operation, bool *stored, struct error *err);
+/* Within the write that records the end. */
+int op__history_add(struct sql *sql, const Covey__V1__Operation *operation, struct error *err);
 /* The ended operation as the caller may see it. May block; NOT_FOUND when it is not kept, or not for this caller. */
 int op__history_find(struct rpc_call *call, const char *uuid, Covey__V1__Operation **out, struct error *err);
 /* Within a transaction: restores `error` of a failed operation that was loaded from its row. */
 void op__history_load_error(struct sql *sql, struct op *op);
-/* The part of op__find_by_request() that searches the column `request_key`. */
-struct op_request_keys;
-int op__history_find_request(struct sql *sql, const struct op_request_keys *keys, struct buf *uuid, bool *has_keys, struct error *err);
+/* Within a write: appends the uuid of the operation that the request with this key has created, if it runs or has ended
+ * recently. The database's own memory of request IDs counts from the request, and so expires during a long operation. */
+int op__find_by_request(struct sql *sql, const char *key, struct buf *uuid, struct error *err);
 int op__not_found(struct error *err);
 bool op__project_visible(const struct caller *caller, const char *project); /* "" is the project of none */
 
 /* retries.c */
-struct op_request_keys { /* the texts live as long as the call */
-    const char *request_id, *username;
-    const char *scoped, *earlier; /* the column `request_key`, as this version and as 0.4 writes it */
-    /* The one of them that every possible leader looks for. NULL for tokens, because their answer is a secret and they
-     * live for long. */
-    const char *stored;
-};
-struct op_request_keys op__request_keys(struct rpc_call *call, const struct op_kind *kind);
-/* Within a write: appends the uuid of the operation that this request has created, if it runs or has ended recently. The
- * database's own memory of request IDs counts from the request, and so expires during a long operation. *has_keys
- * stays false while a member lacks the column `request_key`. */
-int op__find_by_request(struct sql *sql, const struct op_request_keys *keys, struct buf *uuid, bool *has_keys, struct error *err);
+/* The column `request_key`; lives as long as the call. NULL for tokens, because their answer is a secret and they live
+ * for long. */
+const char *op__request_key(struct rpc_call *call, const struct op_kind *kind);
 /* The response to a retry, with the access check and the redaction of a read. */
 int op__replay_locked(const struct op *op, struct rpc_call *call, Covey__V1__Operation **out, struct error *err);
 
-/* outcome.c */
 #define OP_END_STEP "end" /* of op_write(): records the end */
-/* Within the write that records the end. */
-void op__outcome_keep(const Covey__V1__Operation *operation, const char *project, struct buf *result);
-/* Of an operation that this leader does not know any more. May block; NOT_FOUND when it is not kept, or not for this caller. */
-int op__outcome_recall(struct rpc_call *call, const char *uuid, Covey__V1__Operation **response, struct error *err);
 
 /* service.c, connect.c */
 bool op__visible_locked(const struct op *op, const struct caller *caller);

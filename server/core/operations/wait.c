@@ -171,8 +171,7 @@ int op__wait(struct rpc_call *call, const Covey__V1__WaitOperationRequest *reque
     if (status == STATUS_OK && op == NULL && rpc_caller(call)->class != CALLER_NONE) {
         pthread_mutex_unlock(&ops.lock);
         free(waiter);
-        status = op__history_find(call, request->id, response, err);
-        return status == STATUS_NOT_FOUND ? op__outcome_recall(call, request->id, response, err) : status;
+        return op__history_find(call, request->id, response, err);
     }
     if (status == STATUS_OK) {
         status = check_caller_locked(op, rpc_caller(call), request->secret, err);

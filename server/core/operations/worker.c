@@ -97,7 +97,6 @@ struct end {
     char *metadata, *resources;
     const Covey__V1__Operation *shown;
     struct waiter *waiters;
-    bool asked_afar, in_history;
 };
 
 /* What one sees must be so before one hears of it. */
@@ -107,7 +106,7 @@ static void end_settled(void *ud)
     pthread_mutex_lock(&ops.emit); /* nobody is about to tell an older state */
     pthread_mutex_lock(&ops.lock);
     if (!end->op->stale) {
-        end->op->in_history = end->in_history;
+        end->op->in_history = true;
         end->waiters = op__end_locked(end->op, end->status, end->err, end->err_code);
     }
     pthread_mutex_unlock(&ops.lock);
@@ -131,12 +130,9 @@ static int write_end(struct sql *sql, void *ud, struct buf *result, struct error
         status = store_with_end(sql, &(struct op_end){end->op, end->op->kind->type, end->status, end->err, end->resources}, err);
     }
     if (status == STATUS_OK) {
-        status = op__history_add(sql, end->shown, &end->in_history, err);
+        status = op__history_add(sql, end->shown, err);
     }
     if (status == STATUS_OK) {
-        if (end->asked_afar && !end->in_history) {
-            op__outcome_keep(end->shown, end->op->project, result);
-        }
         events_operation(end->shown, end->op->project);
         db_then(end_settled, end);
     }
@@ -215,7 +211,6 @@ static bool store_end(struct end *end)
     end->metadata = op->metadata != NULL ? json_dumps(op->metadata, JSON_COMPACT) : xstrdup("");
     end->resources = op->resources != NULL ? json_dumps(op->resources, JSON_COMPACT) : xstrdup("");
     end->shown = render_end_locked(end, &arena);
-    end->asked_afar = op->asked_afar;
     pthread_mutex_unlock(&ops.lock);
     bool stored = write_end_until_stored(end);
     free(end->metadata);

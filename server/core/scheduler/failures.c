@@ -3,7 +3,6 @@
 
 #include "server/core/base/daemon.h"
 
-#include "server/core/base/features.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -16,11 +15,6 @@ static const char *part_of(const struct lasting_failure *failure)
 
 int failure_write(struct sql *sql, const struct lasting_failure *failure, struct error *err)
 {
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_SCHEDULED_FAILURES, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     if (failure->text == NULL) {
         return sql_exec(sql, err, "DELETE FROM scheduled_failures" OF_FAILURE, "sis", failure->work, failure->object,
                         part_of(failure));
@@ -41,11 +35,6 @@ static int read_update(struct sql *sql, void *ud, struct error *err)
 {
     struct update *update = ud;
     const struct lasting_failure *failure = update->failure;
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_SCHEDULED_FAILURES, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *row = sql_query(sql, "SELECT message FROM scheduled_failures" OF_FAILURE, "sis", failure->work,
                                      failure->object, part_of(failure));
     const char *stored = sql_next(row) ? sql_text(row, 0) : NULL;

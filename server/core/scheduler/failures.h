@@ -1,6 +1,6 @@
 /* Remembers that scheduled work has failed until the same work succeeds, across restarts and leaders. Objects are named
  * by their row, so a rename or a move ends no failure. The owner of the work turns its failures into conditions, and
- * ends those whose object or schedule is gone. Nothing is stored until all members have been upgraded to 0.4. */
+ * ends those whose object or schedule is gone. */
 #ifndef COVEY_SERVER_SCHEDULER_FAILURES_H
 #define COVEY_SERVER_SCHEDULER_FAILURES_H
 

@@ -6,7 +6,6 @@
 #include "covey/v1/volume.pb-c.h"
 #include "run_queue.h"
 #include "self_request.h"
-#include "server/core/base/features.h"
 #include "server/core/warnings/list.h"
 
 static const struct scheduled_work {
@@ -45,11 +44,6 @@ static int read_update(struct sql *sql, void *ud, struct error *err)
 {
     struct update *update = ud;
     const struct schedule_result *result = update->result;
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_CONDITIONS, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *row =
         sql_query(sql, "SELECT id, status, last_message = " MESSAGE " FROM warnings" OF_RESULT, "issis",
                   (int64_t)WARNING_SCHEDULE, result->key, result->url, (int64_t)result->member, result->failure);

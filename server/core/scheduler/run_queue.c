@@ -5,7 +5,6 @@
 #include "proto/core/speedup.h"
 #include "scheduler.h"
 #include "self_request.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include <stdatomic.h>
 
@@ -37,19 +36,13 @@ static int64_t first_delay_ns(void)
 struct addition {
     const struct timetable *timetable;
     const struct timetable_round *round;
-    struct queue_result stored;
 };
 
-/* An older leader would not advance the minute, and its runs would then be repeated. */
 static int write_covered(struct sql *sql, struct addition *in, struct error *err)
 {
     const char *name = in->timetable->key_prefix;
     const struct lasting_failure former = {.work = COVERED_WORK, .part = name};
     const struct lasting_failure next = {COVERED_WORK, 0, name, "covered", in->round->last_minute * NS_PER_MINUTE};
-    const int status = feature_check(sql, FEATURE_RELEASE_0_5, &in->stored.has_minute, err);
-    if (status != STATUS_OK || !in->stored.has_minute) {
-        return status;
-    }
     if (failure_write(sql, &former, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -61,9 +54,7 @@ int run_queue_covered_minute(struct sql *sql, const struct timetable *timetable,
 {
     struct lasting_failure *list = NULL;
     size_t count = 0;
-    bool known = false;
-    if (feature_check(sql, FEATURE_RELEASE_0_5, &known, err) != STATUS_OK ||
-        (known && failures_load(sql, COVERED_WORK, arena, &list, &count, err) != STATUS_OK)) {
+    if (failures_load(sql, COVERED_WORK, arena, &list, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct lasting_failure *row = failures_find(list, count, 0, timetable->key_prefix);
@@ -75,15 +66,11 @@ int run_queue_covered_minute(struct sql *sql, const struct timetable *timetable,
 static int write_addition(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct addition *in = ud;
-    int status = feature_check(sql, FEATURE_SCHEDULED_RUNS, &in->stored.has_runs, err);
-    if (status != STATUS_OK || !in->stored.has_runs) {
-        return status;
-    }
     if (in->timetable->makes_up && write_covered(sql, in, err) != STATUS_OK) {
         return (int)err->code;
     }
-    status = sql_exec(sql, err, "DELETE FROM scheduled_runs WHERE start_at = 0 AND operation = '' AND minute < ?1", "i",
-                      in->round->last_minute - TIMETABLE_CATCH_UP_MINUTES);
+    int status = sql_exec(sql, err, "DELETE FROM scheduled_runs WHERE start_at = 0 AND operation = '' AND minute < ?1",
+                          "i", in->round->last_minute - TIMETABLE_CATCH_UP_MINUTES);
     for (size_t i = 0; i < in->round->count && status == STATUS_OK; i++) {
         const struct timetable_entry *entry = &in->round->entries[i];
         status = sql_exec(sql, err,
@@ -97,13 +84,10 @@ static int write_addition(struct sql *sql, void *ud, struct buf *result, struct 
     return status;
 }
 
-int run_queue_add(const struct timetable *timetable, const struct timetable_round *round, struct queue_result *stored,
-                  struct error *err)
+int run_queue_add(const struct timetable *timetable, const struct timetable_round *round, struct error *err)
 {
     struct addition in = {timetable, round};
-    const int status = daemon_write(the_daemon, NULL, write_addition, &in, NULL, NULL, NULL, err);
-    *stored = status == STATUS_OK ? in.stored : (struct queue_result){0};
-    return status;
+    return daemon_write(the_daemon, NULL, write_addition, &in, NULL, NULL, NULL, err);
 }
 
 /* ---- their operations ---- */
@@ -141,16 +125,12 @@ int run_queue_repeated_minute(struct sql *sql, const char *operation, int64_t *m
 /* A run that is already waiting for a later scheduled time takes the place of the repetition. */
 static int release_run(struct sql *sql, const char *operation, bool repeat, struct error *err)
 {
-    bool known = false;
-    int status = feature_check(sql, FEATURE_SCHEDULED_RUNS, &known, err);
-    if (status == STATUS_OK && known && repeat) {
-        status = sql_exec(sql, err, "UPDATE scheduled_runs SET " LATER " WHERE operation = ?3 AND start_at = 0", "iis",
-                          time_unix_ns(), first_delay_ns(), operation);
+    if (repeat && sql_exec(sql, err, "UPDATE scheduled_runs SET " LATER " WHERE operation = ?3 AND start_at = 0", "iis",
+                           time_unix_ns(), first_delay_ns(), operation) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
-    status = sql_exec(sql, err, "UPDATE scheduled_runs SET operation = '' WHERE operation = ?1", "s", operation);
+    const int status =
+        sql_exec(sql, err, "UPDATE scheduled_runs SET operation = '' WHERE operation = ?1", "s", operation);
     if (status == STATUS_OK && sql_changes(sql) > 0) {
         atomic_store(&has_changed, true);
     }
@@ -232,13 +212,8 @@ static int select_runs(struct sql *sql, struct selection *in, struct error *err)
 static int read_selection(struct sql *sql, void *ud, struct error *err)
 {
     struct selection *in = ud;
-    bool known = false;
     in->runs = NULL;
     in->count = 0;
-    const int status = feature_check(sql, FEATURE_SCHEDULED_RUNS, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     if (sql_get_int(sql, &in->lost, err,
                     "SELECT count(*) FROM scheduled_runs WHERE (" HAS_NO_OPERATION ") OR (" DONE_IN_FUTURE ")", "i",
                     time_unix_ns()) != STATUS_OK ||

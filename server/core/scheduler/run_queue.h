@@ -13,13 +13,8 @@
 /* For a recovered database: the later runs may have happened, and its instances may be outdated copies. */
 #define RUN_QUEUE_FORGET_COVERED "DELETE FROM scheduled_failures WHERE work = '" COVERED_WORK "'"
 
-struct queue_result { /* each stays false while a member is too old for it */
-    bool has_runs, has_minute;
-};
-
 /* For timetable_run(): stores the round's entries and, with `makes_up`, its last minute. Blocks. */
-int run_queue_add(const struct timetable *timetable, const struct timetable_round *round, struct queue_result *stored,
-                  struct error *err);
+int run_queue_add(const struct timetable *timetable, const struct timetable_round *round, struct error *err);
 /* Inside a transaction: that minute, or 0. */
 int run_queue_covered_minute(struct sql *sql, const struct timetable *timetable, struct arena *arena, int64_t *minute,
                              struct error *err);

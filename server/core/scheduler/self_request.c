@@ -36,8 +36,7 @@ int self_request_send(const struct self_request *request, struct arena *arena, s
                                             request->key != NULL ? self_request_id(request->key, arena) : NULL,
                                         .metadata = request->scheduled ? scheduler : own};
     ProtobufCMessage *answer = NULL;
-    struct rpc_channel *self =
-        member_channel(the_daemon, request->via != 0 ? request->via : daemon_id(the_daemon), err);
+    struct rpc_channel *self = member_channel(the_daemon, daemon_id(the_daemon), err);
     if (self == NULL) {
         return (int)err->code;
     }

@@ -14,7 +14,6 @@ struct self_request {
     const char *key;
     bool scheduled;  /* it comes from SCHEDULER_ADDRESS; results.h says which failures are then conditions */
     int64_t wait_ms; /* for the end of the operation that the method returns; 0: do not wait */
-    uint64_t via;    /* the member that receives it; 0: this one, which refuses public changes while it stops */
 };
 
 /* Returns the request ID that is derived from a key. */

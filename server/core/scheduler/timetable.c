@@ -144,14 +144,15 @@ static int queue_round(struct timetable *timetable, const struct timetable_round
     if (timetable->describe == NULL || (round->count == 0 && !stores_minute)) {
         return STATUS_OK;
     }
-    struct queue_result result = {0};
-    const int status = run_queue_add(timetable, round, &result, err);
-    *queued = result.has_runs;
-    if (result.has_minute) {
+    if (run_queue_add(timetable, round, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *queued = true;
+    if (timetable->makes_up) {
         timetable->digest = round->seen->digest;
         timetable->checks = 0;
     }
-    return status;
+    return STATUS_OK;
 }
 
 void timetable_run(struct timetable *timetable, int64_t now_ns)

@@ -5,7 +5,6 @@
 #include "proto/core/text_line.h"
 #include "server/core/base/advice.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/timestamp.h"
@@ -35,11 +34,6 @@ int warning_status_parse(const char *text, enum warning_status *out)
     return -1;
 }
 
-bool warnings_mirror_conditions(void)
-{
-    return feature_is_usable(FEATURE_CONDITIONS);
-}
-
 enum column {
     UUID,
     STATUS,
@@ -64,12 +58,14 @@ enum column {
     CULPRIT
 };
 
-#define SELECT_WARNINGS(later_columns)                                                                                 \
+#define SELECT_WARNINGS                                                                                                \
     "SELECT uuid, status, type_code, count, first_seen_date, last_seen_date, last_message, n.name, p.name,"            \
     " CASE entity_type WHEN 'cluster-member'"                                                                          \
     " THEN (SELECT '/1.0/cluster/members/' || name FROM nodes WHERE id = CAST(entity AS INTEGER)) ELSE entity END,"    \
     " n.online, CASE type_code WHEN ?3 THEN EXISTS (SELECT 1 FROM instances WHERE node_id = n.id) END, "               \
-    "n.id, " later_columns                                                                                             \
+    "n.id, holder, fix, part, n.state = " SQL_MEMBER_EVACUATED " AND n.id IN (SELECT node_id FROM nodes_healed),"      \
+    " escalation, w.returned_date, (SELECT i.name FROM instances i WHERE i.id ="                                       \
+    " (SELECT max(l.instance_id) FROM warnings_lost_copies l WHERE l.warning_id = w.id)), culprit"                     \
     " FROM warnings w LEFT JOIN nodes n ON n.id = w.node_id LEFT JOIN projects p ON p.id = w.project_id"               \
     " WHERE (?1 IS NULL OR uuid = ?1) AND (?2 IS NULL OR p.name = ?2)"
 
@@ -300,30 +296,6 @@ Covey__V1__Problem *warning_as_problem(const Covey__V1__Warning *warning, const 
     return problem;
 }
 
-#define CONDITION_COLUMNS                                                                                              \
-    "holder, fix, part, n.state = " SQL_MEMBER_EVACUATED " AND n.id IN (SELECT node_id FROM nodes_healed)"
-#define LOST_COPY_COLUMN                                                                                               \
-    "(SELECT i.name FROM instances i WHERE i.id ="                                                                     \
-    " (SELECT max(l.instance_id) FROM warnings_lost_copies l WHERE l.warning_id = w.id))"
-
-#define INCIDENT_COLUMNS CONDITION_COLUMNS ", escalation, w.returned_date, " LOST_COPY_COLUMN
-#define NO_INCIDENT_COLUMNS ", 0, CASE WHEN count > 1 THEN last_seen_date END, '', ''"
-
-static int choose_select(struct sql *sql, const char **select, struct error *err)
-{
-    bool has_conditions = false, has_incidents = false, has_causes = false;
-    if (feature_check(sql, FEATURE_CONDITIONS, &has_conditions, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_INCIDENTS, &has_incidents, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_CONDITION_CAUSES, &has_causes, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    *select = has_causes       ? SELECT_WARNINGS(INCIDENT_COLUMNS ", culprit")
-              : has_incidents  ? SELECT_WARNINGS(INCIDENT_COLUMNS ", ''")
-              : has_conditions ? SELECT_WARNINGS(CONDITION_COLUMNS NO_INCIDENT_COLUMNS)
-                               : SELECT_WARNINGS("0, '', '', 0" NO_INCIDENT_COLUMNS);
-    return STATUS_OK;
-}
-
 /* The incidents, which request identities, make their own actions. */
 static void add_actions(const struct warning_query *query, Covey__V1__Warning *warning)
 {
@@ -338,14 +310,10 @@ static void add_actions(const struct warning_query *query, Covey__V1__Warning *w
 int warnings_read(struct sql *sql, void *ud, struct error *err)
 {
     struct warning_query *query = ud;
-    const char *select = NULL;
-    if (choose_select(sql, &select, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     const char *order = list_window_is_page(query->window) ? "uuid >= ?4 ORDER BY uuid" : "?4 = '' ORDER BY w.id";
     struct sql_stmt *row =
-        sql_query(sql, arena_printf(query->arena, "%s AND %s", select, order), "ssis", query->uuid, query->project,
-                  (int64_t)WARNING_OFFLINE_MEMBER, list_window_from(query->window, LIST_START));
+        sql_query(sql, arena_printf(query->arena, "%s AND %s", SELECT_WARNINGS, order), "ssis", query->uuid,
+                  query->project, (int64_t)WARNING_OFFLINE_MEMBER, list_window_from(query->window, LIST_START));
     struct left_volumes left = {0};
     query->count = 0;
     while (sql_next(row) && list_window_take(query->window, LIST_KEY(sql_text(row, UUID)))) {

@@ -51,8 +51,6 @@ int warnings_read(struct sql *sql, void *ud, struct error *err);
 /* The warning, which must have details, as the doctor lists it. The result borrows its texts. */
 Covey__V1__Problem *warning_as_problem(const Covey__V1__Warning *warning, const struct warning_identity *identity,
                                        struct arena *arena);
-/* Whether the schema has the columns that mirror conditions. */
-bool warnings_mirror_conditions(void);
 
 const char *warning_status_name(enum warning_status status);
 int warning_status_parse(const char *text, enum warning_status *out); /* 0 or -1 */

@@ -1,7 +1,6 @@
 /* Makes the warnings of one holder equal to the conditions that it has published. Runs on the leader. */
 #include "publish.h"
 
-#include "server/core/base/features.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,8 +27,7 @@ struct mirror {
     struct arena arena;
     enum warning_holder holder;
     const Covey__Internal__V1__PublishConditionsRequest *published;
-    bool has_escalation, has_culprit; /* the schema has these columns */
-    struct row *rows;                 /* sorted by key */
+    struct row *rows; /* sorted by key */
     size_t row_count;
     struct change changes[CHANGES_PER_WRITE];
     size_t change_count;
@@ -45,22 +43,14 @@ static int by_key(const void *a, const void *b)
     return strcmp(((const struct row *)a)->key, ((const struct row *)b)->key);
 }
 
-#define SELECT_ROWS(later_columns)                                                                                     \
-    "SELECT id, type_code, node_id, entity, part, last_message, fix, status, " later_columns " FROM warnings"          \
-    " WHERE holder = ?1 AND (?1 = ?2 OR node_id = ?3)"
-
 static int load_rows(struct sql *sql, struct mirror *mirror, struct error *err)
 {
     struct arena *arena = &mirror->arena;
-    if (feature_check(sql, FEATURE_INCIDENTS, &mirror->has_escalation, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_CONDITION_CAUSES, &mirror->has_culprit, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const char *select = mirror->has_culprit      ? SELECT_ROWS("escalation, culprit")
-                         : mirror->has_escalation ? SELECT_ROWS("escalation, ''")
-                                                  : SELECT_ROWS("0, ''");
-    struct sql_stmt *s = sql_query(sql, select, "iii", (int64_t)mirror->holder, (int64_t)HOLDER_LEADER,
-                                   (int64_t)mirror->published->member);
+    struct sql_stmt *s =
+        sql_query(sql,
+                  "SELECT id, type_code, node_id, entity, part, last_message, fix, status, escalation, culprit"
+                  " FROM warnings WHERE holder = ?1 AND (?1 = ?2 OR node_id = ?3)",
+                  "iii", (int64_t)mirror->holder, (int64_t)HOLDER_LEADER, (int64_t)mirror->published->member);
     mirror->row_count = 0;
     while (sql_next(s)) {
         mirror->rows = arena_grow(arena, mirror->rows, mirror->row_count, sizeof *mirror->rows);
@@ -98,8 +88,7 @@ static int compare_condition(struct sql *sql, struct mirror *mirror, const Covey
     int64_t members = 1;
     if (row != NULL) {
         if (!row->published && (row->resolved || !str_eq(row->cause, one->cause) || !str_eq(row->fix, one->fix) ||
-                                (mirror->has_escalation && row->escalation != one->escalation) ||
-                                (mirror->has_culprit && !str_eq(row->culprit, one->culprit)))) {
+                                row->escalation != one->escalation || !str_eq(row->culprit, one->culprit))) {
             add_change(mirror, row->id, one);
         }
         row->published = true;
@@ -166,19 +155,14 @@ static int apply_change(struct sql *sql, enum warning_holder holder, const struc
 }
 
 /* After apply_change(). An acknowledgement does not cover a worse stage. */
-static int apply_later_columns(struct sql *sql, const struct mirror *mirror, const struct change *change,
-                               struct error *err)
+static int apply_stage(struct sql *sql, const struct change *change, struct error *err)
 {
     const Covey__Internal__V1__Condition *one = change->condition;
-    if (mirror->has_culprit &&
-        sql_exec(sql, err,
+    if (sql_exec(sql, err,
                  "UPDATE warnings SET culprit = ?2 WHERE id = coalesce(nullif(?1, 0), last_insert_rowid())"
                  " AND culprit <> ?2",
                  "is", change->id, one->culprit) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!mirror->has_escalation) {
-        return STATUS_OK;
     }
     return sql_exec(sql, err,
                     "UPDATE warnings SET status = CASE WHEN ?2 > escalation THEN ?3 ELSE status END, escalation = ?2"
@@ -196,7 +180,7 @@ static int write_changes(struct sql *sql, void *ud, struct buf *result, struct e
     for (size_t i = 0; i < mirror->change_count; i++) {
         const struct change *change = &mirror->changes[i];
         if (apply_change(sql, mirror->holder, change, now_ns, err) != STATUS_OK ||
-            (change->condition != NULL && apply_later_columns(sql, mirror, change, err) != STATUS_OK)) {
+            (change->condition != NULL && apply_stage(sql, change, err) != STATUS_OK)) {
             return (int)err->code;
         }
     }
@@ -207,9 +191,6 @@ static int write_changes(struct sql *sql, void *ud, struct buf *result, struct e
 int conditions_mirror(enum warning_holder holder, const Covey__Internal__V1__PublishConditionsRequest *published,
                       struct error *err)
 {
-    if (!warnings_mirror_conditions()) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Not all members have been upgraded");
-    }
     struct mirror *mirror = xcalloc(1, sizeof *mirror);
     mirror->holder = holder;
     mirror->published = published;

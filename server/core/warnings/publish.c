@@ -44,9 +44,6 @@ static Covey__Internal__V1__PublishConditionsRequest *build_request(bool by_lead
 static int publish(struct arena *arena, struct error *err)
 {
     ProtobufCMessage *answer = NULL;
-    if (!warnings_mirror_conditions()) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Not all members have been upgraded");
-    }
     if (!daemon_leads(the_daemon)) {
         return ask_cluster(NULL, "covey.internal.v1.Warnings", "Publish", &build_request(false, arena)->base, &answer,
                            arena, err);

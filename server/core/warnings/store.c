@@ -3,7 +3,6 @@
 
 #include "list.h"
 #include "proto/core/url.h"
-#include "server/core/base/features.h"
 #include "server/model/culprits.h"
 #include <inttypes.h>
 #include <stdio.h>
@@ -68,17 +67,15 @@ int warning_raise(struct sql *sql, const struct warning *warning, int64_t now_ns
 {
     struct key key;
     int64_t id = 0;
-    bool has_fix = false, has_culprit = false;
-    if (write_row(sql, warning, now_ns, err) != STATUS_OK ||
-        (warning->fix != NULL && feature_check(sql, FEATURE_CONDITIONS, &has_fix, err) != STATUS_OK) ||
-        (warning->culprit != NULL && feature_check(sql, FEATURE_CONDITION_CAUSES, &has_culprit, err) != STATUS_OK)) {
+    const bool has_fix = warning->fix != NULL, has_culprit = warning->culprit != NULL;
+    if (write_row(sql, warning, now_ns, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!has_fix && !has_culprit) {
         return STATUS_OK;
     }
     if (key_of(sql, warning, &key, err) != STATUS_OK || find(sql, warning, &key, &id, err) != STATUS_OK ||
-        (has_fix && sql_exec(sql, err, "UPDATE warnings SET fix = ?2 WHERE id = ?1", "is", id, warning->fix) != STATUS_OK)) {
+        sql_exec(sql, err, "UPDATE warnings SET fix = ?2 WHERE id = ?1", "is", id, warning->fix) != STATUS_OK) {
         return (int)err->code;
     }
     return has_culprit ? sql_exec(sql, err, "UPDATE warnings SET culprit = ?2 WHERE id = ?1", "is", id, warning->culprit) : STATUS_OK;
@@ -119,10 +116,8 @@ int warnings_drop(struct sql *sql, const char *url, struct error *err)
 
 int warnings_follow(struct sql *sql, const char *url, const char *to, int64_t project, struct error *err)
 {
-    bool has_fix = false;
     /* A warning's own fix has the former name. The kind's fix takes the name from the URL. */
-    if (feature_check(sql, FEATURE_CONDITIONS, &has_fix, err) != STATUS_OK ||
-        (has_fix && !str_eq(url, to) &&
+    if ((!str_eq(url, to) &&
          sql_exec(sql, err, "UPDATE warnings SET fix = '' WHERE entity_type = 'url' AND entity = ?1 AND holder = ?2", "si",
                   url, (int64_t)HOLDER_DATABASE) != STATUS_OK)) {
         return (int)err->code;
@@ -133,11 +128,6 @@ int warnings_follow(struct sql *sql, const char *url, const char *to, int64_t pr
 /* Only the warning about missing replicas is stored with a culprit. It lasts until the instance's next update. */
 int warnings_forget_member(struct sql *sql, const char *member, struct arena *arena, struct error *err)
 {
-    bool has_culprit = false;
-    const int status = feature_check(sql, FEATURE_CONDITION_CAUSES, &has_culprit, err);
-    if (status != STATUS_OK || !has_culprit) {
-        return status;
-    }
     return sql_exec(sql, err,
                     "UPDATE warnings SET culprit = '', last_message = substr(last_message, 1, instr(last_message, ': '))"
                     " || ' Its last update has missed a member that has since been removed.'"

@@ -4,7 +4,6 @@
 
 #include "plan.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/ha/incidents/scene.h"
 
@@ -31,8 +30,7 @@ struct update {
     struct queue *queues;
     struct stored *stored; /* in the same order */
     size_t count;
-    int64_t rows; /* in alert_destinations */
-    bool has_tables;
+    int64_t rows;              /* in alert_destinations */
     struct scene scene;        /* as scene_begin() has returned it */
     int64_t changes_ns;        /* see struct scene */
     struct alert_input shared; /* the fields that all destinations have in common */
@@ -180,12 +178,6 @@ static int read_destination(struct sql *sql, struct update *update, size_t index
 static int read_update(struct sql *sql, void *ud, struct error *err)
 {
     struct update *update = ud;
-    if (feature_check(sql, FEATURE_ALERTS, &update->has_tables, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!update->has_tables) {
-        return STATUS_OK;
-    }
     update->shared.now_ns = time_unix_ns();
     if (sql_get_int(sql, &update->rows, err, "SELECT count(*) FROM alert_destinations", "") != STATUS_OK ||
         (update->count > 0 &&
@@ -294,9 +286,6 @@ int queues_update(struct queue *queues, size_t count, struct arena *arena, int64
     *next_ms = INT64_MAX;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_update, &update, NULL, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!update.has_tables) {
-        return STATUS_OK;
     }
     if (destinations_differ(&update)) {
         *next_ms = 0;

@@ -136,7 +136,7 @@ bool host_shutdown_evacuate(struct daemon *daemon, bool (*is_interrupted)(void))
 
 /* ---- after the start ---- */
 
-/* Returns whether the request is settled. A leader of an earlier version has made no such evacuation. */
+/* Returns whether the request is settled. */
 static bool request_restore(struct arena *arena)
 {
     Covey__V1__Operation *operation = NULL;
@@ -150,7 +150,7 @@ static bool request_restore(struct arena *arena)
         log_info("shutdown.restore", "operation=%s", operation->id);
     } else if (status == STATUS_ABORTED || is_unanswered(status)) {
         return false;
-    } else if (status != STATUS_ALREADY_EXISTS && status != STATUS_UNIMPLEMENTED) {
+    } else if (status != STATUS_ALREADY_EXISTS) {
         log_warn("shutdown.restore", "error=\"%s\"", err.text);
     }
     if (status != STATUS_OK) { /* otherwise the starts wait for the view that shows the new state */

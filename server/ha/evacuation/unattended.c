@@ -7,7 +7,6 @@
 #include "server/cluster/failover_suspension.h"
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/levels.h"
 #include "server/core/scheduler/scheduler.h"
@@ -198,9 +197,6 @@ static int create_operation(struct rpc_call *call, uint64_t member, const struct
 static int evacuate_for_shutdown(struct rpc_call *call, const UnattendedRequest *request,
                                  Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    if (!feature_is_usable(FEATURE_SHUTDOWN_MARK)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Some members still run an earlier version");
-    }
     return create_operation(call, request->member, &evacuate_kind, UNATTENDED_MODE, prepare_evacuation, response, err);
 }
 

@@ -2,7 +2,6 @@
 #include "disk_faults.h"
 
 #include "damage_owners.h"
-#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 #include "server/ha/incidents/incidents.h"
 #include "server/model/sql_values.h"
@@ -321,13 +320,6 @@ static int keep_unknown(struct sql *sql, const struct member_disks *member, stru
                         struct error *err)
 {
     struct arena *arena = findings->arena;
-    bool has_columns = false;
-    if (feature_check(sql, FEATURE_INCIDENTS, &has_columns, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!has_columns) {
-        return STATUS_OK;
-    }
     struct sql_stmt *rows = sql_query(sql,
                                       "SELECT type_code, entity, part, last_message, fix, escalation FROM warnings"
                                       " WHERE type_code IN (?1, ?2) AND node_id = ?3 AND status <> ?4",

@@ -77,8 +77,7 @@ static void fill_unknown(struct member_disks *member, struct arena *arena)
     report->health = arena_alloc(arena, sizeof *report->health);
     covey__v1__storage_health__init(report->health);
     report->health->state = "unknown";
-    report->health->error = member->failure.code == STATUS_UNIMPLEMENTED ? "the member runs an earlier version"
-                                                                         : arena_strdup(arena, member->failure.text);
+    report->health->error = arena_strdup(arena, member->failure.text);
     member->reports = arena_alloc(arena, member->report_count * sizeof(void *));
     for (size_t i = 0; i < member->report_count; i++) {
         member->reports[i] = report;

@@ -149,14 +149,11 @@ static bool compare_member(struct problems *problems, const struct visit *visit,
                            const Covey__Internal__V1__ViewMember *self)
 {
     const char *name = visit->member->name;
-    const bool older = visit->err.code == STATUS_UNIMPLEMENTED;
-    if (visit->answer == NULL && !older) {
+    if (visit->answer == NULL) {
         doctor_add_silence(problems, name, self->name, visit->err.text);
         return false;
     }
-    if (!older) {
-        compare_clock(problems, visit, self->name);
-    }
+    compare_clock(problems, visit, self->name);
     return true;
 }
 
@@ -167,8 +164,7 @@ struct version {
 
 static struct version version_of(const struct visit *visit)
 {
-    const char *unexamined = visit->err.code == STATUS_UNIMPLEMENTED ? "before 0.1" : NULL;
-    return (struct version){visit->member, visit->answer != NULL ? visit->answer->version : unexamined};
+    return (struct version){visit->member, visit->answer != NULL ? visit->answer->version : NULL};
 }
 
 static bool versions_differ(struct version a, struct version b)

@@ -2,7 +2,6 @@
 #include "health.h"
 
 #include "server/core/base/advice.h"
-#include "server/core/base/features.h"
 #include "server/core/base/quota.h"
 #include "server/core/warnings/list.h"
 #include "server/model/keys/project_name.h"
@@ -47,11 +46,6 @@ static int check_volume(struct sql *sql, int64_t id, struct findings *findings, 
 /* Those that were given up alone, or whose `-lost` instance was deleted. The key has the ID of that instance. */
 static int check_lone_volumes(struct sql *sql, struct findings *findings, struct error *err)
 {
-    bool has_volumes = false;
-    const int status = feature_check(sql, FEATURE_CUSTOM_VOLUMES, &has_volumes, err);
-    if (status != STATUS_OK || !has_volumes) {
-        return status;
-    }
     struct sql_stmt *row =
         sql_query(sql,
                   "SELECT v.id FROM storage_volumes_config m JOIN storage_volumes v ON v.id = m.storage_volume_id"

@@ -32,8 +32,8 @@ struct asked_host {
     uint64_t id;
     char *name;
     bool is_voter, is_silent;
-    struct arena arena;                         /* holds the answer */
-    Covey__Internal__V1__HostInstances *answer; /* NULL also from a member of an earlier version */
+    struct arena arena; /* holds the answer */
+    Covey__Internal__V1__HostInstances *answer;
 };
 
 struct asked_hosts {
@@ -90,7 +90,7 @@ static void ask_host(void *ud, size_t index, struct arena *unused)
                                  &answer, &host->arena, &(struct rpc_options){.timeout_ms = ANSWER_MS}, ERROR_IGNORED);
     rpc_channel_unref(channel);
     if (status != STATUS_OK) {
-        host->is_silent = status != STATUS_UNIMPLEMENTED && host->id != daemon_id(the_daemon);
+        host->is_silent = host->id != daemon_id(the_daemon);
         return;
     }
     host->answer = (Covey__Internal__V1__HostInstances *)answer;

@@ -299,8 +299,8 @@ static int read_findings(struct sql *sql, void *ud, struct error *err)
     const struct round *round = ud;
     for (size_t i = 0; i < round->count; i++) {
         const struct probe *probe = &round->probes[i];
-        /* Members that do not answer, and those of an older version, have conditions of their own. */
-        if (probe->err.code != STATUS_OK && probe->err.code != STATUS_UNIMPLEMENTED && round->only_outages) {
+        /* Members that do not answer have conditions of their own. */
+        if (probe->err.code != STATUS_OK && round->only_outages) {
             return error_set(err, STATUS_UNAVAILABLE, "A member's pools and addresses were not checked: %s",
                              probe->err.text);
         }

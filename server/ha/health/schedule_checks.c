@@ -160,8 +160,7 @@ static bool is_scheduled(const struct review *review, const struct schedule_resu
 int resolve_ended_schedules(struct arena *arena, struct error *err)
 {
     struct review review = {.arena = arena};
-    if (warnings_mirror_conditions() &&
-        daemon_read(the_daemon, DB_LOCAL, read_review, &review, NULL, err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LOCAL, read_review, &review, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < review.failed_count; i++) {

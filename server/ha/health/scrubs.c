@@ -112,7 +112,7 @@ static bool is_due(struct search **former, const struct member_disks *member, si
 static bool keeps_others_waiting(const struct member_disks *member, int64_t now_s)
 {
     if (member->failure.code != STATUS_OK) {
-        return member->failure.code != STATUS_UNIMPLEMENTED && member_online(the_daemon, member->id);
+        return member_online(the_daemon, member->id);
     }
     for (size_t i = 0; i < member->request.n_pools; i++) {
         const Covey__V1__StorageScrub *scrub = member->reports[i]->health->scrub;

@@ -3,7 +3,6 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/identity.h"
 #include "server/core/scheduler/timetable.h"
 #include "server/ha/replicas/replicas.h"
@@ -154,9 +153,6 @@ static int read_ages(struct sql *sql, const struct reading *reading, const struc
 static int read_volume_ages(struct sql *sql, struct survey *survey, struct error *err)
 {
     struct arena *arena = survey->arena;
-    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) != STATUS_OK) {
-        return STATUS_OK; /* older members keep the schema at a version without such snapshots */
-    }
     struct sql_stmt *s =
         sql_query(sql,
                   "SELECT p.name, o.name, v.name, CASE WHEN o." POOL_REMOTE " THEN '' ELSE n.name END,"
@@ -183,14 +179,9 @@ static int read_survey(struct sql *sql, void *ud, struct error *err)
     struct reading *reading = ud;
     struct instance *instances = NULL;
     size_t count = 0;
-    bool known = false;
     *err = (struct error)ERROR_INIT;
-    if (read_pools(sql, reading, err) != STATUS_OK || read_volume_ages(sql, reading->survey, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_REPLICAS, &known, err) != STATUS_OK) {
+    if (read_pools(sql, reading, err) != STATUS_OK || read_volume_ages(sql, reading->survey, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
     }
     if (instances_load(sql, &(struct instance_filter){0}, true, reading->survey->arena, &instances, &count, err) !=
         STATUS_OK) {
@@ -216,7 +207,6 @@ static bool take_answer(struct pool_usage *pool, const struct agent_get_pool_res
         pool->is_missing = code == STATUS_FAILED_PRECONDITION && !pool->shared;
         return code != STATUS_OK && code != STATUS_UNAVAILABLE && code != STATUS_CANCELLED && code != STATUS_UNKNOWN;
     }
-    pool_resources_normalize(answer);
     pool->used = answer->space->used;
     pool->total = answer->space->total;
     pool->available = pool->total > pool->used ? pool->total - pool->used : 0;

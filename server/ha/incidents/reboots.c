@@ -7,7 +7,6 @@
 #include "server/cluster/noun.h"
 #include "server/core/base/background_task.h"
 #include "server/core/base/cluster_calls.h"
-#include "server/core/base/features.h"
 #include "server/core/operations/operations.h"
 #include "server/core/warnings/list.h"
 #include "server/ha/evacuation/steps.h"
@@ -27,13 +26,6 @@ typedef Covey__Internal__V1__RecordRebootRequest RecordRebootRequest;
 static int write_reboot(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const RecordRebootRequest *request = ud;
-    bool has_table = false;
-    if (feature_check(sql, FEATURE_INCIDENTS, &has_table, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!has_table) {
-        return STATUS_OK;
-    }
     return sql_exec(sql, err,
                     request->returned
                         ? "UPDATE nodes_reboots SET returned_date = ?2 WHERE node_id = ?1 AND returned_date = 0"
@@ -51,12 +43,7 @@ static int record_reboot(struct rpc_call *call, const RecordRebootRequest *reque
 
 int reboot_find_turn(struct sql *sql, uint64_t *member, struct error *err)
 {
-    bool has_table = false;
     *member = 0;
-    const int status = feature_check(sql, FEATURE_SITE, &has_table, err);
-    if (status != STATUS_OK || !has_table) {
-        return status;
-    }
     struct sql_stmt *row = sql_query(sql,
                                      "SELECT o.request, r.position FROM cluster_reboots r JOIN operations o"
                                      " ON o.uuid = r.operation WHERE r.restores AND r.phase <> ?1 AND o.status < ?2",
@@ -80,7 +67,6 @@ static struct {
     bool shutting_down;
 } order = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-/* A leader of an earlier version keeps no record, which counts as a success. */
 static int report(bool returned, struct error *err)
 {
     RecordRebootRequest request = COVEY__INTERNAL__V1__RECORD_REBOOT_REQUEST__INIT;
@@ -92,7 +78,7 @@ static int report(bool returned, struct error *err)
     const int status = call_own_dispatcher(&(struct rpc_options){.timeout_ms = CALL_MS}, SERVICE, "RecordReboot",
                                            &request.base, &answer, &arena, err);
     arena_clear(&arena);
-    return status == STATUS_UNIMPLEMENTED ? STATUS_OK : status;
+    return status;
 }
 
 void reboot_announce(void)

@@ -4,7 +4,6 @@
 #include "reboots.h"
 #include "server/cluster/failover_mark.h"
 #include "server/cluster/failover_suspension.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/core/operations/operations.h"
@@ -178,26 +177,18 @@ static int read_holdings(struct sql *sql, uint64_t id, struct scene_member *memb
 
 #define RUNS(type) "EXISTS (SELECT 1 FROM operations o WHERE o.node_id = n.id AND o.type = " type " AND o.status = ?4)"
 #define OPERATIONS RUNS("?2") ", " RUNS("?3") ", " RUNS("?5")
-#define SELECT_MEMBERS(dates, join)                                                                                    \
-    "SELECT n.id, n.name, n.online, n.state, n.heartbeat, " OPERATIONS ", " dates " FROM nodes n" join                 \
-    " WHERE n.state <> ?1"
+#define SELECT_MEMBERS                                                                                                 \
+    "SELECT n.id, n.name, n.online, n.state, n.heartbeat, " OPERATIONS ", r.began_date, r.returned_date"               \
+    " FROM nodes n LEFT JOIN nodes_reboots r ON r.node_id = n.id WHERE n.state <> ?1"
 
 static int read_members(struct sql *sql, struct scene *scene, struct error *err)
 {
-    bool has_reboots = false;
-    if (feature_check(sql, FEATURE_INCIDENTS, &has_reboots, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     uint64_t rebooted = 0;
     if (reboot_find_turn(sql, &rebooted, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct sql_stmt *row = sql_query(
-        sql,
-        has_reboots ? SELECT_MEMBERS("r.began_date, r.returned_date", " LEFT JOIN nodes_reboots r ON r.node_id = n.id")
-                    : SELECT_MEMBERS("0, 0", ""),
-        "iiiii", (int64_t)MEMBER_PENDING, (int64_t)KIND_TAKEOVER, (int64_t)KIND_RESTORE, (int64_t)OP_RUNNING,
-        (int64_t)KIND_EVACUATE);
+    struct sql_stmt *row = sql_query(sql, SELECT_MEMBERS, "iiiii", (int64_t)MEMBER_PENDING, (int64_t)KIND_TAKEOVER,
+                                     (int64_t)KIND_RESTORE, (int64_t)OP_RUNNING, (int64_t)KIND_EVACUATE);
     scene->members = NULL;
     for (scene->member_count = 0; sql_next(row); scene->member_count++) {
         const uint64_t id = (uint64_t)sql_int(row, 0);
@@ -325,13 +316,11 @@ static int read_shared_pools(struct sql *sql, struct scene *scene, struct error 
     return sql_done(row, err);
 }
 
-/* Without the record of lost copies, or once the member has been removed, a loss cannot be ruled out. */
+/* Once the member has been removed, a loss cannot be ruled out. */
 static int read_loss(struct sql *sql, struct scene_condition *condition, struct error *err)
 {
-    bool has_record = false;
     int64_t copies = 1;
-    if (feature_check(sql, FEATURE_REPLICA_STATES, &has_record, err) != STATUS_OK ||
-        (has_record && !str_empty(condition->problem->location) &&
+    if ((!str_empty(condition->problem->location) &&
          sql_get_int(sql, &copies, err,
                      "SELECT count(*) FROM warnings_lost_copies l JOIN warnings w ON w.id = l.warning_id"
                      " WHERE w.uuid = ?1",

@@ -130,7 +130,7 @@ static void ask_members(struct glances *glances, int64_t timeout_ms)
     for (size_t i = 0; i < count; i++) {
         struct question *question = &questions[i];
         struct glance *member = question->member;
-        member->answers = question->answer != NULL || question->err.code == STATUS_UNIMPLEMENTED;
+        member->answers = question->answer != NULL;
         member->failure = member->answers ? NULL : arena_strdup(glances->arena, question->err.text);
         member->answer = question->answer != NULL
                              ? (const Covey__Internal__V1__MemberGlance *)codec_copy(question->answer, glances->arena)
@@ -192,7 +192,7 @@ static struct glance *find_member(const struct glances *glances, uint64_t id)
     return NULL;
 }
 
-/* A member's word about itself goes before that of the others. Members of earlier versions name no leader.
+/* A member's word about itself goes before that of the others.
  *
  * A stand-by, and this member's stream of reports, give up a frozen leader later than the voters do. In a hurry, their
  * word is no reason to wait for that leader once more. */
@@ -250,7 +250,7 @@ int glances__call_leader(struct glances *glances, const struct leader_question *
             if (status == STATUS_OK) {
                 return STATUS_OK;
             }
-            if (status == STATUS_UNIMPLEMENTED || status == STATUS_INTERNAL) {
+            if (status == STATUS_INTERNAL) {
                 *err = why;
                 return status;
             }

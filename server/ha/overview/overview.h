@@ -18,7 +18,7 @@ struct glance {
     bool asked;   /* false if it counted as offline from the start */
     bool answers; /* otherwise `failure` says why not */
     const char *failure;
-    const Covey__Internal__V1__MemberGlance *answer; /* NULL also from a member of an earlier version */
+    const Covey__Internal__V1__MemberGlance *answer;
 };
 
 struct glances {
@@ -38,8 +38,7 @@ struct leader_question {
 
 /* Asks the members. Blocks for almost a second if one is silent that does not count as offline. */
 struct glances glances__take(bool hurries, struct arena *arena);
-/* Calls the leader. Waits for an election only while most voters answer, and fails with UNAVAILABLE without a leader,
- * or with UNIMPLEMENTED if the leader runs an earlier version. */
+/* Calls the leader. Waits for an election only while most voters answer, and fails with UNAVAILABLE without one. */
 int glances__call_leader(struct glances *glances, const struct leader_question *question, ProtobufCMessage **response,
                          struct error *err);
 void glances__count_voters(const struct glances *glances, size_t *voters, size_t *answering);

@@ -129,24 +129,14 @@ static void collect_glimpsed(const struct glances *glances, struct problems *pro
     doctor_add_quorum(problems, voters, answering, false);
 }
 
-/* A leader of an earlier version has no survey, but takes part in the doctor's examination. */
-static int survey_here(const struct glances *glances, bool restricted, Covey__V1__ClusterStatus *status,
-                       struct error *err)
+static void survey_here(const struct glances *glances, Covey__V1__ClusterStatus *status)
 {
     struct problems problems = {.arena = glances->arena};
-    if (glances->leader == NULL) {
-        status->incomplete = "No leader with a quorum answers, so this is only what the answering hosts know.";
-        collect_glimpsed(glances, &problems);
-    } else {
-        status->incomplete = "The leader runs an earlier version, so the instances, pools and addresses are not shown.";
-        if (!restricted && doctor_examine(&problems, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
+    status->incomplete = "No leader with a quorum answers, so this is only what the answering hosts know.";
+    collect_glimpsed(glances, &problems);
     const Covey__V1__IncidentReport *report = explain_here(&problems);
     status->incidents = report->incidents;
     status->n_incidents = report->n_incidents;
-    return STATUS_OK;
 }
 
 /* ---- completing the status ---- */
@@ -408,9 +398,7 @@ static int take_status(struct rpc_call *call, const struct caller *link_creator,
     }
     if (survey == NULL) {
         covey__v1__cluster_status__init(status);
-        if (survey_here(&glances, restricted, status, err) != STATUS_OK) {
-            return (int)err->code;
-        }
+        survey_here(&glances, status);
     }
     char name[NAME_BYTES_MAX];
     config_text("alerts.cluster_name", name, sizeof name);

@@ -2,7 +2,6 @@
  * result. */
 #include "protection.h"
 
-#include "server/core/base/features.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/apply/pending.h"
 #include "server/services/instances/policy/protection_record.h"
@@ -118,11 +117,6 @@ static int load_step(struct sql *sql, const struct protection_plan *plan, const 
     if (now->phase != PHASE_CREATED) {
         return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION, "It is being created or deleted");
     }
-    /* After an undo, a leader of an earlier version might delete the only copies that are left. */
-    if (step->now.is_unreachable && feature_require(sql, FEATURE_ABSENT_MEMBERS, ERROR_IGNORED) != STATUS_OK) {
-        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_FAILED_PRECONDITION, "Its member %s is offline",
-                             now->member_name);
-    }
     begin_step(step, now->name, plan->arena);
     if (step->now.is_unreachable && plan->request != NULL) {
         ADD_TEXT(step->shown, warnings, plan->arena,
@@ -207,7 +201,7 @@ int protection__plan(struct sql *sql, struct protection_plan *plan, struct error
     covey__v1__protection_plan__init(plan->shown);
     plan->steps = arena_alloc(plan->arena, plan->name_count * sizeof *plan->steps);
     plan->step_count = 0;
-    if (feature_require(sql, FEATURE_RELEASE_0_3, err) != STATUS_OK || load_cluster(sql, plan, err) != STATUS_OK) {
+    if (load_cluster(sql, plan, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < plan->name_count; i++) {

@@ -7,7 +7,6 @@
 
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
-#include "server/core/base/features.h"
 #include "server/core/base/repair_round.h"
 #include "server/core/events/events.h"
 #include "server/model/sql_values.h"
@@ -331,13 +330,8 @@ static int read_queued(struct sql *sql, struct description_batch *in, const stru
 static int read_all(struct sql *sql, void *ud, struct error *err)
 {
     struct description_round *round = ud;
-    bool known = false;
     round->items = NULL;
     round->count = 0;
-    const int status = feature_check(sql, FEATURE_CUSTOM_VOLUMES, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT 0, id FROM storage_volumes WHERE type = " SQL_VOLUME_CUSTOM
                                    " AND term = 0 UNION ALL SELECT id, 0 FROM instances",
@@ -351,13 +345,8 @@ static int read_all(struct sql *sql, void *ud, struct error *err)
 static int read_rows(struct sql *sql, void *ud, struct error *err)
 {
     struct description_batch *in = ud;
-    bool known = false;
     in->description_count = 0;
-    int status = feature_check(sql, FEATURE_CUSTOM_VOLUMES, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
-    status = sql_get_int(sql, &in->epoch, err, "SELECT " COPIES_EPOCH, "");
+    int status = sql_get_int(sql, &in->epoch, err, "SELECT " COPIES_EPOCH, "");
     for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
         status = read_queued(sql, in, &in->items[i], err);
     }

@@ -6,7 +6,6 @@
 #include "found.h"
 
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/scheduler/reconcile.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/pools/pools.h"
@@ -67,14 +66,7 @@ static int read_leftovers(struct sql *sql, void *ud, struct error *err)
 {
     struct leftover_list *in = ud;
     int64_t pools[LEFTOVERS_MAX];
-    bool known = false;
     in->count = 0;
-    if (feature_check(sql, FEATURE_REPLICAS, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
-    }
     static const char query[] =
         "SELECT id, node_id, storage_pool_id, kind, volume, project, name, uuid, volume IN"
         " (SELECT volume FROM instances UNION SELECT volume FROM storage_volumes"
@@ -222,11 +214,6 @@ static int settle_leftovers(struct pass *pass, struct error *err)
 
 static int find_leftovers(struct sql *sql, struct reconcile_list *owed, struct error *err)
 {
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_REPLICAS, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT 0, 0 FROM volume_copies WHERE operation = '' AND epoch < " COPIES_EPOCH
                                    " AND epoch <> " UNSEARCHED_EPOCH " LIMIT 1",

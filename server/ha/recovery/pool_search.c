@@ -6,7 +6,6 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/names.h"
 #include "server/core/scheduler/reconcile.h"
 #include "server/core/warnings/warnings.h"
@@ -347,11 +346,6 @@ static void list_later_replicas(const struct pool_search *searches, const bool *
 static int read_marks(struct sql *sql, void *ud, struct error *err)
 {
     struct mark_list *in = ud;
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_REPLICA_PARTS, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *row =
         sql_query(sql, "SELECT id, storage_pool_id, node_id FROM " UNSEARCHED_POOLS " WHERE ?1 IN (0, node_id)", "i",
                   (int64_t)in->member);

@@ -3,7 +3,6 @@
 
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
-#include "server/core/base/features.h"
 #include "server/services/transfer/route.h"
 #include "server/services/volumes/replica_rows.h"
 
@@ -38,11 +37,6 @@ struct record {
     const char *digest;
 };
 
-static int read_known(struct sql *sql, void *ud, struct error *err)
-{
-    return feature_check(sql, FEATURE_REPLICA_STATES, ud, err);
-}
-
 /* Keeps the earlier digests that replica_digest_find() returns for an existing replica. Without a new digest, they
  * would pass for that of the new replica too. */
 static int write_record(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -66,12 +60,10 @@ static int write_record(struct sql *sql, void *ud, struct buf *result, struct er
 static void record_digest(uint64_t member, const VolumeSpec *source, struct record record, struct op *op)
 {
     struct error err = ERROR_INIT;
-    bool known = false;
     if (replica_keeps_base(source->pool)) {
         return;
     }
-    if (daemon_read(the_daemon, DB_LOCAL, read_known, &known, NULL, &err) == STATUS_OK && known &&
-        replica_digest(op, member, source, &record.digest, &err) != STATUS_OK) {
+    if (replica_digest(op, member, source, &record.digest, &err) != STATUS_OK) {
         if (err.code == STATUS_CANCELLED) { /* the earlier replicas stay, and keep their digests */
             return;
         }
@@ -79,8 +71,7 @@ static void record_digest(uint64_t member, const VolumeSpec *source, struct reco
         err = (struct error)ERROR_INIT;
         record.digest = "";
     }
-    if (err.code != STATUS_OK ||
-        (known && daemon_write(the_daemon, NULL, write_record, &record, NULL, NULL, NULL, &err) != STATUS_OK)) {
+    if (daemon_write(the_daemon, NULL, write_record, &record, NULL, NULL, NULL, &err) != STATUS_OK) {
         log_warn("replicas.digest", "volume=%s error=\"%s\"", source->id, err.text);
     }
 }

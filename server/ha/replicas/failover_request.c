@@ -6,7 +6,6 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/failover_suspension.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/phase.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/model/sql_values.h"
@@ -61,26 +60,19 @@ static const struct op_kind failover_kind = {
 
 /* ---- the decision ---- */
 
-/* Returns a condition on `instances i` that leaves out most instances which wait for their member after a stop. */
-static const char *without_missed_stops(bool known)
-{
-    return known ? " AND (?2 OR ?3 OR i.power NOT IN ('stopping', 'stopped')"
-                   " OR EXISTS (SELECT 1 FROM instances_due_starts WHERE instance_id = i.id)"
-                   " OR EXISTS (SELECT 1 FROM instances_replicas WHERE instance_id = i.id"
-                   " AND rest_mark = i.power_generation + 1))"
-                 : "";
-}
+/* A condition on `instances i` that leaves out most instances which wait for their member after a stop. */
+#define WITHOUT_MISSED_STOPS                                                                                           \
+    " AND (?2 OR ?3 OR i.power NOT IN ('stopping', 'stopped')"                                                         \
+    " OR EXISTS (SELECT 1 FROM instances_due_starts WHERE instance_id = i.id)"                                         \
+    " OR EXISTS (SELECT 1 FROM instances_replicas WHERE instance_id = i.id AND rest_mark = i.power_generation + 1))"
 
 /* The same for those that wait after a change of their files. */
-static const char *without_missed_changes(bool known)
-{
-    return known ? " AND (?2 OR i.power IN ('starting', 'running', 'overdue')"
-                   " OR EXISTS (SELECT 1 FROM instances_due_starts WHERE instance_id = i.id)"
-                   " OR NOT EXISTS (SELECT 1 FROM instances_content_changes c WHERE c.instance_id = i.id"
-                   " AND c.changed_date >= (SELECT max(taken_date) FROM instances_replicas"
-                   " WHERE instance_id = i.id AND snapshot_id = 0)))"
-                 : "";
-}
+#define WITHOUT_MISSED_CHANGES                                                                                         \
+    " AND (?2 OR i.power IN ('starting', 'running', 'overdue')"                                                        \
+    " OR EXISTS (SELECT 1 FROM instances_due_starts WHERE instance_id = i.id)"                                         \
+    " OR NOT EXISTS (SELECT 1 FROM instances_content_changes c WHERE c.instance_id = i.id"                             \
+    " AND c.changed_date >= (SELECT max(taken_date) FROM instances_replicas"                                           \
+    " WHERE instance_id = i.id AND snapshot_id = 0)))"
 
 /* The member's lease must be limited, and it must have something that can fail over. */
 static int check_failover(struct sql *sql, void *ud, const char *uuid, struct error *err)
@@ -88,7 +80,6 @@ static int check_failover(struct sql *sql, void *ud, const char *uuid, struct er
     const Covey__Internal__V1__TakeOverRequest *request = ud;
     int64_t due = 0, shared = 0, longest_ms = 0, lease_ms = 0;
     struct planned_shutdown shutdown = {0};
-    bool knows_stops = false, knows_changes = false;
     if (!request->gone && member_check_not_suspended(sql, request->member, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -101,21 +92,18 @@ static int check_failover(struct sql *sql, void *ud, const char *uuid, struct er
                     (int64_t)request->member) != STATUS_OK ||
         (!request->gone && planned_shutdown_load(sql, request->member, &shutdown, err) != STATUS_OK) ||
         lease_read_longest(sql, request->member, &lease_ms, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_REPLICA_EVIDENCE, &knows_stops, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_CONTENT_CHANGES, &knows_changes, err) != STATUS_OK ||
         shared_count(sql, request->member, request->gone, &shared, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* failover_switch_write() decides on a suspension. This only avoids failovers that could do nothing. */
-    char *query = xasprintf(
+    static const char query[] =
         "SELECT count(*) FROM instances i LEFT JOIN nodes_leases l ON l.node_id = i.node_id"
         " WHERE (?2 OR coalesce(l.longest_ms, ?5) <> 0)"
         " AND (NOT ?3 OR (?4 > 0 AND NOT i.stateful AND EXISTS"
-        " (SELECT 1 FROM instances_replicas WHERE instance_id = i.id AND taken_date > ?4))) AND" TO_BE_TAKEN "%s%s",
-        without_missed_stops(knows_stops), without_missed_changes(knows_changes));
+        " (SELECT 1 FROM instances_replicas WHERE instance_id = i.id AND taken_date > ?4))) AND" TO_BE_TAKEN
+            WITHOUT_MISSED_STOPS WITHOUT_MISSED_CHANGES;
     const int status = sql_get_int(sql, &due, err, query, "iiiii", (int64_t)request->member, (int64_t)request->gone,
                                    (int64_t)shutdown.planned, shutdown.stopped_ns, lease_ms);
-    free(query);
     if (status != STATUS_OK || due != 0 || (shared != 0 && (longest_ms != 0 || request->gone))) {
         return status;
     }
@@ -185,7 +173,6 @@ struct left {
 static int count_left(struct sql *sql, void *ud, struct error *err)
 {
     struct left *in = ud;
-    bool known = false;
     in->count = 0;
     if (shared_count(sql, in->member, true, &in->shared, err) != STATUS_OK ||
         sql_get_int(sql, &in->pools, err,
@@ -194,12 +181,8 @@ static int count_left(struct sql *sql, void *ud, struct error *err)
                     "i", (int64_t)in->member) != STATUS_OK) {
         return (int)err->code;
     }
-    if (feature_check(sql, FEATURE_REPLICAS, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return known ? sql_get_int(sql, &in->count, err, "SELECT count(*) FROM instances i WHERE" TO_BE_TAKEN, "ii",
-                               (int64_t)in->member, (int64_t) true)
-                 : STATUS_OK;
+    return sql_get_int(sql, &in->count, err, "SELECT count(*) FROM instances i WHERE" TO_BE_TAKEN, "ii",
+                       (int64_t)in->member, (int64_t) true);
 }
 
 bool failover_member_answers(uint64_t member, struct arena *arena)

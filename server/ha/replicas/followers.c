@@ -1,7 +1,6 @@
 /* See followers.h. */
 #include "followers.h"
 
-#include "server/core/base/features.h"
 #include "server/model/devices/volume_source.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/reserved.h"
@@ -9,12 +8,7 @@
 int followers_load(struct sql *sql, const struct instance *instance, struct arena *arena, struct followers *out,
                    struct error *err)
 {
-    bool known = false;
     *out = (struct followers){0};
-    const int status = feature_check(sql, FEATURE_REPLICA_PARTS, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     if (volumes_following(sql, instance->project_id, instance->id, instance->member, &instance->expanded, arena,
                           &out->volumes, &out->count, err) != STATUS_OK) {
         return (int)err->code;

@@ -6,7 +6,6 @@
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/core/base/data_guard.h"
-#include "server/core/base/features.h"
 #include "server/core/base/quota.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/change/delete_rows.h"
@@ -192,9 +191,7 @@ int give_up_write(struct sql *sql, struct lost_objects *lost, struct error *err)
     struct instance *now = NULL;
     const char *name = NULL;
     lost->notes = (struct sentences){0};
-    /* The rows are those of a failover, so the lost member need not have been upgraded. */
-    if (feature_require(sql, FEATURE_REPLICA_STATES, err) != STATUS_OK ||
-        (lost->instance != NULL && instance_load_id(sql, lost->instance->id, arena, &now, err) != STATUS_OK) ||
+    if ((lost->instance != NULL && instance_load_id(sql, lost->instance->id, arena, &now, err) != STATUS_OK) ||
         note_loss(sql, lost, err) != STATUS_OK || check_objects(sql, lost, now, err) != STATUS_OK ||
         (now != NULL && lost_copy_insert(sql, now, arena, &volumes.left_instance, &name, err) != STATUS_OK) ||
         change_volumes_give_up(sql, &volumes, arena, err) != STATUS_OK ||

@@ -224,12 +224,6 @@ static int request_lease(const Covey__Internal__V1__RenewLeaseRequest *request, 
     int status =
         rpc_unary(self, "covey.internal.v1.Replicas", "RenewLease", &request->base, &answer, arena, &options, err);
     rpc_channel_unref(self);
-    if (status == STATUS_UNIMPLEMENTED) { /* a leader of an older version performs no failover */
-        static const Covey__Internal__V1__RenewLeaseResponse none = COVEY__INTERNAL__V1__RENEW_LEASE_RESPONSE__INIT;
-        answer = codec_copy(&none.base, arena);
-        *err = (struct error)ERROR_INIT;
-        status = STATUS_OK;
-    }
     *out = (const Covey__Internal__V1__RenewLeaseResponse *)answer;
     return status;
 }
@@ -396,7 +390,7 @@ static void *restart_main(void *ud)
     const struct start_condition condition = {
         .member = daemon_id(the_daemon), .used_ns = INT64_MAX, .generation = ANY_GENERATION, .event = POWER_AUTOSTART};
     arena_init(&arena);
-    const bool stays = host_has_final_stop(the_daemon->host, one->project, one->name); /* older leaders do not know */
+    const bool stays = host_has_final_stop(the_daemon->host, one->project, one->name);
     if (!stays &&
         automatic_start_request(one->project, one->name, &condition, ASK_MS, &arena, &operation, &err) != STATUS_OK) {
         log_warn("replicas.restart", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);

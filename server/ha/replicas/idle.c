@@ -4,7 +4,6 @@
 #include "covey/internal/v1/replica_copies.call.h"
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
-#include "server/core/base/features.h"
 #include "server/services/transfer/route.h"
 #include "server/services/volumes/replica_exact.h"
 #include "verify.h"
@@ -124,10 +123,6 @@ int idle_check_load(struct sql *sql, const struct instance *instance, const stru
 {
     struct loading in = {.check = out, .arena = arena};
     *out = (struct idle_check){.instance = instance, .fingerprint = ""};
-    const int status = feature_check(sql, FEATURE_REPLICA_EVIDENCE, &out->supported, err);
-    if (status != STATUS_OK || !out->supported) {
-        return status;
-    }
     if (replica_date_next(sql, instance, &out->date, err) != STATUS_OK ||
         replicas_assess(sql, instance, online, NULL, arena, &in.assessment, err) != STATUS_OK ||
         find_replicas(sql, &in, targets, err) != STATUS_OK) {
@@ -213,7 +208,7 @@ void idle_checks_run(struct idle_check *checks, size_t count, int64_t timeout_ms
 {
     uint64_t *asked = NULL;
     size_t asked_count = 0;
-    if (count == 0 || !checks[0].supported) {
+    if (count == 0) {
         return;
     }
     check_sources(checks, count, timeout_ms, arena);

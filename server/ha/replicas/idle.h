@@ -8,7 +8,6 @@
 #include "targets.h"
 
 struct idle_check {
-    bool supported;          /* all members can detect changes and emptied volumes */
     bool possible;           /* by their rows, the targets' replicas are complete and of one date */
     bool unchanged;          /* after the run: the hosts agree */
     const char *fingerprint; /* after the run: to store with replicas that are taken later; "" if there is none */

@@ -3,7 +3,6 @@
  * end of the last lease that this leader has granted is kept only in memory. */
 #include "replicas.h"
 
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/services/instances/move/live_rows.h"
 #include "server/services/pools/rules.h"
@@ -65,7 +64,7 @@ struct renewal {
     struct arena *arena;
     Covey__Internal__V1__RenewLeaseResponse *answer;
     struct online_members online;
-    bool known, shutdown_changes;
+    bool shutdown_changes;
     int64_t barred, longest_ms; /* longest_ms as it is stored; -1 = no row */
 };
 
@@ -133,12 +132,6 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
     Covey__Internal__V1__RenewLeaseResponse *answer = in->answer;
     const int64_t member = (int64_t)in->request->member;
     answer->n_instances = answer->n_lost = 0;
-    if (feature_check(sql, FEATURE_REPLICAS, &in->known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!in->known) {
-        return STATUS_OK;
-    }
     if (count_bars(sql, member, &in->barred, err) != STATUS_OK ||
         planned_shutdown_changes(sql, in->request, &in->online, &in->shutdown_changes, err) != STATUS_OK ||
         sql_get_int(sql, &in->longest_ms, err,
@@ -227,7 +220,7 @@ static int renew(struct renewal *in, struct error *err)
          daemon_write(the_daemon, NULL, write_shutdown, in, NULL, NULL, NULL, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    if (!in->known || (in->answer->n_instances == 0 && in->request->n_held == 0)) {
+    if (in->answer->n_instances == 0 && in->request->n_held == 0) {
         return STATUS_OK; /* the member needs no lease */
     }
     if (in->barred > 0) {

@@ -2,7 +2,6 @@
 #include "failover.h"
 
 #include "proto/core/time_text.h"
-#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/volumes/unused_failover.h"
 
@@ -88,18 +87,16 @@ int failover_warning_raise(struct sql *sql, struct failover_switch *over, const 
         .project = was->project,
         .entity_url = instance_url(over->arena, "instances", was->project, was->name),
         .message = arena_printf(over->arena, "%s%s%s", describe(over, chosen, loss_s), *gaps != '\0' ? "." : "", gaps)};
-    bool known = false;
     over->report = warning.message;
     if (over->gone && chosen->lossless && *gaps == '\0') {
         return STATUS_OK; /* nothing is lost, and no old copy remains */
     }
     /* The acknowledgement of an earlier failover does not cover this one. */
     if (warning_resolve(sql, &warning, time_unix_ns(), err) != STATUS_OK ||
-        warning_raise(sql, &warning, time_unix_ns(), err) != STATUS_OK ||
-        feature_check(sql, FEATURE_REPLICA_STATES, &known, err) != STATUS_OK) {
+        warning_raise(sql, &warning, time_unix_ns(), err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!known || over->gone || (chosen->lossless && over->flaws.count == 0)) {
+    if (over->gone || (chosen->lossless && over->flaws.count == 0)) {
         return STATUS_OK;
     }
     return sql_exec(sql, err,
@@ -203,11 +200,6 @@ int failover_warning_withdraw(struct sql *sql, const struct instance *instance, 
 
 static int count_ended(struct sql *sql, void *ud, struct error *err)
 {
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_REPLICA_STATES, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     return sql_get_int(sql, ud, err, "SELECT count(*) FROM warnings" ENDED, "iii", (int64_t)WARNING_REPLICA_STARTED,
                        (int64_t)WARNING_RESOLVED, (int64_t)MEMBER_CREATED);
 }

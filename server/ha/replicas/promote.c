@@ -4,7 +4,6 @@
 
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/run/power.h"
@@ -153,7 +152,7 @@ static int check_promotion(struct sql *sql, void *ud, struct error *err)
     struct promotion_check *in = ud;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     if (instance_load(sql, in->request->project, in->request->instance, in->arena, &in->instance, err) != STATUS_OK ||
-        feature_require(sql, FEATURE_REPLICA_STATES, err) != STATUS_OK || choose(sql, in, err) != STATUS_OK ||
+        choose(sql, in, err) != STATUS_OK ||
         instance_agent_spec(sql, in->instance, in->arena, &spec, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -15,7 +15,6 @@
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/operations/interrupt.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/culprits.h"
@@ -58,7 +57,6 @@ struct sending {
     Covey__Internal__V1__SnapshotVolumeRequest snapshot;
     struct job *job;
     struct source_hold hold; /* while it lasts, so does the job */
-    bool has_parts;          /* all members have the table for them */
     bool sources_kept;       /* a replica was stored, and with it the hidden snapshots */
     const char *culprit;     /* of the failure on a target, or NULL; see struct condition */
     bool may_repeat;
@@ -71,8 +69,7 @@ struct arriving {
     struct sending *in;
     struct instance there;
     const struct replica *former; /* of the root volume, or NULL */
-    bool exact;                   /* the new replica will be */
-    bool repairs;                 /* the former one is not, or the request distrusts it */
+    bool repairs;                 /* the former one is not exact, or the request distrusts it */
 };
 
 /* ---- the state ---- */
@@ -101,7 +98,6 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
     }
     const struct replica_filter replicas = {.instance = instance->id};
     if (replicas_load(sql, &replicas, arena, &in->replicas, &in->replica_count, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_REPLICA_PARTS, &in->has_parts, err) != STATUS_OK ||
         sent_volumes_load(sql, in->op, instance, &in->volumes, err) != STATUS_OK ||
         read_snapshots(sql, in, err) != STATUS_OK ||
         replica_targets_choose(sql, instance, &in->online, arena, &in->targets, err) != STATUS_OK) {
@@ -193,7 +189,7 @@ static int snapshot_locked(struct sending *in, struct error *err)
     request->volume = root_volume(in->spec, arena);
     request->snapshot = snapshot_volume(in->source, in->spec, arena);
     /* keep_last_contents() deals with an emptied root. */
-    if (replica_check_source(in->op, in->instance->member, request->volume, in->idle.supported, err) != STATUS_OK) {
+    if (replica_check_source(in->op, in->instance->member, request->volume, true, err) != STATUS_OK) {
         return (int)err->code;
     }
     sent_volumes_add_to(&in->volumes, request);
@@ -264,9 +260,6 @@ static int keep_last_contents(struct sending *in, struct error *err)
                                           .replicas = in->replicas,
                                           .replica_count = in->replica_count,
                                           .holds_instance = in->hold.call != NULL};
-    if (!in->idle.supported) {
-        return STATUS_OK;
-    }
     if (last_contents_keep(&in->contents, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -309,9 +302,7 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     struct instance *now = NULL; /* nothing is sent for a deleted instance */
     bool trusted = false;
     if (instance_load_id(sql, in->instance->id, arena, &now, err) != STATUS_OK ||
-        check_former(sql, to, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_EXACT_REPLICAS, &to->exact, err) != STATUS_OK ||
-        replica_is_exact(sql, to->former, &trusted, err) != STATUS_OK ||
+        check_former(sql, to, err) != STATUS_OK || replica_is_exact(sql, to->former, &trusted, err) != STATUS_OK ||
         instance_agent_spec(sql, &to->there, arena, &spec, err) != STATUS_OK ||
         transfer_from_member(sql, transfer, in->instance->member, snapshot_volume(in->source, in->spec, arena), err) !=
             STATUS_OK) {
@@ -323,9 +314,8 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     const struct copy_owner owner = {instance_uuid(&to->there), spec->project, spec->name, to->there.pool_id};
     transfer_to_root(transfer, to->there.member, owner, spec, root_volume(spec, arena));
     transfer->like = to->former != NULL ? replica_volume(transfer, to->former->volume) : NULL;
-    transfer->compare = to->repairs =
-        to->exact && (!trusted || replica_predates_evidence(to->former) || in->request->read_all);
-    transfer->keep_base = replica_keeps_base(spec->pool) ? in->has_parts : to->exact;
+    transfer->compare = to->repairs = !trusted || replica_predates_evidence(to->former) || in->request->read_all;
+    transfer->keep_base = true;
     for (size_t i = 0; i < in->snapshot_count; i++) {
         if (replica_on(in, to->there.member, in->snapshots[i].id) == NULL) {
             transfer_add_snapshot(transfer, root_transfer_snapshot(&in->snapshots[i], in->spec, arena));
@@ -351,7 +341,7 @@ static int insert_replica(struct sql *sql, const struct arriving *to, const stru
                                 .fingerprint = to->in->idle.fingerprint,
                                 .empty_parts = to->in->contents.empty_parts,
                                 .consistency = part->row == 0 ? to->in->consistency : ""};
-    return replica_insert(sql, &row, to->exact, err);
+    return replica_insert(sql, &row, true, err);
 }
 
 /* Drops the member's former root, and whatever it has in another pool. */
@@ -376,9 +366,8 @@ static int keep_sources(struct sql *sql, const struct arriving *to, struct error
                                       .pool_id = in->instance->pool_id,
                                       .volume = in->source,
                                       .taken_ns = in->date.taken_ns};
-    if (to->transfer.keep_base && replica_keeps_base(in->spec->pool) &&
-        (copy_claim(sql, in->source, op_uuid(in->op), err) != STATUS_OK ||
-         replica_part_add(sql, &root, err) != STATUS_OK)) {
+    if (replica_keeps_base(in->spec->pool) && (copy_claim(sql, in->source, op_uuid(in->op), err) != STATUS_OK ||
+                                               replica_part_add(sql, &root, err) != STATUS_OK)) {
         return (int)err->code;
     }
     return sent_volumes_keep_sources(sql, &in->volumes, in->date.taken_ns, err);

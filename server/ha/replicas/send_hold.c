@@ -51,7 +51,7 @@ int source_hold_begin(struct source_hold *hold, uint64_t member, const SnapshotR
         status = rpc_status(hold->call, &why);
     }
     source_hold_end(hold);
-    if (status == STATUS_OK || status == STATUS_UNIMPLEMENTED) { /* the copies fit, or the member runs version 0.2 */
+    if (status == STATUS_OK) { /* the copies fit */
         return STATUS_OK;
     }
     *err = why;

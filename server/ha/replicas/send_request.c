@@ -1,7 +1,6 @@
 /* The request for an update of an instance's replicas, and its operation. send.c does the work. */
 #include "replicas.h"
 
-#include "server/core/base/features.h"
 #include "server/core/base/names.h"
 #include "server/core/operations/interrupt.h"
 
@@ -69,8 +68,7 @@ struct replication_request {
 static int check_request(struct sql *sql, void *ud, struct error *err)
 {
     struct replication_request *in = ud;
-    if (instance_load(sql, in->project, in->request->instance, in->arena, &in->instance, err) != STATUS_OK ||
-        feature_require(sql, FEATURE_REPLICAS, err) != STATUS_OK) {
+    if (instance_load(sql, in->project, in->request->instance, in->arena, &in->instance, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (in->instance->phase != PHASE_CREATED) {

@@ -2,7 +2,6 @@
 #include "send_volumes.h"
 
 #include "send_repair.h"
-#include "server/core/base/features.h"
 #include "server/model/storage/xfs_pools.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/replica_exact.h"
@@ -229,11 +228,7 @@ static int begin_volume(struct sql *sql, const struct sent_volumes *volumes, str
     }
     transfer_to_custom(transfer, member, owner_of(volumes, one), target);
     transfer->like = former_copy(volumes, one);
-    if (feature_check(sql, FEATURE_EXACT_REPLICAS, &transfer->keep_base, err) !=
-        STATUS_OK) { /* version 0.2 cannot read a delta */
-        return (int)err->code;
-    }
-    transfer->keep_base = transfer->keep_base || replica_keeps_base(target->pool);
+    transfer->keep_base = true;
     for (size_t i = 0; i < one->snapshot_count; i++) {
         const struct volume_snapshot *snapshot = &one->snapshots[i];
         if (replica_parts_find(&volumes->parts, member, one->volume->id, snapshot->id) == NULL) {

@@ -47,19 +47,6 @@ static int send_one(const Covey__Internal__V1__ReplicatedInstance *instance, int
     if (wait_ms <= 0) {
         return error_set(err, STATUS_DEADLINE_EXCEEDED, "The time limit of the shutdown has passed");
     }
-    const int status = self_request_send(&request, arena, err);
-    if (status != STATUS_UNIMPLEMENTED) {
-        return status;
-    }
-    /* A leader of version 0.2 suspends no failover, so only an ordinary update saves the last changes. */
-    Covey__V1__InstanceReplicasRequest update = COVEY__V1__INSTANCE_REPLICAS_REQUEST__INIT;
-    update.project = instance->project;
-    update.instance = instance->name;
-    request.service = "covey.v1.Replicas";
-    request.method = "UpdateInstanceReplicas";
-    request.request = &update.base;
-    request.via = daemon_leader_id(the_daemon) != 0 ? daemon_leader_id(the_daemon) : attach_known_leader();
-    *err = (struct error)ERROR_INIT;
     return self_request_send(&request, arena, err);
 }
 

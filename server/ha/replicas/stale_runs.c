@@ -4,7 +4,6 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/quota.h"
 #include "server/core/scheduler/reconcile.h"
 #include "server/model/sql_values.h"
@@ -18,11 +17,6 @@ static atomic_bool awaits_member; /* a pass has found its member away */
 
 int stale_run_record(struct sql *sql, const struct instance *instance, struct error *err)
 {
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_ABSENT_MEMBERS, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     return sql_exec(sql, err, "INSERT INTO nodes_stale_runs (node_id, project, name) VALUES (?1, ?2, ?3)", "iss",
                     (int64_t)instance->member, instance->project, instance->name);
 }

@@ -3,7 +3,6 @@
 
 #include "replicas.h"
 #include "server/cluster/failover_suspension.h"
-#include "server/core/base/features.h"
 
 typedef Covey__Internal__V1__RenewLeaseRequest RenewLeaseRequest;
 
@@ -49,7 +48,7 @@ int planned_shutdown_changes(struct sql *sql, const RenewLeaseRequest *request, 
     if (announced && str_eq(stored.run, request->run)) { /* a delayed request cannot take a stage back */
         *changes = request->stage == SHUTDOWN_STOPPED && stored.stopped_ns == 0;
     } else if (request->stage != SHUTDOWN_NONE) {
-        return feature_check(sql, FEATURE_REPLICA_STATES, changes, err);
+        *changes = true;
     } else if (stored.planned && !announced) {
         struct census census;
         const int status = take_census(sql, online, &census, err);

@@ -10,7 +10,6 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/facts.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/names.h"
 #include "server/core/base/table_watch.h"
@@ -256,11 +255,6 @@ static int read_sweep(struct sql *sql, void *ud, struct error *err)
     struct instance *instances = NULL;
     size_t count = 0;
     int64_t used = 0, shared = 0;
-    bool known = false;
-    int status = feature_check(sql, FEATURE_REPLICAS, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     if (replica_parts_orphans(sql, &in->orphan_parts, err) != STATUS_OK ||
         replicas_orphans(sql, &in->orphans, err) != STATUS_OK || load_warned(sql, in, err) != STATUS_OK ||
         sql_get_int(sql, &used, err, any, "") != STATUS_OK ||
@@ -270,6 +264,7 @@ static int read_sweep(struct sql *sql, void *ud, struct error *err)
          instances_load(sql, &(struct instance_filter){0}, true, &in->arena, &instances, &count, err) != STATUS_OK)) {
         return (int)err->code;
     }
+    int status = STATUS_OK;
     for (size_t i = 0; i < count && used > 0 && status == STATUS_OK; i++) {
         struct arena scratch; /* the facts about all members, for one instance */
         arena_init(&scratch);

@@ -2,7 +2,6 @@
 #include "usability.h"
 
 #include "replicas.h"
-#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/backups/copy_age.h"
 #include "server/model/keys/key_table.h"
@@ -34,8 +33,6 @@ struct subject {
     struct planned_shutdown shutdown;
     struct power power;
     bool salvages;        /* the caller has chosen the followers, and accepts damage */
-    bool knows_changes;   /* changes to stopped instances are recorded */
-    bool knows_stops;     /* replicas record whether they were taken after a stop */
     bool stopped_by_user; /* and no start is due */
     bool stays_down;      /* for any reason, and no start is due */
     struct arena *arena;
@@ -129,7 +126,7 @@ static void assess_date(const struct subject *in, struct replica_status *status)
 /* After check_snapshots(). */
 static void assess_age(const struct subject *in, struct replica_status *status)
 {
-    const int64_t mark = in->knows_stops ? rest_mark(&in->power) : 0;
+    const int64_t mark = rest_mark(&in->power);
     status->has_stop = mark != 0 && status->replica->rest_mark == mark;
     status->lacks_change = status->replica->taken_ns <= in->out->changed_ns;
     const bool lacks_rest = mark != 0 && (!status->has_stop || status->missing_snapshots > 0);
@@ -142,13 +139,12 @@ static int assess_replica(struct sql *sql, const struct subject *in, struct repl
 {
     const struct replica *replica = status->replica;
     const char *fault = find_data_fault(in, replica);
-    bool can_be_exact = false, exact = false;
+    bool exact = false;
     if (find_merge_fault(sql, in, replica, &fault, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_EXACT_REPLICAS, &can_be_exact, err) != STATUS_OK ||
         replica_is_exact(sql, replica, &exact, err) != STATUS_OK) {
         return (int)err->code;
     }
-    status->needs_update = fault != NULL || replica->state == REPLICA_OUTDATED || (can_be_exact && !exact);
+    status->needs_update = fault != NULL || replica->state == REPLICA_OUTDATED || !exact;
     assess_date(in, status);
     if (check_snapshots(sql, in, status, err) != STATUS_OK) {
         return (int)err->code;
@@ -157,7 +153,7 @@ static int assess_replica(struct sql *sql, const struct subject *in, struct repl
     /* A failover does not resume a machine's saved state. */
     status->final = in->shutdown.stopped_ns != 0 && replica->taken_ns > in->shutdown.stopped_ns &&
                     !in->instance->stateful && !status->lacks_change;
-    const bool is_at_rest = in->knows_changes && status->has_stop && !status->lacks_change && !in->instance->stateful;
+    const bool is_at_rest = status->has_stop && !status->lacks_change && !in->instance->stateful;
     status->lossless =
         (status->final && replica->state != REPLICA_DAMAGED) || (is_at_rest && replica->state == REPLICA_GOOD);
     const struct placement_member *member = placement_member_of(&in->out->place, replica->member);
@@ -194,14 +190,12 @@ static int describe_left_behind(struct sql *sql, const struct subject *in, struc
 static int load_power(struct sql *sql, struct subject *in, struct error *err)
 {
     bool start_is_due = false;
-    if (feature_check(sql, FEATURE_REPLICA_EVIDENCE, &in->knows_stops, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_CONTENT_CHANGES, &in->knows_changes, err) != STATUS_OK ||
-        power_read(sql, in->instance->id, in->arena, &in->power, err) != STATUS_OK ||
+    if (power_read(sql, in->instance->id, in->arena, &in->power, err) != STATUS_OK ||
         content_change_load(sql, in->instance->id, &in->out->changed_ns, err) != STATUS_OK ||
         due_start_exists(sql, in->instance->id, &start_is_due, err) != STATUS_OK) {
         return (int)err->code;
     }
-    in->stopped_by_user = in->knows_stops && power_stopped_by_user(in->power.state) && !start_is_due;
+    in->stopped_by_user = power_stopped_by_user(in->power.state) && !start_is_due;
     in->stays_down = !power_should_run(in->power.state) && !start_is_due;
     return STATUS_OK;
 }

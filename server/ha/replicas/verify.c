@@ -11,7 +11,6 @@
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/names.h"
 #include "server/core/operations/interrupt.h"
 #include "server/core/scheduler/self_request.h"
@@ -158,7 +157,6 @@ static int read_plan(struct sql *sql, void *ud, struct error *err)
     struct followers followers;
     in->count = 0;
     if (instance_load(sql, in->request->project, in->request->instance, in->arena, &in->instance, err) != STATUS_OK ||
-        feature_require(sql, FEATURE_REPLICA_STATES, err) != STATUS_OK ||
         instance_agent_spec(sql, in->instance, in->arena, &in->spec, err) != STATUS_OK ||
         followers_load(sql, in->instance, in->arena, &followers, err) != STATUS_OK ||
         replicas_assess(sql, in->instance, &in->online, NULL, in->arena, &in->assessment, err) != STATUS_OK) {

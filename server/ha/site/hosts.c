@@ -45,10 +45,8 @@ static void inspect_one(void *ud, size_t index, struct arena *unused)
     struct site_host *host = &survey->hosts.items[index];
     struct error why = ERROR_INIT;
     arena_init(&survey->answers[index]);
-    const int status = site__inspect(host->member, &host->power, &survey->answers[index], &why);
-    if (status == STATUS_UNIMPLEMENTED) {
-        error_set(&host->problem, STATUS_FAILED_PRECONDITION, "The member runs an earlier version");
-    } else if (host->power == NULL) {
+    site__inspect(host->member, &host->power, &survey->answers[index], &why);
+    if (host->power == NULL) {
         log_info("site.inspect", "member=%s error=\"%s\"", host->name, why.text);
         error_because(&host->problem, CAUSE_MEMBER_OFFLINE, STATUS_FAILED_PRECONDITION, "The member does not answer");
     } else if (!str_empty(host->power->refusal)) {

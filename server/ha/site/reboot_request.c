@@ -3,7 +3,6 @@
 
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
-#include "server/core/base/features.h"
 
 #define CONFIRMATION "reboot-hosts"
 
@@ -53,8 +52,7 @@ static int check_names(struct reboot_choice choice, const struct site_hosts *all
 static int check_idle(struct sql *sql, void *ud, struct error *err)
 {
     int64_t others = 0;
-    if (feature_require(sql, FEATURE_SITE, err) != STATUS_OK ||
-        sql_get_int(sql, &others, err, "SELECT count(*) FROM operations WHERE type = ?1 AND status < ?2 AND uuid <> ?3",
+    if (sql_get_int(sql, &others, err, "SELECT count(*) FROM operations WHERE type = ?1 AND status < ?2 AND uuid <> ?3",
                     "iis", (int64_t)KIND_CLUSTER_REBOOT, (int64_t)OP_SUCCESS, (const char *)ud) != STATUS_OK) {
         return (int)err->code;
     }

@@ -23,8 +23,6 @@ static void suspend_or_exclude_others(struct site_hosts *hosts, const HostList *
     const char *reason = why.text;
     if (why.code == STATUS_UNAVAILABLE || why.code == STATUS_DEADLINE_EXCEEDED) {
         reason = "No leader with a quorum answers";
-    } else if (why.code == STATUS_UNIMPLEMENTED) {
-        reason = "The leader runs an earlier version";
     }
     for (struct site_host *host = hosts->items; host < hosts->items + hosts->count; host++) {
         if (host->member != self && host->problem.code == STATUS_OK) {

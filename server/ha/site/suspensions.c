@@ -3,7 +3,6 @@
 
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
-#include "server/core/base/features.h"
 
 #include <inttypes.h>
 #include <stdatomic.h>
@@ -93,17 +92,11 @@ void site__watch_suspensions(struct daemon *daemon, bool serves)
 
 /* ---- the requests ---- */
 
-static int check_feature(struct sql *sql, void *ud, struct error *err)
-{
-    return feature_require(sql, FEATURE_SITE, err);
-}
-
 /* Members that take no part are suspended too: they may have lost power first, and return with the others. */
 static int write_suspensions(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const HostList *list = ud;
-    if (check_feature(sql, NULL, err) != STATUS_OK ||
-        sql_exec(sql, err,
+    if (sql_exec(sql, err,
                  "INSERT INTO nodes_suspensions (node_id, boot, began_date) SELECT id, '', ?1 FROM nodes"
                  " WHERE state <> ?2 ON CONFLICT (node_id) DO UPDATE SET began_date = ?1",
                  "ii", time_unix_ns(), (int64_t)MEMBER_PENDING) != STATUS_OK) {
@@ -123,7 +116,7 @@ int site__suspend_failover(struct rpc_call *call, const HostList *request, Covey
 {
     HostList list = *request;
     if (list.n_hosts == 0) {
-        return daemon_read(the_daemon, DB_LINEARIZABLE, check_feature, NULL, NULL, err);
+        return STATUS_OK;
     }
     const int status = daemon_write_call(call, "suspend", write_suspensions, &list, NULL, NULL, err);
     atomic_store(&watched_term, 0);

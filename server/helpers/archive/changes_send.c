@@ -548,7 +548,7 @@ static int open_manifests(struct sender *sender, const json_t *in, struct error 
 
 /* "volume", "size" (of its ID map), "scope", "manifest" (a file; absent if the copy is empty), "last" (no manifest is
  * needed, and the volume is not in use unless "in_use" is set), "flush" (first write the volume to disk),
- * "without_disk", "without_hidden" (broker.h), "only_manifest" (write the volume's manifest instead of changes),
+ * "without_disk", "only_manifest" (write the volume's manifest instead of changes),
  * "stream" (a pipe to write to). */
 int helper__send_changes(const json_t *in, json_t *out, struct error *err)
 {
@@ -575,10 +575,7 @@ int helper__send_changes(const json_t *in, json_t *out, struct error *err)
         sender.in = (struct confined){.uid = -1, .gid = -1, .folder = sender.in.folder};
     }
     sender.in.attributes = true;
-    sender.in.broker =
-        json_is_true(json_object_get(in, "only_manifest")) || json_is_true(json_object_get(in, "without_hidden"))
-            ? BROKER_NONE
-            : BROKER_READ;
+    sender.in.broker = json_is_true(json_object_get(in, "only_manifest")) ? BROKER_NONE : BROKER_READ;
     sender.in.scans = sender.old == NULL;
     return helper__confined(&sender.in, send_confined, &sender, &result, err);
 }

@@ -235,7 +235,7 @@ int helper__pack_place(const char *volume, int64_t size, const struct backup_pla
     return status;
 }
 
-/* "volume", "size" (of its id map), "stream" (a pipe to write to), "without_hidden" (broker.h) -> "entries", "bytes". */
+/* "volume", "size" (of its id map), "stream" (a pipe to write to) -> "entries", "bytes". */
 int helper__pack(const json_t *in, json_t *out, struct error *err)
 {
     struct transfer transfer = {.without_disk = json_is_true(json_object_get(in, "without_disk"))};
@@ -245,7 +245,7 @@ int helper__pack(const json_t *in, json_t *out, struct error *err)
         return status;
     status = helper__open_volume(helper__text(in, "volume"), helper__number(in, "size", 0), &transfer.in, err);
     transfer.in.attributes = transfer.in.scans = true;
-    transfer.in.broker = json_is_true(json_object_get(in, "without_hidden")) ? BROKER_NONE : BROKER_READ;
+    transfer.in.broker = BROKER_READ;
     if (!status) {
         status = helper__confined(&transfer.in, pack_work, &transfer, &result, err);
         helper__close_volume(&transfer.in);

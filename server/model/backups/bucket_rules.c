@@ -142,19 +142,6 @@ int bucket_bandwidth_check(const char *value, struct error *err)
                      "Value must be a size per second of at least 100kB, such as 10MiB, or a bit rate such as 100Mbit");
 }
 
-bool bucket_key_is_new(const char *row)
-{
-    static const char *const fields[] = {"session_token",  "format",         "directory",      "bandwidth_limit",
-                                         "prune_schedule", "verify_percent", "verify_schedule"};
-    static const char prefix[] = "backups.target.*.";
-    for (size_t i = 0; i < sizeof fields / sizeof *fields && str_prefix(row, prefix); i++) {
-        if (str_eq(row + strlen(prefix), fields[i])) {
-            return true;
-        }
-    }
-    return str_prefix(row, "backups.database.keep.");
-}
-
 const char *backup_format_name(enum backup_format format)
 {
     return format == BACKUP_FORMAT_RESTIC ? "restic" : "archive";

@@ -23,8 +23,6 @@ int bucket_directory_check(const char *value, struct error *err);
 int bucket_bandwidth_check(const char *value, struct error *err);
 /* The bytes per second of "10MiB", "10MB/s" or "100Mbit". 0 for "" and "0", and -1 for an invalid text. */
 int64_t bucket_bandwidth(const char *value);
-/* Whether a member of version 0.2 would ignore or reveal this row of the server's keys. */
-bool bucket_key_is_new(const char *row);
 
 enum stored_kind { STORED_INSTANCE, STORED_VOLUME, STORED_DATABASE, STORED_CONFIGURATION, STORED_KINDS };
 const char *stored_kind_name(enum stored_kind kind);

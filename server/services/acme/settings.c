@@ -1,7 +1,6 @@
 /* Reads the `acme.*` keys, and checks the rules that span several of them. See acme.h. */
 #include "acme.h"
 
-#include "server/core/base/features.h"
 #include "server/core/base/identity.h"
 #include "server/model/keys/acme_rules.h"
 #include "server/model/keys/key_table.h"
@@ -99,21 +98,6 @@ static int check_domains(const struct acme_settings *settings, struct error *err
     return STATUS_OK;
 }
 
-static int check_members(struct error *err)
-{
-    const struct view *view = view_get();
-    int status = STATUS_OK;
-    for (size_t i = 0; i < view->message->n_members && status == STATUS_OK; i++) {
-        const Covey__Internal__V1__ViewMember *member = view->message->members[i];
-        if (member->state != MEMBER_PENDING && member->id != daemon_id(the_daemon) &&
-            !feature_is_on_member(FEATURE_ACME, member->id)) {
-            status = feature_refuse(FEATURE_ACME, member->name, err);
-        }
-    }
-    view_unref(view);
-    return status;
-}
-
 static int check_settings(const struct acme_settings *settings, struct error *err)
 {
     if (settings->domains[0] == NULL) {
@@ -129,7 +113,7 @@ static int check_settings(const struct acme_settings *settings, struct error *er
     if ((*settings->eab_kid == '\0') != (*settings->eab_hmac == '\0')) {
         return error_invalid(err, "config.acme.eab.kid", "acme.eab.kid and acme.eab.hmac must be set together");
     }
-    if (check_domains(settings, err) != STATUS_OK || check_members(err) != STATUS_OK) {
+    if (check_domains(settings, err) != STATUS_OK) {
         return (int)err->code;
     }
     return acme__check_lego(settings, err);

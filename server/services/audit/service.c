@@ -130,8 +130,7 @@ static void add_unread(struct merge *merge, const char *location, const struct e
     Covey__V1__UnreadAuditLog *unread = arena_alloc(merge->arena, sizeof *unread);
     covey__v1__unread_audit_log__init(unread);
     unread->location = arena_strdup(merge->arena, location);
-    unread->error = arena_strdup(
-        merge->arena, err->code == STATUS_UNIMPLEMENTED ? "The member's version has no audit log" : err->text);
+    unread->error = arena_strdup(merge->arena, err->text);
     out->unread = arena_grow(merge->arena, out->unread, out->n_unread, sizeof(void *));
     out->unread[out->n_unread++] = unread;
 }

@@ -49,9 +49,6 @@ static int issue_write(struct sql *sql, void *ud, const char *uuid, struct error
             return err->code;
         }
     }
-    if (certificate_description_check(sql, in->request->description, err) != STATUS_OK) {
-        return err->code;
-    }
     return token_insert(sql, uuid, TOKEN_CLIENT, in->request->name, in->secret, in->expires_ns, in->request_json, NULL, err);
 }
 

@@ -1,17 +1,9 @@
 /* See description.h. */
 #include "description.h"
 
-#include "server/core/base/features.h"
-
-int certificate_description_check(struct sql *sql, const char *description, struct error *err)
-{
-    return str_empty(description) ? STATUS_OK : feature_require(sql, FEATURE_CERTIFICATE_DESCRIPTIONS, err);
-}
-
 int certificate_description_set(struct sql *sql, int64_t id, const char *description, struct error *err)
 {
-    if (certificate_description_check(sql, description, err) != STATUS_OK ||
-        sql_exec(sql, err, "DELETE FROM certificates_descriptions WHERE certificate_id = ?1", "i", id) != STATUS_OK) {
+    if (sql_exec(sql, err, "DELETE FROM certificates_descriptions WHERE certificate_id = ?1", "i", id) != STATUS_OK) {
         return (int)err->code;
     }
     if (str_empty(description)) {

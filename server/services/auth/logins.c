@@ -10,7 +10,6 @@
 #include "proto/core/login_secret.h"
 #include "server/cluster/members.h"
 #include "server/core/audit/audit.h"
-#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/login_lifetime.h"
 #include "server/core/base/timestamp.h"
@@ -32,7 +31,6 @@ enum {
     ALL_LOGINS_MAX = LOGINS_MAX + ACCOUNT_LOGINS_MAX,
     EXPIRY_RETRY_MS = 10 * 1000,
     UUID_SIZE = 37,
-    QUERY_SIZE = 256,
 };
 static const int64_t NS_PER_S = 1000000000;
 
@@ -44,23 +42,11 @@ struct login_write {
     char digest[FINGERPRINT_SIZE];
     char link_digest[FINGERPRINT_SIZE]; /* for a handover: that of the former cookie */
     const char *id;                     /* of the login to revoke; NULL means the caller's own */
-    const char *account_column;         /* set by require_table() */
 };
 
 static struct login_write write_for(struct rpc_call *call)
 {
     return (struct login_write){.caller = rpc_caller(call), .now = time_unix_ns() / NS_PER_S};
-}
-
-static int require_table(struct sql *sql, const char **account_column, struct error *err)
-{
-    if (view_logins_account_column(sql, account_column, err) != STATUS_OK) {
-        return err->code;
-    }
-    if (*account_column == NULL) {
-        return feature_refuse(FEATURE_LOGINS, NULL, err);
-    }
-    return STATUS_OK;
 }
 
 /* Commits the write, and waits until every live member has the resulting view. */
@@ -124,11 +110,9 @@ static void expire_logins(void)
 static int check_limits(struct sql *sql, const struct login_write *in, struct error *err)
 {
     int64_t own = 0, all = 0;
-    char count_all[sizeof "SELECT count(*) FROM logins WHERE account = ''"];
-    snprintf(count_all, sizeof count_all, "SELECT count(*) FROM logins WHERE %s = ''", in->account_column);
     if (sql_get_int(sql, &own, err, "SELECT count(*) FROM logins WHERE owner = ?1", "s", in->caller->username) !=
             STATUS_OK ||
-        sql_get_int(sql, &all, err, count_all, "") != STATUS_OK) {
+        sql_get_int(sql, &all, err, "SELECT count(*) FROM logins WHERE account = ''", "") != STATUS_OK) {
         return err->code;
     }
     if (own >= LOGINS_PER_OWNER_MAX || all >= LOGINS_MAX) {
@@ -143,9 +127,6 @@ static int check_limits(struct sql *sql, const struct login_write *in, struct er
 static int attach_account(struct sql *sql, const struct login_write *in, struct error *err)
 {
     const struct account *account = in->caller->account;
-    if (!str_eq(in->account_column, "account")) {
-        return feature_refuse(FEATURE_LOGIN_ACCOUNTS, NULL, err);
-    }
     if (sql_exec(sql, err, "UPDATE logins SET account = ?2 WHERE uuid = ?1", "ss", in->uuid, account->text) !=
             STATUS_OK ||
         sql_exec(sql, err,
@@ -165,8 +146,7 @@ static int insert_login(struct sql *sql, void *ud, struct buf *result, struct er
 {
     struct login_write *in = ud;
     const struct caller *caller = in->caller;
-    if (require_table(sql, &in->account_column, err) != STATUS_OK ||
-        delete_expired(sql, NULL, NULL, err) != STATUS_OK ||
+    if (delete_expired(sql, NULL, NULL, err) != STATUS_OK ||
         (caller->account == NULL && check_limits(sql, in, err) != STATUS_OK) ||
         sql_exec(sql, err,
                  "INSERT INTO logins (uuid, digest, owner, local, certificate, created_at, expires_at,"
@@ -214,16 +194,13 @@ static int activate_login(struct sql *sql, void *ud, struct buf *result, struct 
 {
     struct login_write *in = ud;
     int64_t seconds = 0;
-    if (require_table(sql, &in->account_column, err) != STATUS_OK ||
-        login_lifetime_read(sql, &seconds, err) != STATUS_OK) {
+    if (login_lifetime_read(sql, &seconds, err) != STATUS_OK) {
         return err->code;
     }
-    char query[QUERY_SIZE];
-    snprintf(query, sizeof query,
-             "SELECT uuid, active, expires_at, %s != '' FROM logins WHERE expires_at > ?3"
-             " AND ((digest = ?1 AND NOT active) OR (digest = ?2 AND active))",
-             in->account_column);
-    struct sql_stmt *row = sql_query(sql, query, "ssi", in->link_digest, in->digest, in->now);
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT uuid, active, expires_at, account != '' FROM logins WHERE expires_at > ?3"
+                                     " AND ((digest = ?1 AND NOT active) OR (digest = ?2 AND active))",
+                                     "ssi", in->link_digest, in->digest, in->now);
     const bool found = sql_next(row);
     const bool retried = found && sql_int(row, 1) != 0;
     if (found && sql_int(row, 3) != 0 && seconds > ACCOUNT_LOGIN_SECONDS_MAX) {
@@ -249,9 +226,6 @@ static int activate_login(struct sql *sql, void *ud, struct buf *result, struct 
 static int read_cookie_digest(struct sql *sql, void *ud, struct error *err)
 {
     struct login_write *in = ud;
-    if (require_table(sql, &in->account_column, err) != STATUS_OK) {
-        return err->code;
-    }
     struct sql_stmt *row =
         sql_query(sql, "SELECT digest, expires_at FROM logins WHERE uuid = ?1 AND active AND expires_at > ?2", "si",
                   in->uuid, in->now);
@@ -356,9 +330,6 @@ static const char *visible_owner(const struct caller *caller)
 static int remove_login(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct login_write *in = ud;
-    if (require_table(sql, &in->account_column, err) != STATUS_OK) {
-        return err->code;
-    }
     struct sql_stmt *row = sql_query(sql,
                                      "SELECT uuid FROM logins WHERE (uuid = ?1 OR (?1 IS NULL AND digest = ?2))"
                                      " AND (?3 IS NULL OR (owner = ?3 AND NOT local))",
@@ -416,16 +387,12 @@ static int read_logins(struct sql *sql, void *ud, struct error *err)
     struct arena *arena = rpc_arena(list->call);
     Covey__V1__ListLoginsResponse *out = list->out;
     struct list_window *window = list_window_of(list->call);
-    const char *account_column = NULL;
-    if (require_table(sql, &account_column, err) != STATUS_OK) {
-        return err->code;
-    }
     const char *query =
         arena_printf(arena,
-                     "SELECT uuid, owner, coalesce(name, ''), active, address, created_at, expires_at, digest = ?3, %s"
-                     " FROM logins LEFT JOIN certificates ON fingerprint = owner"
+                     "SELECT uuid, owner, coalesce(name, ''), active, address, created_at, expires_at, digest = ?3,"
+                     " account FROM logins LEFT JOIN certificates ON fingerprint = owner"
                      " WHERE expires_at > ?1 AND (?2 IS NULL OR (owner = ?2 AND NOT local)) AND uuid >= ?4 ORDER BY %s",
-                     account_column, list_window_is_page(window) ? "uuid" : "logins.id");
+                     list_window_is_page(window) ? "uuid" : "logins.id");
     struct sql_stmt *row = sql_query(sql, query, "isss", time_unix_ns() / NS_PER_S, visible_owner(caller),
                                      caller->fingerprint, list_window_from(window, LIST_START));
     out->n_logins = 0;

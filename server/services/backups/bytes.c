@@ -12,7 +12,6 @@
 #include "server/cluster/offline.h"
 #include "server/core/base/bytes.h"
 #include "server/core/base/cluster_calls.h"
-#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/base/view.h"
 #include "server/services/instances/create/disk_source.h"
@@ -221,12 +220,6 @@ static int refuse_backup_as_iso(const char *file, struct error *err)
     return error_hint(err, "import it with --type=backup");
 }
 
-/* An older member would ignore the description of the disks, or the overrides. */
-static int check_members(enum feature feature, const char *what, struct error *err)
-{
-    return feature_is_usable(feature) ? STATUS_OK : feature_refuse(feature, what, err);
-}
-
 /* Sets *index for a backup, or what `restore` says about another kind of file. */
 static int describe_upload(const ProtobufCMessage *request, struct arena *arena,
                            Covey__Internal__V1__RestoreInstanceRequest *restore, json_t **index, struct error *err)
@@ -253,12 +246,8 @@ static int describe_upload(const ProtobufCMessage *request, struct arena *arena,
         return (int)err->code;
     }
     if (restore->foreign != NULL) {
-        if (check_members(FEATURE_IMPORTS_0_4, "OVF properties", ERROR_IGNORED) != STATUS_OK) {
-            foreign_drop_ovf(restore->foreign, arena);
-        }
-        foreign_hardware_complete(restore->foreign, feature_is_usable(FEATURE_RELEASE_0_5), arena);
-        return restore->foreign->proxmox ? check_members(FEATURE_IMPORTS_0_4, "backups of Proxmox VE", err)
-                                         : check_members(FEATURE_IMPORTS_0_3, "disks", err);
+        foreign_hardware_complete(restore->foreign, arena);
+        return STATUS_OK;
     }
     *err = as_backup;
     return !may_be_disk ? (int)err->code
@@ -285,7 +274,7 @@ static int check_overrides(const char *method, const ProtobufCMessage *request, 
         return STATUS_OK;
     }
     return str_eq(method, "RestoreInstance")
-               ? check_members(FEATURE_IMPORTS_0_4, "with other configuration or devices", err)
+               ? STATUS_OK
                : error_invalid(err, "overrides", "overrides: a volume has no instance configuration or devices");
 }
 

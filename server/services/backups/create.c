@@ -3,7 +3,6 @@
 
 #include "server/cluster/members.h"
 #include "server/cluster/offline.h"
-#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/base/timestamp.h"
@@ -97,16 +96,12 @@ static int insert_backup(struct sql *sql, struct backup_request *in, const char 
     char file[37];
     if (backup_owner_load(sql, in->request, in->arena, &in->owner, err) != STATUS_OK ||
         backup_check_project(sql, in->owner.project, err) != STATUS_OK ||
-        (in->owner.volume != NULL && volume_check_copy(sql, in->owner.volume, err) != STATUS_OK) ||
-        feature_require(sql, FEATURE_BACKUPS, err) != STATUS_OK) {
+        (in->owner.volume != NULL && volume_check_copy(sql, in->owner.volume, err) != STATUS_OK)) {
         return (int)err->code;
     }
     const struct instance *instance = in->owner.instance;
     if (instance != NULL && instance->phase != PHASE_CREATED) {
         return unfinished_refuse(instance, err);
-    }
-    if (codec_get_int(in->request, "read_all") != 0 && feature_require(sql, FEATURE_RELEASE_0_5, err) != STATUS_OK) {
-        return error_prefix(err, "read_all"); /* an older member would skip files */
     }
     if (backup_check_upload(sql, in->request, &in->owner, in->caller, in->arena, err) != STATUS_OK ||
         (in->optimized && choose_format(sql, in, err) != STATUS_OK)) {

@@ -5,7 +5,6 @@
 #include "covey/internal/v1/recovery.pb-c.h"
 #include "covey/v1/common.pb-c.h"
 #include "retention.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/run_queue.h"
 #include "server/services/volumes/admission.h"
@@ -131,9 +130,6 @@ static const struct op_kind database_kind = {.type = KIND_DATABASE_BACKUP_CREATE
 /* `ud` is the caller. */
 static int admit_operation(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
-    if (feature_require(sql, FEATURE_BUCKETS, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     return run_queue_claim(sql, ud, &backup_database_timetable, 0, uuid, err);
 }
 

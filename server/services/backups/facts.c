@@ -5,7 +5,6 @@
 #include "listing.h"
 #include "rehearse.h"
 #include "retention.h"
-#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/volumes/nfs.h"
 #include "server/services/volumes/volumes.h"
@@ -106,7 +105,6 @@ static int note_suspicion(struct backup_part *part, struct arena *arena, struct 
 
 struct past {
     const struct backup *row;
-    bool is_known; /* all members have the table */
     bool had_contents;
 };
 
@@ -114,11 +112,7 @@ static int read_past(struct sql *sql, void *ud, struct error *err)
 {
     struct past *in = ud;
     int64_t count = 0;
-    if (feature_check(sql, FEATURE_BACKUP_FACTS, &in->is_known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (in->is_known &&
-        sql_get_int(sql, &count, err,
+    if (sql_get_int(sql, &count, err,
                     "SELECT count(*) FROM backup_contents WHERE instance_id = ?1 OR storage_volume_id = ?2", "ii",
                     in->row->instance, in->row->volume) != STATUS_OK) {
         return (int)err->code;
@@ -147,7 +141,7 @@ static int note_contents(struct backup_part *part, struct error *err)
     part->facts.emptied = part->facts.empty && past.had_contents;
     part->facts.unmeasured = part->row.contents == CONTENTS_UNKNOWN;
     part->facts.is_spool = part->row.contents != CONTENTS_PRESENT && !retention_keeps_contents(&part->owner);
-    if (part->row.contents != CONTENTS_PRESENT || past.had_contents || !past.is_known) {
+    if (part->row.contents != CONTENTS_PRESENT || past.had_contents) {
         return STATUS_OK;
     }
     return daemon_write(the_daemon, NULL, write_contents, &past, NULL, NULL, NULL, err);

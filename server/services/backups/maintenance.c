@@ -3,7 +3,6 @@
 #include "maintenance.h"
 
 #include "listing.h"
-#include "server/core/base/features.h"
 #include "server/core/operations/warn.h"
 #include "server/services/volumes/admission.h"
 #include "watch.h"
@@ -311,17 +310,12 @@ static const struct op_kind kinds[MAINTENANCE_TASKS] = {{.type = KIND_BACKUP_VER
                                                          .may_cancel = true,
                                                          .run = prune_run}};
 
-static int check_members(struct sql *sql, void *ud, const char *uuid, struct error *err)
-{
-    return feature_require(sql, FEATURE_RELEASE_0_3, err);
-}
-
 static int create_task(struct rpc_call *call, enum maintenance_task task, const ProtobufCMessage *request,
                        Covey__V1__Operation **response, struct error *err)
 {
     struct bucket bucket;
     const int checks = bucket_of_target(codec_get_string(request, "backup_target"), rpc_arena(call), &bucket, err);
-    const struct op_spec op = {.kind = &kinds[task], .request = request, .prepare = check_members};
+    const struct op_spec op = {.kind = &kinds[task], .request = request};
     return op_create_checked(call, &op, checks, response, err);
 }
 

@@ -6,7 +6,6 @@
 #include "proto/core/speedup.h"
 #include "server/agent/system/conditions.h"
 #include "server/agent/system/threads.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/failures.h"
 #include "server/core/scheduler/scheduler.h"
@@ -155,7 +154,6 @@ struct round {
     struct arena arena;
     int64_t now_ms;
     bool has_deletions;
-    bool is_upgraded; /* no member has version 0.2, which knows no verification */
     struct lasting_failure *failures[MAINTENANCE_TASKS];
     size_t failure_counts[MAINTENANCE_TASKS];
     struct condition *found;
@@ -351,7 +349,6 @@ static void check_target(struct round *round, const struct bucket *bucket)
 static int read_failures(struct sql *sql, void *ud, struct error *err)
 {
     struct round *round = ud;
-    round->is_upgraded = feature_require(sql, FEATURE_RELEASE_0_3, ERROR_IGNORED) == STATUS_OK;
     for (size_t i = 0; i < MAINTENANCE_TASKS; i++) {
         if (failures_load(sql, works[i], &round->arena, &round->failures[i], &round->failure_counts[i], err) !=
             STATUS_OK) {
@@ -377,7 +374,7 @@ static void check_targets(struct round *round)
 {
     const char **names = NULL;
     const size_t count = bucket_target_names(&round->arena, &names);
-    for (size_t i = 0; i < count && round->is_upgraded; i++) {
+    for (size_t i = 0; i < count; i++) {
         struct bucket bucket;
         if (bucket_of_target(names[i], &round->arena, &bucket, ERROR_IGNORED) == STATUS_OK) {
             check_target(round, &bucket);

@@ -2,7 +2,6 @@
  * backups, and an instance keeps its addresses, which forwards, ACLs and other guests name. See recover.h. */
 #include "recover.h"
 
-#include "server/core/base/features.h"
 #include "server/services/instances/rules.h"
 
 struct former_address {
@@ -20,11 +19,9 @@ struct former_identity {
 static int read_contents(struct sql *sql, int64_t instance, int64_t volume, bool *had, struct error *err)
 {
     int64_t count = 0;
-    bool known = false;
-    if (feature_check(sql, FEATURE_BACKUP_FACTS, &known, err) != STATUS_OK ||
-        (known && sql_get_int(sql, &count, err,
-                              "SELECT count(*) FROM backup_contents WHERE instance_id = ?1 OR storage_volume_id = ?2",
-                              "ii", instance, volume) != STATUS_OK)) {
+    if (sql_get_int(sql, &count, err,
+                    "SELECT count(*) FROM backup_contents WHERE instance_id = ?1 OR storage_volume_id = ?2", "ii",
+                    instance, volume) != STATUS_OK) {
         return (int)err->code;
     }
     *had = count > 0;

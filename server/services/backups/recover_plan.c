@@ -3,7 +3,6 @@
 
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/rehearsal.h"
 #include "server/core/base/timestamp.h"
 #include "server/services/instances/admission/admission.h"
@@ -514,9 +513,6 @@ static int decide(struct sql *sql, const struct planning *in, struct error *err)
 {
     struct recovery *recovery = in->recovery;
     int64_t project = 0;
-    if (feature_require(sql, FEATURE_RELEASE_0_3, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     if (project_id(sql, recovery->project, &project, err) != STATUS_OK) {
         return error_hint(err, "create the project \"%.64s\", or restore into another one", recovery->project);
     }

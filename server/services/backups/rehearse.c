@@ -4,7 +4,6 @@
 
 #include "listing.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/settings.h"
 #include "server/core/operations/warn.h"
 #include "server/core/scheduler/failures.h"
@@ -244,8 +243,7 @@ static int admit_rehearsal(struct sql *sql, void *ud, const char *uuid, struct e
 {
     const struct admission_request *in = ud;
     int64_t count = 0;
-    if (feature_require(sql, FEATURE_REHEARSALS, err) != STATUS_OK ||
-        sql_get_int(sql, &count, err, "SELECT count(*) FROM operations WHERE type = ?1 AND status < ?2", "ii",
+    if (sql_get_int(sql, &count, err, "SELECT count(*) FROM operations WHERE type = ?1 AND status < ?2", "ii",
                     (int64_t)KIND_BACKUP_REHEARSAL, (int64_t)OP_SUCCESS) != STATUS_OK) {
         return (int)err->code;
     }

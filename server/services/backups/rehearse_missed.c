@@ -3,7 +3,6 @@
 #include "rehearse_run.h"
 
 #include "proto/core/time_text.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/failures.h"
 #include "server/core/scheduler/results.h"
@@ -62,13 +61,8 @@ static int read_round(struct sql *sql, void *ud, struct error *err)
     struct instance *instances = NULL;
     struct lasting_failure *stored = NULL, *failed = NULL;
     size_t count = 0, stored_count = 0, failed_count = 0;
-    bool is_upgraded = false;
     round->list = NULL;
     round->count = 0;
-    const int status = feature_check(sql, FEATURE_SCHEDULED_FAILURES, &is_upgraded, err);
-    if (status != STATUS_OK || !is_upgraded) {
-        return status;
-    }
     if (rehearse__load_scheduled(sql, round->arena, &instances, &count, err) != STATUS_OK ||
         failures_load(sql, KNOWN_WORK, round->arena, &stored, &stored_count, err) != STATUS_OK ||
         failures_load(sql, BACKUP_REHEARSAL_WORK, round->arena, &failed, &failed_count, err) != STATUS_OK) {

@@ -2,7 +2,6 @@
 #include "rehearse_run.h"
 
 #include "ages.h"
-#include "server/core/base/features.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/scheduler/failures.h"
 #include "server/core/scheduler/run_queue.h"
@@ -160,17 +159,10 @@ int rehearse__check_scheduled(struct rehearsal_run *run, struct error *err)
 
 /* ---- the sweep ---- */
 
-static int read_known(struct sql *sql, void *known, struct error *err)
-{
-    return feature_check(sql, FEATURE_REHEARSALS, known, err);
-}
-
 static void run_sweep(void)
 {
     struct error err = ERROR_INIT;
-    bool known = false;
-    if (scheduler_read(DB_LOCAL, read_known, &known) == STATUS_OK && known &&
-        rehearse__delete_projects(NULL, 0, &err) != STATUS_OK) {
+    if (rehearse__delete_projects(NULL, 0, &err) != STATUS_OK) {
         log_warn("backups.rehearsal", "error=\"%s\"", err.text);
         scheduler_fail(&err);
     }

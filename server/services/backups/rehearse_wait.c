@@ -59,7 +59,7 @@ bool rehearse__member_serves(uint64_t id)
 static int compare_space(const char *pool, const Covey__V1__StoragePoolResources *resources, uint64_t bytes,
                          struct error *err)
 {
-    const uint64_t total = resources->space->total, taken = resources->space->used + resources->space->reserved;
+    const uint64_t total = resources->space->total, taken = resources->space->used;
     const uint64_t available = total > taken ? total - taken : 0;
     const uint64_t share = total / 100 * RESERVE_PERCENT, most = (uint64_t)RESERVE_GIB_MAX << 30;
     const uint64_t reserve = share < most ? share : most;

@@ -6,7 +6,6 @@
 #include "repository.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/background_task.h"
-#include "server/core/base/features.h"
 #include "server/model/keys/server_keys.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -166,7 +165,7 @@ int restic_prepare(struct op *op, const struct bucket *bucket, const struct stor
     json_t *job = json_pack("{s:o, s:s, s:s, s:s}", "repository", repository, "key", key, "subject",
                             arena_printf(arena, "%s/%.*s", kind, (int)(strrchr(object, '/') - object), object), "host",
                             arena_printf(arena, "%s-%" PRId64, kind, name->id));
-    if (disk_owner != NULL && feature_is_usable(FEATURE_RELEASE_0_5)) { /* older members cannot restore segments */
+    if (disk_owner != NULL) {
         json_object_set_new(job, "disk_owner", json_string(disk_owner));
     }
     char *text = json_dumps(job, JSON_COMPACT);

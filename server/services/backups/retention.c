@@ -2,7 +2,6 @@
 #include "retention.h"
 
 #include "listing.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/local_time.h"
 #include "server/core/base/project.h"
@@ -382,13 +381,8 @@ int retention_find_in_rows(struct sql *sql, struct arena *arena, struct row_find
 {
     struct backup_filter *owners = NULL;
     size_t owner_count = 0;
-    bool known = false;
     *out = NULL;
     *count = 0;
-    const int status = feature_check(sql, FEATURE_BACKUP_FACTS, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT DISTINCT coalesce(instance_id, 0), coalesce(storage_volume_id, 0)"
                                    " FROM backups WHERE operation = ''"

@@ -5,7 +5,6 @@
 #include "listing.h"
 #include "restic.h"
 #include "retention.h"
-#include "server/core/base/features.h"
 #include "server/core/scheduler/run_queue.h"
 #include "server/services/transfer/transfer.h"
 #include "server/services/volumes/admission.h"
@@ -39,8 +38,8 @@ int backup_check_upload(struct sql *sql, const ProtobufCMessage *request, const 
     const Covey__V1__BackupUpload *upload = backup_upload_of(request);
     const bool scheduled = codec_get_int(request, "scheduled") != 0;
     struct bucket bucket;
-    if (upload == NULL) { /* an older leader could not resume the scheduled backup of a volume */
-        return scheduled && owner->volume != NULL ? feature_require(sql, FEATURE_BUCKETS, err) : STATUS_OK;
+    if (upload == NULL) {
+        return STATUS_OK;
     }
     if (str_empty(upload->name) && caller->restricted) {
         return error_set(err, STATUS_PERMISSION_DENIED, "target.name: a restricted client must name a backup target");
@@ -48,8 +47,7 @@ int backup_check_upload(struct sql *sql, const ProtobufCMessage *request, const 
     if (str_empty(upload->name) && scheduled) {
         return error_invalid(err, "scheduled", "scheduled: needs target.name");
     }
-    if (bucket_of_request(upload, arena, &bucket, err) != STATUS_OK ||
-        feature_require(sql, FEATURE_BUCKETS, err) != STATUS_OK) {
+    if (bucket_of_request(upload, arena, &bucket, err) != STATUS_OK) {
         return (int)err->code;
     }
     return scheduled ? check_no_overlap(sql, owner, err) : STATUS_OK;

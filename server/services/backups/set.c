@@ -5,7 +5,6 @@
 
 #include "policy.h"
 #include "server/core/base/daemon.h"
-#include "server/core/base/features.h"
 #include "server/model/backups/consistency.h"
 #include "server/model/keys/key_table.h"
 #include "server/model/storage/compression.h"
@@ -27,13 +26,6 @@ static enum freeze freeze_of(const struct instance *instance)
         return FREEZE_IF_POSSIBLE;
     }
     return key_bool(&instance_keys, "backups.freeze", value) ? FREEZE_ALWAYS : FREEZE_NEVER;
-}
-
-/* A member before version 0.4 freezes an instance for the whole copy of its volumes. It pauses no other writers, and
- * does not report that a volume was in use. */
-static bool is_older_member(uint64_t member)
-{
-    return !feature_is_on_member(FEATURE_RELEASE_0_4, member);
 }
 
 /* The ID of a part's temporary snapshot. */
@@ -130,8 +122,7 @@ static int plan_capture(struct sql *sql, const char *operation, struct arena *ar
         backup_pool_has_snapshots(sql, instance->pool_id, instance->member, arena, &can, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool freezes =
-        is_older_member(instance->member) ? freeze_of(instance) == FREEZE_ALWAYS : freeze_of(instance) != FREEZE_NEVER;
+    const bool freezes = freeze_of(instance) != FREEZE_NEVER;
     if (!can && !freezes) {
         return STATUS_OK;
     }
@@ -367,43 +358,6 @@ static void apply_freeze_key(struct backup_set *set, const struct instance *inst
     }
 }
 
-/* Sets *runs if an instance that attaches the volume should be running. `paused` is left out; 0 is no instance. */
-static int find_running_user(struct sql *sql, const struct volume *volume, int64_t paused, struct arena *arena,
-                             bool *runs, struct error *err)
-{
-    struct volume_user *users = NULL;
-    size_t count = 0;
-    int64_t found = 0;
-    int status = volume_users(sql, volume, arena, &users, &count, err);
-    for (size_t i = 0; i < count && status == STATUS_OK && found == 0; i++) {
-        status = sql_get_int(sql, &found, err,
-                             "SELECT count(*) FROM instances WHERE id = ?1 AND id <> ?2"
-                             " AND power IN ('starting', 'running', 'overdue')",
-                             "ii", users[i].instance, paused);
-    }
-    *runs = found > 0;
-    return status;
-}
-
-/* Marks the backup of a file system volume that an older member reads file by file while it may be in use. */
-static int judge_for_older_member(struct sql *sql, struct backup_part *part, int64_t instance, struct arena *arena,
-                                  struct error *err)
-{
-    const struct volume *volume = part->owner.volume;
-    bool has_snapshots = false, runs = false;
-    if (volume == NULL || volume->block || volume->iso || !is_older_member(part->row.member)) {
-        return STATUS_OK;
-    }
-    if (backup_pool_has_snapshots(sql, volume->pool_id, part->row.member, arena, &has_snapshots, err) != STATUS_OK ||
-        find_running_user(sql, volume, part->is_captured ? instance : 0, arena, &runs, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (runs && !has_snapshots) {
-        part->row.consistency = CONSISTENCY_NONE;
-    }
-    return STATUS_OK;
-}
-
 static int load_part(struct sql *sql, struct backup_set *set, struct backup_part *part, const ProtobufCMessage *asked,
                      struct arena *arena, struct error *err)
 {
@@ -448,8 +402,7 @@ int backup_set_load(struct sql *sql, const char *operation, const ProtobufCMessa
     for (size_t i = 0; i < count; i++) {
         struct backup_part *part = &out->parts[(i + count - 1) % count];
         part->row = rows[i];
-        if (load_part(sql, out, part, asked, arena, err) != STATUS_OK ||
-            judge_for_older_member(sql, part, rows[0].instance, arena, err) != STATUS_OK) {
+        if (load_part(sql, out, part, asked, arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

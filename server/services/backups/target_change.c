@@ -3,7 +3,6 @@
 
 #include "proto/core/hint.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/mask.h"
 #include "server/model/keys/server_keys.h"
@@ -144,16 +143,10 @@ static int store(struct rpc_call *call, struct draft *draft, const struct settin
 
 /* ---- the members ---- */
 
-static int check_upgraded(struct sql *sql, void *ud, struct error *err)
-{
-    return feature_require(sql, FEATURE_RELEASE_0_3, err);
-}
-
 /* `format` is the one that the target has or may get. */
 static int test_members(struct draft *draft, const char *format, struct error *err)
 {
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, check_upgraded, NULL, NULL, err) != STATUS_OK ||
-        build_bucket(draft, err) != STATUS_OK) {
+    if (build_bucket(draft, err) != STATUS_OK) {
         return (int)err->code;
     }
     draft->probe = target_probe_members(&draft->bucket, &draft->keys, str_eq(format, "restic"), draft->arena);

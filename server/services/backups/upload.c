@@ -13,7 +13,7 @@ static int check_wanted(struct op *op, struct error *err)
     return op_cancelled(op) ? error_set(err, STATUS_CANCELLED, "The backup was cancelled") : leads_still(err);
 }
 
-/* Sends the next parts (an earlier version's member only one), and appends their ETags to `etags`. */
+/* Sends the next parts, and appends their ETags to `etags`. */
 static int send_part(const struct upload *upload, json_t *command, json_t *etags, int64_t *size, bool *last,
                      struct error *err)
 {

@@ -1,7 +1,7 @@
 /* Stores the state of each group as one JSON object in the target. See verdicts.h and maintenance.h.
  *
- * "verdicts" lists each distinct verdict with the digests of its backups' keys. Version 0.3 knows only "damaged",
- * a list of keys, and "unrepaired", and drops the other fields when it stores the state. */
+ * "verdicts" lists each distinct verdict with the digests of its backups' keys. A state of version 0.3 has
+ * only "damaged", a list of keys, and "unrepaired". */
 #include "maintenance.h"
 
 #include "repository.h"
@@ -12,9 +12,8 @@
 enum {
     DIGEST_DIGITS = 16,
     /* These keep the object below BUCKET_SMALL_BYTES_MAX. */
-    INTACT_MAX = 80000,           /* backups without a finding; further ones count as not verified */
-    REASONS_MAX = 100,            /* further ones are replaced by MORE_REASONS */
-    OLD_LIST_BYTES_MAX = 1 << 18, /* of the keys for version 0.3 */
+    INTACT_MAX = 80000, /* backups without a finding; further ones count as not verified */
+    REASONS_MAX = 100,  /* further ones are replaced by MORE_REASONS */
 };
 
 #define LOST_REASON "Its restic repository was lost"
@@ -292,29 +291,16 @@ static json_t *encode_verdicts(const struct backup_group *group, struct arena *a
     return entries;
 }
 
-static json_t *encode_damage_for_0_3(const struct backup_group *group)
-{
-    json_t *keys = json_array();
-    size_t bytes = 0;
-    for (size_t i = 0; i < group->backup_count && bytes < OLD_LIST_BYTES_MAX; i++) {
-        if (group->state.verdicts[i].kind == VERDICT_DAMAGED) {
-            json_array_append_new(keys, json_string(group->backups[i].key));
-            bytes += strlen(group->backups[i].key);
-        }
-    }
-    return keys;
-}
-
 int group_store_state(const struct bucket *bucket, const struct backup_group *group, struct error *err)
 {
     const struct group_state *state = &group->state;
     struct arena arena;
     arena_init(&arena);
     json_t *object = json_pack(
-        "{s:I, s:I, s:I, s:I, s:o, s:o, s:s, s:b}", "verified_ms", (json_int_t)state->done_ms[TASK_VERIFY], "pruned_ms",
+        "{s:I, s:I, s:I, s:I, s:o, s:s, s:b}", "verified_ms", (json_int_t)state->done_ms[TASK_VERIFY], "pruned_ms",
         (json_int_t)state->done_ms[TASK_PRUNE], "verifications", (json_int_t)state->verifications, "failed_parts",
-        (json_int_t)state->failed_parts, "verdicts", encode_verdicts(group, &arena), "damaged",
-        encode_damage_for_0_3(group), "unrepaired", state->unrepaired, "unconfirmed", state->is_unconfirmed);
+        (json_int_t)state->failed_parts, "verdicts", encode_verdicts(group, &arena), "unrepaired", state->unrepaired,
+        "unconfirmed", state->is_unconfirmed);
     char *text = json_dumps(object, JSON_COMPACT);
     if (text == NULL) {
         core_oom();

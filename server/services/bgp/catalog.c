@@ -3,7 +3,6 @@
 
 #include "proto/core/url.h"
 #include "server/agent/network/ip_addresses.h"
-#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/services/instances/instance.h"
 #include "server/services/networks/addresses/balancers.h"
@@ -352,17 +351,15 @@ static int compare_announcements(const void *left, const void *right)
 int bgp_catalog_load(struct sql *sql, struct arena *arena, struct bgp_catalog *out, struct error *err)
 {
     struct loader loader = {.sql = sql, .arena = arena, .catalog = out};
-    bool has_forwards = false;
     *out = (struct bgp_catalog){0};
     if (bgp_routers_load(sql, arena, &out->routers, &out->router_count, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_NETWORK_RULES, &has_forwards, err) != STATUS_OK ||
         load_networks(&loader, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < loader.network_count; i++) {
         const struct bgp_network *network = &loader.networks[i];
         add_subnets(&loader, network);
-        if ((has_forwards && add_forwards(&loader, network, err) != STATUS_OK) ||
+        if (add_forwards(&loader, network, err) != STATUS_OK ||
             (network->driver->spans_cluster && add_balancers(&loader, network, err) != STATUS_OK)) {
             return (int)err->code;
         }

@@ -249,7 +249,7 @@ static int create_files(struct daemon *daemon, struct join *join, struct join_ob
     const int status = join__call(daemon, join, "covey.internal.v1.CephJoining", "GetAccess", &empty.base, &answer,
                                   JOIN_STEP_MS, &why);
     const CephAccess *access = (const CephAccess *)answer;
-    if (status == STATUS_UNIMPLEMENTED || (status == STATUS_OK && str_empty(access->fsid))) {
+    if (status == STATUS_OK && str_empty(access->fsid)) {
         return STATUS_OK;
     }
     if (status != STATUS_OK) {

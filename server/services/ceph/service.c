@@ -9,7 +9,6 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/cluster/noun.h"
-#include "server/core/base/features.h"
 #include "server/model/sql_values.h"
 #include "server/services/volumes/admission.h"
 #include <stdlib.h>
@@ -129,8 +128,7 @@ static void inspect_member(void *ud, size_t index, struct arena *scratch)
         host->facts = (const CephHostFacts *)codec_unpack(facts->base.descriptor, packed, size, in->arena, &why);
     }
     if (host->facts == NULL) {
-        host->failure = status == STATUS_UNIMPLEMENTED ? "its version of covey cannot set up Ceph"
-                                                       : arena_strdup(in->arena, why.text);
+        host->failure = arena_strdup(in->arena, why.text);
     }
     pthread_mutex_unlock(&all->lock);
 }
@@ -286,8 +284,7 @@ static int refuse_concurrent(const char *operation, struct error *err)
 static int prepare_change(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     const char *other = NULL;
-    if (feature_require(sql, FEATURE_RELEASE_0_3, err) != STATUS_OK ||
-        find_operation(sql, uuid, ud, &other, err) != STATUS_OK) {
+    if (find_operation(sql, uuid, ud, &other, err) != STATUS_OK) {
         return (int)err->code;
     }
     return refuse_concurrent(other, err);

@@ -132,10 +132,6 @@ int chassis_connect(uint64_t member, struct arena *arena, const Covey__Internal_
         return (int)err->code;
     }
     const int status = ovn_agent_set_uplinks(to_chassis(member, arena), &list.request, NULL, err);
-    if (status == STATUS_UNIMPLEMENTED && list.request.n_uplinks == 0) { /* An older member has no uplinks. */
-        *err = (struct error)ERROR_INIT;
-        return STATUS_OK;
-    }
     if ((status == STATUS_FAILED_PRECONDITION || status == STATUS_NOT_FOUND) && list.request.n_uplinks > 0) {
         get_chassis(member, arena, out, ERROR_IGNORED); /* It may have connected the other uplinks. */
     }
@@ -267,13 +263,13 @@ static void append_sorted(const struct survey *survey, struct buf *out)
     free((void *)entries);
 }
 
-/* A member without a log, or of a version without OVN, has no entries. */
+/* A member without a log has no entries. */
 static int check_logs_read(const struct survey *survey, struct error *err)
 {
     bool any_log = false;
     for (size_t i = 0; i < survey->count; i++) {
         const enum status code = survey->failures[i].code;
-        if (code != STATUS_OK && code != STATUS_NOT_FOUND && code != STATUS_UNIMPLEMENTED) {
+        if (code != STATUS_OK && code != STATUS_NOT_FOUND) {
             *err = survey->failures[i];
             return (int)code;
         }

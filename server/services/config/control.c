@@ -1,7 +1,6 @@
 /* covey.internal.v1.Control on the leader: writes the global keys, tells all members, then the event. Also finds operations for the others. */
 #include "server/core/operations/connect.h"
 #include "server/core/base/change.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/login_lifetime.h"
 #include "receivers.h"
@@ -142,19 +141,6 @@ static bool is_stored(const Covey__Internal__V1__SetConfigRequest__ConfigEntry *
     return stored;
 }
 
-static int check_members(const char *pattern, const char *name, struct error *err)
-{
-    enum feature feature = FEATURE_SERVER_KEYS_0_3;
-    if (str_eq(pattern, "backups.target.*.addressing") || str_eq(pattern, "core.shutdown_action") || str_prefix(pattern, "cluster.rebalance.")) {
-        feature = FEATURE_SERVER_KEYS_0_4;
-    } else if (str_eq(pattern, "backups.target.*.expire_superseded") || str_eq(pattern, LOGIN_EXPIRY_KEY)) {
-        feature = FEATURE_SERVER_KEYS_0_5;
-    } else if (!bucket_key_is_new(pattern) && !str_prefix(pattern, "alerts.")) {
-        return STATUS_OK;
-    }
-    return feature_is_usable(feature) ? STATUS_OK : feature_refuse(feature, name, err);
-}
-
 /* Checks again, since the request may come from anybody who may change configuration; hashes what is hidden. */
 static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct arena *arena, struct error *err)
 {
@@ -168,9 +154,6 @@ static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct 
         const bool activates = server_key_was_ignored(key->name) && !request->replace;
         if ((!is_stored(entry) || activates) && config_key_check(key, entry->value, &reason) != STATUS_OK) {
             return config_key_refuse(key, entry->value, reason.text, err);
-        }
-        if (entry->value[0] != '\0' && check_members(key->name, entry->key, err) != STATUS_OK) {
-            return (int)err->code;
         }
         if (key->hashed && entry->value[0] != '\0') {
             char *hash = password_hash(entry->value);

@@ -7,7 +7,7 @@
 
 enum { GUEST_WRITE_BYTES_MAX = 2 << 20 }; /* of the events in one write; the log has each of them twice */
 
-/* Inside a transaction. Needs FEATURE_DEFERRED_WORK. */
+/* Inside a transaction. */
 int deferred_events_store(struct sql *sql, int64_t profile, const struct spec *former, struct error *err);
 
 /* Emits all stored events. Blocks. */

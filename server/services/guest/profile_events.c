@@ -3,7 +3,6 @@
 
 #include "deferred_events.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/services/instances/apply/host_spec.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include <string.h>
@@ -43,7 +42,6 @@ struct audience {
 
 struct audiences {
     struct arena *arena;
-    bool shares; /* members before 0.3 need an event for each guest */
     struct audience *first;
 };
 
@@ -86,7 +84,7 @@ static size_t join_audience(struct audiences *audiences, const struct instance *
     if (bytes == 0) {
         return 0;
     }
-    struct audience *found = audiences->shares ? audiences->first : NULL;
+    struct audience *found = audiences->first;
     while (found != NULL && !(str_eq(found->project, own.project) && settings_same(&found->before, &own.before) &&
                               settings_same(&found->after, &own.after))) {
         found = found->next;
@@ -130,50 +128,35 @@ int profile_events_store(struct sql *sql, int64_t profile, const struct spec *fo
 {
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    struct audiences audiences = {.arena = &arena,
-                                  .shares = feature_require(sql, FEATURE_RELEASE_0_3, ERROR_IGNORED) == STATUS_OK};
+    struct audiences audiences = {.arena = &arena};
     if (gather_audiences(&audiences, plan)) {
         *delivery = EVENTS_WITH_CHANGE;
         emit_to_audiences(&audiences);
         return STATUS_OK;
     }
-    bool defers = false;
-    if (feature_check(sql, FEATURE_DEFERRED_WORK, &defers, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    *delivery = defers ? EVENTS_DEFERRED : EVENTS_AFTER_COMMIT;
-    return defers ? deferred_events_store(sql, profile, former, err) : STATUS_OK;
+    *delivery = EVENTS_DEFERRED;
+    return deferred_events_store(sql, profile, former, err);
 }
 
 /* ---- after the commit ---- */
 
-struct notification {
-    const struct change_plan *plan;
-    enum event_delivery delivery;
-};
-
 static void notify_guest(void *ud, size_t index, struct arena *arena)
 {
     static const char key[] = "security.devlxd";
-    const struct notification *in = ud;
-    const struct instance *before = &in->plan->before[index], *after = &in->plan->after[index];
+    const struct change_plan *plan = ud;
+    const struct instance *before = &plan->before[index], *after = &plan->after[index];
     if (!code_alive(instance_status(the_daemon, after->member, after->project, after->name, NULL))) {
         return;
-    }
-    if (in->delivery == EVENTS_AFTER_COMMIT) {
-        guest_emit_keys(after->project, after->name, &before->expanded.config, &after->expanded.config);
-        guest_emit_devices(after->project, after->name, &before->expanded.devices, &after->expanded.devices);
     }
     if (!str_eq(settings_get(&before->expanded.config, key), settings_get(&after->expanded.config, key))) {
         guest_follow_socket(after->project, after->name);
     }
 }
 
-void profile_events_finish(const struct change_plan *plan, enum event_delivery delivery)
+void profile_events_finish(const struct change_plan *plan)
 {
-    struct notification notification = {.plan = plan, .delivery = delivery};
     struct error err = ERROR_INIT;
-    members_each(plan->count, notify_guest, &notification);
+    members_each(plan->count, notify_guest, (void *)plan);
     if (deferred_events_emit(&err) != STATUS_OK) {
         log_warn("guest.profile", "error=\"%s\"", err.text);
     }

@@ -5,9 +5,8 @@
 #include "server/services/instances/admission/change_plan.h"
 
 enum event_delivery {
-    EVENTS_WITH_CHANGE,  /* those about keys in the change's transaction, and those about devices with each pass */
-    EVENTS_DEFERRED,     /* they exceed one write; see deferred_events.h */
-    EVENTS_AFTER_COMMIT, /* they exceed one write, and an older member cannot defer them */
+    EVENTS_WITH_CHANGE, /* those about keys in the change's transaction, and those about devices with each pass */
+    EVENTS_DEFERRED,    /* they exceed one write; see deferred_events.h */
 };
 
 /* Whether a guest can notice the difference between these keys. */
@@ -19,6 +18,6 @@ int profile_events_store(struct sql *sql, int64_t profile, const struct spec *fo
                          enum event_delivery *delivery, struct error *err);
 /* After the hosts have the change: emits the remaining events, and opens or closes the guests' sockets. A failure is
  * logged, and a periodic job emits the deferred events later. Blocks. */
-void profile_events_finish(const struct change_plan *plan, enum event_delivery delivery);
+void profile_events_finish(const struct change_plan *plan);
 
 #endif

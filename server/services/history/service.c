@@ -121,7 +121,7 @@ static void ask_member(void *ud, size_t index, struct arena *arena)
     if (status == STATUS_OK && part != NULL) {
         merge_samples(&merge->reading, part);
     } else {
-        merge->unread[index] = status != STATUS_UNIMPLEMENTED; /* an earlier version has recorded nothing */
+        merge->unread[index] = true;
     }
     pthread_mutex_unlock(&merge->lock);
 }

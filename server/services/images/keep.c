@@ -3,7 +3,6 @@
 #include "admission.h"
 #include "holders.h"
 #include "registry.h"
-#include "server/core/base/features.h"
 #include "unpacked.h"
 
 #include "proto/core/cert.h"
@@ -79,10 +78,6 @@ static int record_write(struct sql *sql, void *ud, struct buf *result, struct er
     }
     if (taken > 0) {
         return error_set(err, STATUS_ALREADY_EXISTS, "Image with same fingerprint already exists");
-    }
-    /* An older member cannot store a copy. */
-    if (instance_type_is_machine(request->type) && feature_require(sql, FEATURE_MACHINES, err) != STATUS_OK) {
-        return error_prefix(err, "Cannot add images of virtual machines yet");
     }
     const struct image_admission admission = admission_of(request);
     if (image_admit(sql, &admission, err) != STATUS_OK) {

@@ -3,7 +3,6 @@
 #include "registry.h"
 
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include <stdlib.h>
 #include <string.h>
@@ -194,9 +193,8 @@ static int load_source(struct sql *sql, int64_t id, Covey__V1__Image *image, str
 
 int image_store_source(struct sql *sql, int64_t image, const Covey__V1__ImageUpdateSource *source, struct error *err)
 {
-    bool known = false;
-    if (source == NULL || feature_check(sql, FEATURE_IMAGE_SOURCES, &known, err) != STATUS_OK || !known) {
-        return (int)err->code;
+    if (source == NULL) {
+        return STATUS_OK;
     }
     return sql_exec(sql, err,
                     "INSERT INTO images_source (image_id, server, protocol, certificate, alias) VALUES (?1, ?2, ?3, ?4, ?5) ON CONFLICT (image_id) DO UPDATE"

@@ -5,7 +5,6 @@
 #include "proto/core/hint.h"
 #include "proto/core/size.h"
 #include "routes.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
@@ -216,8 +215,7 @@ static int read_cached(struct sql *sql, void *ud, struct error *err)
 {
     struct lookup *in = ud;
     int64_t owner = 0, project = 0;
-    if (feature_require(sql, FEATURE_REGISTRY_PULLS, err) != STATUS_OK ||
-        project_id(sql, in->project, &project, err) != STATUS_OK ||
+    if (project_id(sql, in->project, &project, err) != STATUS_OK ||
         project_using(sql, in->project, "features.images", &owner, err) != STATUS_OK) {
         return (int)err->code;
     }

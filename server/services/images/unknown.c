@@ -49,8 +49,7 @@ void images_remove_unknown(struct daemon *daemon)
         struct error refused = ERROR_INIT;
         if (member->state != MEMBER_PENDING && member_online(daemon, member->id) &&
             agent_remove_unknown(to_agent_as_leader(member->id, &arena, 0), &known.request, NULL, &refused) !=
-                STATUS_OK &&
-            refused.code != STATUS_UNIMPLEMENTED) { /* earlier versions lack the method */
+                STATUS_OK) {
             log_warn("images.unknown", "member=%s error=\"%s\"", member->name, refused.text);
             error_prefix(&refused, "Member %s", member->name);
             scheduler_fail(&refused);

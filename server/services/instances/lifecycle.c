@@ -1,7 +1,6 @@
 /* Starting, stopping, restarting, freezing. Handlers and runs on the leader; the member does the work. Every run may begin again at a new leader:
  * what the agent repeats harmlessly is repeated, what must be judged once (was it stopped when the request came?) is stored in the request. */
 #include "handlers.h"
-#include "server/core/base/features.h"
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/instances/run/automatic_start.h"
 #include "server/services/instances/run/bulk.h"
@@ -196,17 +195,11 @@ static int stop_and_tell(struct op *op, const struct change *change, const struc
     return status;
 }
 
-/* A member before version 0.4 would keep the stop waiting for a copy, and carry it out after the leader has given up. */
-static bool can_kill_beside_copies(const struct instance *instance)
-{
-    return feature_is_on_member(FEATURE_RELEASE_0_4, instance->member) && !instance->ephemeral;
-}
-
 static enum job_kind job_kind_of(const struct change *change, const struct instance *instance)
 {
     const bool forced = !change->stateful && (change->force || change->timeout_s == 0);
     if (str_eq(change->action, "stop")) {
-        const enum job_kind kill = can_kill_beside_copies(instance) ? JOB_FORCE_STOP : JOB_FORCE_STOP_EPHEMERAL;
+        const enum job_kind kill = instance->ephemeral ? JOB_FORCE_STOP_EPHEMERAL : JOB_FORCE_STOP;
         return forced ? kill : JOB_STOP;
     }
     if (str_eq(change->action, "restart")) {
@@ -224,7 +217,6 @@ static void kill_ahead(const struct change *change, const struct instance *insta
 {
     const enum job_kind kind = job_kind_of(change, instance);
     if (!change->accepted || instance->id != change->id || (kind != JOB_FORCE_STOP_EPHEMERAL && kind != JOB_FORCE_RESTART) ||
-        !feature_is_on_member(FEATURE_RELEASE_0_5, instance->member) ||
         !(kind == JOB_FORCE_RESTART ? due_start_is_recorded(instance->id) : power_stopped_by_user(instance->power.state))) {
         return;
     }

@@ -44,53 +44,15 @@ int list_instance_logs(struct rpc_call *call, const Covey__V1__ListInstanceLogsR
     return STATUS_OK;
 }
 
-/* From a member of an older version, which gives its log files in pieces. */
-static int send_pieces(struct rpc_call *call, uint64_t member, Covey__Internal__V1__LogRequest *log, struct error *err)
-{
-    struct arena arena;
-    int64_t left = 0;
-    int status = STATUS_OK;
-    arena_init(&arena);
-    do {
-        ProtobufCMessage *answer = NULL;
-        Covey__V1__ExportImageResponse part = COVEY__V1__EXPORT_IMAGE_RESPONSE__INIT;
-        arena_clear(&arena);
-        status = agent_call(the_daemon, member, "ReadLog", &log->base, &answer, &arena, 0, err);
-        if (status != STATUS_OK) {
-            break;
-        }
-        const Covey__Internal__V1__ReadLogResponse *in = (const Covey__Internal__V1__ReadLogResponse *)answer;
-        if (log->offset == 0) { /* what is appended meanwhile is left out: the length is announced once */
-            left = in->size;
-            status = bytes_send_name(call, log->file, left, err);
-        }
-        part.data = in->data;
-        part.data.len = (int64_t)in->data.len < left ? in->data.len : (size_t)left;
-        if (status == STATUS_OK && part.data.len == 0 && left > 0) {
-            status = error_set(err, STATUS_DATA_LOSS, "Log file is shorter than it was");
-        }
-        left -= (int64_t)part.data.len;
-        log->offset += (int64_t)part.data.len;
-        status = status == STATUS_OK ? rpc_send(call, &part.base, err) : status;
-    } while (status == STATUS_OK && left > 0);
-    arena_clear(&arena);
-    return status;
-}
-
 /* Runs on the member that has the file. */
 int get_instance_log(struct rpc_call *call, const Covey__V1__InstanceLogRequest *request,
                      Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
 {
     Covey__Internal__V1__LogRequest log = COVEY__INTERNAL__V1__LOG_REQUEST__INIT;
-    uint64_t member = 0;
     int fd = -1;
     int64_t size = 0;
-    log.spec = instance_located(call, &member);
     log.file = request->file;
-    if (member != daemon_id(the_daemon)) {
-        return send_pieces(call, member, &log, err);
-    }
-    if (host_log_open(the_daemon->host, log.spec, log.file, &fd, &size, err) != STATUS_OK) {
+    if (instance_held_here(call, &log.spec, err) != STATUS_OK || host_log_open(the_daemon->host, log.spec, log.file, &fd, &size, err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = bytes_send_name(call, log.file, size, err);

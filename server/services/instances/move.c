@@ -6,7 +6,6 @@
  * A live move (move/live.h) creates new volumes there too, which share the disks that are raw RBD images. Both
  * machines are paused during the switch.
  * Thread: an operation's. */
-#include "server/core/base/features.h"
 #include "server/core/operations/interrupt.h"
 #include "server/core/operations/warn.h"
 #include "server/services/instances/boot/boot.h"
@@ -111,9 +110,6 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
 {
     struct move *move = ud;
     bool remote = false;
-    if (feature_require(sql, FEATURE_VOLUME_IDS, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     if (load_both(sql, move, err) != STATUS_OK) {
         return (int)err->code;
     }

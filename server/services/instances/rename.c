@@ -2,7 +2,6 @@
  * database: volumes and logs on hosts go by ids, and what a host keeps by name is for one run of the instance. So a
  * rename is one transaction, after the member has given up the former name. Thread: any; may block. */
 #include "handlers.h"
-#include "server/core/base/features.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/run/lifecycle.h"
@@ -63,10 +62,7 @@ int rename__check_name(struct sql *sql, const MoveRequest *change, struct error 
 {
     const char *project = !str_empty(change->project) ? change->project : NULL;
     int64_t taken = 0, phase = 0;
-    int status = feature_require(sql, FEATURE_VOLUME_IDS, err);
-    status = status == STATUS_OK
-                 ? sql_get_int(sql, &phase, err, "SELECT phase FROM instances WHERE id = ?1", "i", change->instance)
-                 : status;
+    int status = sql_get_int(sql, &phase, err, "SELECT phase FROM instances WHERE id = ?1", "i", change->instance);
     if (status != STATUS_OK) {
         return status == STATUS_NOT_FOUND ? error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found") : status;
     }
@@ -264,7 +260,7 @@ int rename__create(struct rpc_call *call, const Covey__V1__RenameInstanceRequest
                          .project = stored.source_project,
                          .member = checks == STATUS_OK ? instance->member : 0,
                          .resources_json = instance_resources(arena, stored.source_project, request->old_name),
-                         .request = &move_request_encode(&stored, arena)->base,
+                         .request = &stored.base,
                          .prepare = prepare_rename,
                          .ud = &stored};
     return op_create_checked(call, &op, checks, response, err);

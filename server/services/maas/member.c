@@ -7,7 +7,6 @@
 #include "rows.h"
 #include "server/core/base/background_task.h"
 #include "server/core/base/cluster_calls.h"
-#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/config/watch.h"
 #include <stdatomic.h>
@@ -68,9 +67,6 @@ static int report_machine(struct rpc_call *call, const Covey__Internal__V1__Repo
     struct machine_report in = {.request = request};
     if (str_empty(request->name) || !str_plain(request->name)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "name: must be a host name");
-    }
-    if (!feature_is_usable(FEATURE_MAAS)) {
-        return feature_refuse(FEATURE_MAAS, NULL, err);
     }
     const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_machine, &in, NULL, err);
     if (status != STATUS_OK || in.stored != 0) {
@@ -140,9 +136,6 @@ static int check_keys(const struct settings *values, struct error *err)
     const char *url = settings_get(values, "maas.api.url"), *api_key = settings_get(values, "maas.api.key");
     if (url == NULL || api_key == NULL) {
         return STATUS_OK;
-    }
-    if (!feature_is_usable(FEATURE_MAAS)) {
-        return feature_refuse(FEATURE_MAAS, NULL, err);
     }
     if (check_connection(url, api_key, settings_get(values, "maas.machine"), err) != STATUS_OK) {
         err->code = STATUS_INVALID_ARGUMENT;

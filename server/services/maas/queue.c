@@ -2,7 +2,6 @@
 #include "maas.h"
 
 #include "audit.h"
-#include "server/core/base/features.h"
 #include "server/core/base/table_watch.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
@@ -312,8 +311,8 @@ static int apply_rows(struct pass *pass, struct obsolete *obsolete, struct error
 static int run_pass(struct pass *pass, bool reviews, struct error *err)
 {
     struct obsolete obsolete = {.arena = &pass->arena};
-    if (maas_enabled() && ((reviews && maas__review_instances(err) != STATUS_OK) ||
-                           audit_rows(pass, err) != STATUS_OK || apply_rows(pass, &obsolete, err) != STATUS_OK)) {
+    if (maas_configured() && ((reviews && maas__review_instances(err) != STATUS_OK) ||
+                              audit_rows(pass, err) != STATUS_OK || apply_rows(pass, &obsolete, err) != STATUS_OK)) {
         return (int)err->code;
     }
     return update_warnings(&obsolete, reviews, err);
@@ -352,7 +351,7 @@ static bool job_is_due(int64_t elapsed_ms)
     static int64_t audited_s;
     const int64_t now_s = time_unix_ns() / INT64_C(1000000000);
     const uint64_t term = daemon_term(the_daemon);
-    if (!feature_is_usable(FEATURE_MAAS) || elapsed_ms < PAUSE_MS) {
+    if (elapsed_ms < PAUSE_MS) {
         return false;
     }
     if (term != reviewed_term) {

@@ -84,7 +84,7 @@ static int describe_nics(struct sql *sql, const struct instance *instance, struc
 
 static int is_used(struct sql *sql, struct arena *arena, bool *used, struct error *err)
 {
-    *used = maas_enabled();
+    *used = maas_configured();
     return STATUS_OK;
 }
 
@@ -163,7 +163,7 @@ static int propose(const struct instance *now, const struct instance *next, stru
 {
     struct proposal in = {.now = now, .next = next, .generated = generated, .arena = arena};
     const int64_t deadline_ms = time_mono_ms() + MACHINE_WAIT_MS;
-    if (!maas_enabled()) {
+    if (!maas_configured()) {
         return STATUS_OK;
     }
     do {
@@ -179,7 +179,7 @@ static int check_devices(const struct device_set *changed, struct error *err)
 {
     struct maas_client client;
     int status = STATUS_OK;
-    if (!maas_enabled()) {
+    if (!maas_configured()) {
         return STATUS_OK;
     }
     maas_client_init_leading(&client);
@@ -198,7 +198,7 @@ static int verify_network(const struct settings *changed, struct error *err)
 {
     struct maas_client client;
     struct maas_nic nic = own_options(&(struct device_settings){.name = "", .options = *changed});
-    if (!maas_enabled()) {
+    if (!maas_configured()) {
         return STATUS_OK;
     }
     for (size_t i = 0; i < MAAS_FAMILIES; i++) {
@@ -212,14 +212,14 @@ static int verify_network(const struct settings *changed, struct error *err)
 
 static void publish(int64_t instance)
 {
-    if (maas_enabled()) {
+    if (maas_configured()) {
         maas_sync_briefly(instance, false);
     }
 }
 
 static void verify(int64_t instance)
 {
-    if (maas_enabled()) {
+    if (maas_configured()) {
         maas_sync_briefly(instance, true);
     }
 }

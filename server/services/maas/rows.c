@@ -3,12 +3,6 @@
 
 #include "client.h"
 #include "server/core/base/daemon.h"
-#include "server/core/base/features.h"
-
-bool maas_enabled(void)
-{
-    return feature_is_usable(FEATURE_MAAS) && maas_configured();
-}
 
 void maas_digest(const char *url, const struct maas_wanted *wanted, char out[MAAS_DIGEST_SIZE])
 {

@@ -26,9 +26,6 @@ struct maas_row {
     const char *applied, *refused;
 };
 
-/* Reads the view and never blocks. MAAS is enabled if it is configured and the tables exist. */
-bool maas_enabled(void);
-
 void maas_digest(const char *url, const struct maas_wanted *wanted, char out[MAAS_DIGEST_SIZE]);
 /* Whether the server at `url` may differ from the row. */
 bool maas_row_is_pending(const struct maas_row *row, const char *url);

@@ -234,8 +234,8 @@ int network_sync(struct rpc_call *call, const Covey__Internal__V1__SyncNetworksR
     status = status == STATUS_OK ? agent_call(the_daemon, request->member, "ListHostNetworks", &list.base, &answer, arena, 0, err) : status;
     const Covey__Internal__V1__HostNetworks *host = (const Covey__Internal__V1__HostNetworks *)answer;
     struct error first = ERROR_INIT;
-    if (status == STATUS_OK && rules_send_to_member(request->member, arena, &first) == STATUS_UNIMPLEMENTED) {
-        first = (struct error)ERROR_INIT; /* an older member: nobody can have made any */
+    if (status == STATUS_OK) {
+        rules_send_to_member(request->member, arena, &first);
     }
     for (size_t i = 0; status == STATUS_OK && i < defined.count + host->n_networks; i++) {
         struct sync in = {.arena = arena, .member = request->member, .name = i < defined.count ? defined.names[i] : host->networks[i - defined.count]->name};

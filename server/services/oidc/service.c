@@ -3,7 +3,6 @@
 #include "proto/core/speedup.h"
 #include "proto/rpc/bearer.h"
 #include "server/cluster/noun.h"
-#include "server/core/base/features.h"
 #include "server/core/events/token_watch.h"
 #include "server/services/config/watch.h"
 #include "tokens.h"
@@ -88,9 +87,6 @@ static int check_settings(const struct settings *values, struct error *err)
     const struct oidc_settings settings = {.issuer = settings_get(values, "oidc.issuer"),
                                            .authorities = authorities != NULL ? authorities : "",
                                            .asks_userinfo = str_eq(settings_get(values, "oidc.tokens"), "userinfo")};
-    if (!feature_is_usable(FEATURE_OIDC)) {
-        return feature_refuse(FEATURE_OIDC, NULL, err);
-    }
     const bool asks = is_changed(values, "oidc.issuer") || is_changed(values, "oidc.ca_cert") ||
                       (settings.asks_userinfo && is_changed(values, "oidc.tokens"));
     if (settings.issuer != NULL && asks && provider_check(&settings, err) != STATUS_OK) {

@@ -10,7 +10,6 @@
 #include "server/cluster/facts.h"
 #include "server/cluster/members.h"
 #include "server/cluster/reachability.h"
-#include "server/core/base/features.h"
 #include "server/core/base/levels.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
@@ -137,22 +136,17 @@ int restriction_check_target(struct sql *sql, const struct restriction *limits, 
 
 /* ---- members ---- */
 
-#define MEMBERS_QUERY(instances)                                                                                       \
-    "SELECT n.id, n.name, n.state, n.arch, coalesce(n.failure_domain_id, 0), c.value, (" instances ") FROM nodes n"    \
+#define MEMBERS_QUERY                                                                                                  \
+    "SELECT n.id, n.name, n.state, n.arch, coalesce(n.failure_domain_id, 0), c.value,"                                 \
+    " (SELECT instances FROM nodes_instance_counts WHERE node_id = n.id) FROM nodes n"                                 \
     " LEFT JOIN nodes_config c ON c.node_id = n.id AND c.key = 'scheduler.instance' ORDER BY n.id"
 
 static int load_members(struct sql *sql, struct placement_query *query, struct arena *arena, struct error *err)
 {
-    static const char stored[] = MEMBERS_QUERY("SELECT instances FROM nodes_instance_counts WHERE node_id = n.id");
-    static const char counted[] = MEMBERS_QUERY("SELECT count(*) FROM instances WHERE node_id = n.id");
     bool by_groups = query->limits.restricted && !str_empty(query->limits.groups);
-    bool has_counts = false;
     query->members = NULL;
     query->count = 0;
-    if (feature_check(sql, FEATURE_INSTANCE_COUNTS, &has_counts, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    struct sql_stmt *s = sql_query(sql, has_counts ? stored : counted, "");
+    struct sql_stmt *s = sql_query(sql, MEMBERS_QUERY, "");
     while (sql_next(s)) {
         query->members = arena_grow(arena, query->members, query->count, sizeof *query->members);
         struct placement_member *member = &query->members[query->count++];
@@ -360,7 +354,6 @@ int placement_load(struct sql *sql, struct placement_query *query, struct arena 
     struct placement_rules rules;
     struct placement_peer *peers = NULL;
     size_t count = 0;
-    bool kept = false;
     int status = restriction_load(sql, query->project, &query->limits, arena, err);
     if (status != STATUS_OK || (status = load_members(sql, query, arena, err)) != STATUS_OK ||
         (status = load_groups(sql, query, err)) != STATUS_OK ||
@@ -373,10 +366,6 @@ int placement_load(struct sql *sql, struct placement_query *query, struct arena 
     }
     if (query->type == INSTANCE_TYPE_MACHINE && placement__load_machines(sql, query, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    status = feature_check(sql, FEATURE_PLACEMENTS, &kept, err);
-    if (status != STATUS_OK || !kept) {
-        return status;
     }
     status = load_arrivals(sql, query, err);
     if (status != STATUS_OK || query->config == NULL) {

@@ -1,7 +1,6 @@
 /* See damage.h. */
 #include "damage.h"
 
-#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 
 static int count_warnings(struct sql *sql, uint64_t member, const char *pool, int64_t *count, struct arena *arena,
@@ -16,15 +15,11 @@ static int count_warnings(struct sql *sql, uint64_t member, const char *pool, in
 
 int placement_check_damage(struct sql *sql, uint64_t member, int64_t pool, struct arena *arena, struct error *err)
 {
-    bool has_columns = false;
     int64_t count = 0;
-    if (feature_check(sql, FEATURE_INCIDENTS, &has_columns, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     struct sql_stmt *row = sql_query(sql, "SELECT name FROM storage_pools WHERE id = ?1", "i", pool);
     const char *name = sql_next(row) ? arena_strdup(arena, sql_text(row, 0)) : NULL;
     if (sql_done(row, err) != STATUS_OK ||
-        (has_columns && name != NULL && count_warnings(sql, member, name, &count, arena, err) != STATUS_OK)) {
+        (name != NULL && count_warnings(sql, member, name, &count, arena, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (count == 0) {

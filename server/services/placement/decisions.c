@@ -4,7 +4,6 @@
 
 #include "covey/internal/v1/placement.pb-c.h"
 #include "proto/rpc/roles.h"
-#include "server/core/base/features.h"
 #include <string.h>
 
 typedef Covey__Internal__V1__PlacementDecision Decision;
@@ -71,20 +70,15 @@ static Decision *decision_of(const struct placement_query *query, struct arena *
 int placement_record(struct sql *sql, int64_t instance, const char *operation, const struct placement_query *query,
                      struct arena *arena, struct error *err)
 {
-    bool kept = false;
-    int status = feature_check(sql, FEATURE_PLACEMENTS, &kept, err);
-    if (status != STATUS_OK || !kept) {
-        return status;
-    }
     Decision *decision = decision_of(query, arena);
     size_t len = protobuf_c_message_get_packed_size(&decision->base);
     uint8_t *bytes = arena_alloc(arena, len + 1);
     protobuf_c_message_pack(&decision->base, bytes);
     /* Delete the decision for an earlier move that never happened. */
-    status = sql_exec(sql, err,
-                      "DELETE FROM instances_placements WHERE instance_id = ?1"
-                      " AND node_id <> (SELECT node_id FROM instances WHERE id = ?1)",
-                      "i", instance);
+    const int status = sql_exec(sql, err,
+                                "DELETE FROM instances_placements WHERE instance_id = ?1"
+                                " AND node_id <> (SELECT node_id FROM instances WHERE id = ?1)",
+                                "i", instance);
     if (status != STATUS_OK) {
         return status;
     }
@@ -319,26 +313,20 @@ int placement_show(struct sql *sql, const struct placement_query *query, struct 
 int placement_kept(struct sql *sql, int64_t instance, struct arena *arena, Covey__V1__Placement **out,
                    struct error *err)
 {
-    bool kept = false, found = false;
+    bool found = false;
     Decision *decision = NULL;
-    int status = feature_check(sql, FEATURE_PLACEMENTS, &kept, err);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    struct sql_stmt *s = !kept ? NULL
-                               : sql_query(sql,
-                                           "SELECT p.decision FROM instances_placements p JOIN instances i"
-                                           " ON i.id = p.instance_id AND i.node_id = p.node_id WHERE i.id = ?1",
-                                           "i", instance);
-    while (s != NULL && sql_next(s)) {
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT p.decision FROM instances_placements p JOIN instances i"
+                                   " ON i.id = p.instance_id AND i.node_id = p.node_id WHERE i.id = ?1",
+                                   "i", instance);
+    while (sql_next(s)) {
         size_t len = 0;
         const void *bytes = sql_blob(s, 0, &len);
         found = true;
         decision =
             (Decision *)codec_unpack(&covey__internal__v1__placement_decision__descriptor, bytes, len, arena, err);
     }
-    status = s != NULL ? sql_done(s, err) : STATUS_OK;
-    if (status != STATUS_OK || (found && decision == NULL)) {
+    if (sql_done(s, err) != STATUS_OK || (found && decision == NULL)) {
         return (int)err->code;
     }
     return found ? explain_decision(sql, decision, arena, out, err)

@@ -1,7 +1,6 @@
 /* See hosts.h. */
 #include "hosts.h"
 
-#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/network_rules.h"
 #include "server/services/networks/read/nic_networks.h"
@@ -64,12 +63,8 @@ static int apply_fault_rule(const struct loading *in, struct need *need, const s
 
 static int load_faults(const struct loading *in, struct need *need, const struct condition *object, struct error *err)
 {
-    bool has_columns = false;
-    if (feature_check(in->sql, FEATURE_INCIDENTS, &has_columns, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     const char *url = condition_url(object, in->arena);
-    for (size_t i = 0; has_columns && i < sizeof fault_rules / sizeof *fault_rules; i++) {
+    for (size_t i = 0; i < sizeof fault_rules / sizeof *fault_rules; i++) {
         if (fault_rules[i].object == object->object &&
             apply_fault_rule(in, need, &fault_rules[i], url, err) != STATUS_OK) {
             return (int)err->code;

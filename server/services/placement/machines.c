@@ -1,7 +1,6 @@
 /* See machines.h. */
 #include "machines.h"
 
-#include "server/core/base/features.h"
 #include "server/core/operations/operations.h"
 #include "server/model/instances/key_rules.h"
 
@@ -62,13 +61,9 @@ static uint64_t assumed_member(const struct placement_assumptions *assumed, size
 
 int placement__load_machines(struct sql *sql, struct placement_query *query, struct error *err)
 {
-    bool known = false, stopped = false;
+    bool stopped = false;
     size_t next = 0;
     take_reports(query);
-    const int status = feature_check(sql, FEATURE_POWER, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *s = sql_query(sql, machines_query, "ii", (int64_t)INSTANCE_TYPE_MACHINE, (int64_t)OP_RUNNING);
     while (sql_next(s)) {
         const bool runs = sql_int(s, 2) != 0;

@@ -1,6 +1,5 @@
 /* Creates and deletes storage pools, through the two-phase mechanism of server/services/phased. Runs on worker
  * threads of the leader. */
-#include "newer_keys.h"
 #include "pools.h"
 #include "remote.h"
 #include "server/core/base/strictness.h"
@@ -10,7 +9,6 @@
 #include "proto/rpc/response_warnings.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/model/keys/spelling.h"
 #include "server/model/storage/nfs_rules.h"
 #include "server/model/storage/xfs_pools.h"
@@ -137,20 +135,12 @@ static int convert_nfs_source(struct phased_request *in, struct arena *arena, st
     return STATUS_OK;
 }
 
-static int require_nfs_support(struct sql *sql, void *ud, struct error *err)
-{
-    return feature_require(sql, FEATURE_RELEASE_0_5, err) == STATUS_OK
-               ? STATUS_OK
-               : error_prefix(err, "Cannot create an nfs pool yet");
-}
-
 /* A creation that is resumed has its keys already. */
 static int prepare_nfs(struct phased_request *in, struct arena *arena, struct error *err)
 {
     if (convert_nfs_source(in, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    in->check = require_nfs_support;
     in->needs_no_first_phase = true;
     struct owner_id_lookup resumed = {in->name, owner_id_key(in->type), arena, NULL};
     if (in->target != 0 ||
@@ -198,7 +188,7 @@ int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest
     }
     for (size_t i = 0; i < request->n_config; i++) {
         const char *key = request->config[i]->key, *value = request->config[i]->value;
-        if (pool_key_check_request(request->driver, key, value, err) != STATUS_OK ||
+        if (pool_key_check(request->driver, key, value, err) != STATUS_OK ||
             spelling_check_unit(NULL, key, value, err) != STATUS_OK ||
             (call_is_strict(call) && storage_key_check_effect(key, value, err) != STATUS_OK)) {
             return err->code;

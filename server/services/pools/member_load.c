@@ -41,8 +41,5 @@ int member_load(struct rpc_call *call, const Covey__V1__GetMemberStateRequest *r
                             left > 0 && left < AGENT_TIMEOUT_MS ? left : AGENT_TIMEOUT_MS, err);
     }
     *response = (Covey__V1__MemberState *)answer;
-    for (size_t i = 0; answer != NULL && i < (*response)->n_storage_pools; i++) {
-        pool_resources_normalize((*response)->storage_pools[i]->value);
-    }
     return status;
 }

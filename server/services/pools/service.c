@@ -3,7 +3,6 @@
 #include "server/core/base/strictness.h"
 #include "sizes.h"
 #include "usage.h"
-#include "newer_keys.h"
 #include "pools.h"
 
 #include "proto/core/hint.h"
@@ -209,7 +208,7 @@ static int check_keys(const struct update *in, uint64_t member, struct error *er
     for (size_t i = 0; i < in->request->n_config; i++) {
         const char *key = in->request->config[i]->key, *value = in->request->config[i]->value;
         bool local = pool_key_member(key), same = str_eq(settings_get(local ? &in->local : &in->shared, key), value);
-        if (!same && (pool_key_check_request(in->row.type, key, value, err) != STATUS_OK || spelling_check_unit(NULL, key, value, err) != STATUS_OK)) { /* what an earlier version took stays */
+        if (!same && (pool_key_check(in->row.type, key, value, err) != STATUS_OK || spelling_check_unit(NULL, key, value, err) != STATUS_OK)) { /* what an earlier version took stays */
             return err->code;
         }
         if (!same && in->strict && storage_key_check_effect(key, value, err) != STATUS_OK) {
@@ -473,7 +472,6 @@ static int get_resources(struct rpc_call *call, const Covey__V1__GetStoragePoolR
         status = agent_call(the_daemon, in.member, "GetPoolResources", &in.spec->base, &answer, in.arena, 0, err);
     }
     *response = (Covey__V1__StoragePoolResources *)answer;
-    pool_resources_normalize(*response);
     return status;
 }
 

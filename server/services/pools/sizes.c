@@ -102,11 +102,3 @@ void pool_sizes_ask(struct wanted_size *sizes, size_t count, enum size_urgency u
         }
     }
 }
-
-void pool_resources_normalize(Covey__V1__StoragePoolResources *resources)
-{
-    if (resources != NULL && resources->space != NULL) {
-        resources->space->total -= MIN(resources->space->reserved, resources->space->total);
-        resources->space->reserved = 0;
-    }
-}

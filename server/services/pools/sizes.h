@@ -21,7 +21,4 @@ enum size_urgency {
 };
 void pool_sizes_ask(struct wanted_size *sizes, size_t count, enum size_urgency urgency, struct arena *arena);
 
-/* Takes the space that is kept for root out of the capacity, if a member before 0.5 has reported it. Takes NULL. */
-void pool_resources_normalize(Covey__V1__StoragePoolResources *resources);
-
 #endif

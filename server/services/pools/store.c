@@ -5,7 +5,6 @@
 #include "proto/core/hint.h"
 #include "server/core/base/daemon.h"
 
-#include "server/core/base/features.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -63,9 +62,6 @@ void pool_spec_tell_member(Covey__Internal__V1__PoolSpec *pool, uint64_t member,
 {
     if (pool_driver_remote(pool->driver)) {
         pool_spec_tell(pool, "volatile.ceph.member", arena_printf(arena, "%llu", (unsigned long long)member), arena);
-        if (feature_is_usable(FEATURE_RAW_IMAGES)) {
-            pool_spec_tell(pool, "volatile.ceph.raw", "true", arena);
-        }
     }
 }
 

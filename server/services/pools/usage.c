@@ -109,7 +109,6 @@ static void ask_for_space(const struct reading *in)
             shown->error = arena_strdup(in->arena, explains ? questions[i].err.text : "The pool is not available");
             continue;
         }
-        pool_resources_normalize(answer);
         shown->used_bytes = answer->space->used;
         shown->total_bytes = answer->space->total;
         shown->full_in_seconds = answer->full_in_seconds;

@@ -1,7 +1,6 @@
 /* See users.h. */
 #include "users.h"
 
-#include "server/core/base/features.h"
 #include "server/core/base/quota.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/volume_kinds.h"
@@ -91,9 +90,6 @@ int pool_users_load(struct sql *sql, int64_t pool, const struct caller *caller, 
                     struct pool_users *out, struct error *err)
 {
     *out = (struct pool_users){0};
-    if (feature_require(sql, FEATURE_CUSTOM_VOLUMES, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     for (size_t i = 0; i < sizeof queries / sizeof *queries; i++) {
         struct sql_stmt *row = sql_query(sql, queries[i], "i", pool);
         while (sql_next(row)) {

@@ -380,7 +380,7 @@ static int await_effects(struct rpc_call *call, struct profile_update *update, b
     deferred_events_hold(true);
     members_each(update->users.count, publish_nics, &update->users);
     const int status = await_hosts(call, &update->users, is_repeated, err);
-    profile_events_finish(&update->users, update->events);
+    profile_events_finish(&update->users);
     deferred_events_hold(false);
     if (status != STATUS_OK) {
         return status;

@@ -1,6 +1,5 @@
 /* Checks that a project's new limits are not below its usage. Runs inside transactions on the leader. */
 #include "projects.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/services/volumes/admission.h"
@@ -54,9 +53,6 @@ int projects__check_pools(struct sql *sql, const struct settings *before, const 
         int64_t count = 0;
         if (pool == NULL || settings_get(before, key) != NULL) {
             continue;
-        }
-        if (feature_require(sql, FEATURE_RELEASE_0_4, err) != STATUS_OK) { /* an older leader would ignore the limit */
-            return error_prefix(err, "Cannot set %.128s yet", key);
         }
         if (sql_get_int(sql, &count, err, "SELECT count(*) FROM storage_pools WHERE name = ?1", "s", pool) !=
             STATUS_OK) {

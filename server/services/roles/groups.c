@@ -3,7 +3,6 @@
 #include "private.h"
 
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/project.h"
 
@@ -103,8 +102,7 @@ static int read_groups(struct sql *sql, void *ud, struct error *err)
     struct group_work *work = ud;
     struct arena *arena = rpc_arena(work->call);
     int64_t id = 0;
-    if (feature_require(sql, FEATURE_ROLES, err) != STATUS_OK ||
-        (work->name != NULL && roles__find(sql, &roles__group_kind, work->name, &id, err) != STATUS_OK)) {
+    if ((work->name != NULL && roles__find(sql, &roles__group_kind, work->name, &id, err) != STATUS_OK)) {
         return (int)err->code;
     }
     struct sql_stmt *rows =

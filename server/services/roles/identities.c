@@ -6,7 +6,6 @@
 #include "proto/core/hint.h"
 #include "proto/rpc/account.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 
 #include <string.h>
@@ -102,8 +101,7 @@ static int read_identity(struct sql *sql, void *ud, struct error *err)
 {
     struct identity_work *work = ud;
     const struct authentication *authentication = NULL;
-    if (feature_require(sql, FEATURE_ROLES, err) != STATUS_OK ||
-        find_authentication(work->method, &authentication, err) != STATUS_OK) {
+    if (find_authentication(work->method, &authentication, err) != STATUS_OK) {
         return (int)err->code;
     }
     work->count = 0;
@@ -156,8 +154,7 @@ static int read_identities(struct sql *sql, void *ud, struct error *err)
 {
     struct identity_work *work = ud;
     const struct authentication *only = NULL;
-    if (feature_require(sql, FEATURE_ROLES, err) != STATUS_OK ||
-        (*work->method != '\0' && find_authentication(work->method, &only, err) != STATUS_OK)) {
+    if ((*work->method != '\0' && find_authentication(work->method, &only, err) != STATUS_OK)) {
         return (int)err->code;
     }
     work->count = 0;

@@ -3,7 +3,6 @@
 
 #include "covey/internal/v1/roles.pb-c.h"
 #include "server/core/base/cluster_calls.h"
-#include "server/core/base/features.h"
 
 int roles_link_subject(const struct account *account, const char *token_subject, struct error *err)
 {
@@ -27,12 +26,7 @@ int roles_link_subject(const struct account *account, const char *token_subject,
 
 int roles__linked_row(struct sql *sql, int64_t row, int64_t *linked, struct error *err)
 {
-    bool stored = false;
     *linked = 0;
-    const int status = feature_check(sql, FEATURE_LINKED_IDENTITIES, &stored, err);
-    if (status != STATUS_OK || !stored) {
-        return status;
-    }
     return sql_get_int(sql, linked, err, "SELECT coalesce(max(linked_id), 0) FROM identities WHERE id = ?1", "i", row);
 }
 

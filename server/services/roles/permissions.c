@@ -3,7 +3,6 @@
 
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
-#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/project.h"
 
@@ -160,7 +159,7 @@ static int read_permissions(struct sql *sql, void *ud, struct error *err)
     struct permission_list *list = ud;
     struct list_window *window = list_window_of(list->call);
     covey__v1__list_permissions_response__init(list->out);
-    if (feature_require(sql, FEATURE_ROLES, err) != STATUS_OK || read_entities(sql, list, err) != STATUS_OK) {
+    if (read_entities(sql, list, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (list_window_is_page(window) && list->entity_count > 1) { /* escaped names sort differently */
@@ -219,8 +218,7 @@ static int read_access(struct sql *sql, void *ud, struct error *err)
     Covey__V1__AccessList *out = list->out;
     int64_t project = 0, instances = 1;
     covey__v1__access_list__init(out);
-    if (feature_require(sql, FEATURE_ROLES, err) != STATUS_OK ||
-        project_id(sql, list->project, &project, err) != STATUS_OK ||
+    if (project_id(sql, list->project, &project, err) != STATUS_OK ||
         (list->instance != NULL &&
          sql_get_int(sql, &instances, err, "SELECT count(*) FROM instances WHERE project_id = ?1 AND name = ?2", "is",
                      project, list->instance) != STATUS_OK)) {

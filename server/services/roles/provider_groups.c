@@ -2,7 +2,6 @@
 #include "private.h"
 
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 
 typedef Covey__V1__ProviderGroup provider_group;
 
@@ -49,9 +48,6 @@ static int read_provider_groups(struct sql *sql, void *ud, struct error *err)
     struct provider_work *work = ud;
     int64_t id = 0;
     work->count = 0;
-    if (feature_require(sql, FEATURE_ROLES, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     if (work->name != NULL) {
         return roles__find(sql, &kind, work->name, &id, err) == STATUS_OK ? read_one(sql, work, id, work->name, err)
                                                                           : (int)err->code;

@@ -8,7 +8,6 @@
 #include "server/core/base/background_task.h"
 #include "server/core/base/cluster_calls.h"
 
-#include "server/core/base/features.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -153,17 +152,13 @@ int roles__create_user(struct sql *sql, struct rpc_call *call, const Covey__V1__
     record.issuer = request->issuer;
     record.subject = request->id;
     record.label = !str_empty(request->name) ? request->name : request->id;
-    return feature_require(sql, FEATURE_ROLES, err) == STATUS_OK ? write_record(sql, call, &record, err)
-                                                                 : (int)err->code;
+    return write_record(sql, call, &record, err);
 }
 
 static int write_link(struct sql *sql, struct rpc_call *call, const identity_record *record, struct error *err)
 {
-    bool stored = false;
-    const int status =
-        *record->token_subject != '\0' ? feature_check(sql, FEATURE_LINKED_IDENTITIES, &stored, err) : STATUS_OK;
-    if (status != STATUS_OK || !stored) {
-        return status;
+    if (*record->token_subject == '\0') {
+        return STATUS_OK;
     }
     identity_record other = *record;
     other.subject = record->token_subject;

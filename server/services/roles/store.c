@@ -3,7 +3,6 @@
 
 #include "proto/core/url.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/view_roles.h"
 #include "server/core/events/events.h"
 
@@ -124,23 +123,22 @@ void roles__emit(struct rpc_call *call, const struct named_kind *kind, const cha
     buf_free(&context);
 }
 
-struct guarded_write {
+struct role_write {
     db_write_fn write;
     void *work;
 };
 
-static int write_if_upgraded(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int run_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct guarded_write *in = ud;
-    return feature_require(sql, FEATURE_ROLES, err) == STATUS_OK ? in->write(sql, in->work, result, err)
-                                                                 : (int)err->code;
+    const struct role_write *in = ud;
+    return in->write(sql, in->work, result, err);
 }
 
 int roles__change(struct rpc_call *call, db_write_fn write, const void *work, size_t size, struct error *err)
 {
     static const struct change_kind kind = {
-        .step = "roles", .write = write_if_upgraded, .then = view_propagated, .then_blocks = true};
-    const struct guarded_write in = {write, arena_memdup(rpc_arena(call), work, size)};
+        .step = "roles", .write = run_write, .then = view_propagated, .then_blocks = true};
+    const struct role_write in = {write, arena_memdup(rpc_arena(call), work, size)};
     return change_start(call, &kind, &in, sizeof in, err);
 }
 

@@ -6,7 +6,6 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/services/transfer/copies.h"
 #include "server/services/transfer/failure.h"
@@ -50,8 +49,7 @@ static int insert_row(struct sql *sql, struct snapshot_change *change, const cha
 {
     const struct snapshot_owner *owner = change->owner;
     struct snapshot_target *target = &change->target;
-    if (feature_require(sql, owner->table->feature, err) != STATUS_OK ||
-        owner->find(sql, change->request, target, err) != STATUS_OK ||
+    if (owner->find(sql, change->request, target, err) != STATUS_OK ||
         owner->check_create(sql, &target->object, err) != STATUS_OK || check_count(sql, change, err) != STATUS_OK) {
         return (int)err->code;
     }

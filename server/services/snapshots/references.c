@@ -3,7 +3,6 @@
 
 #include "proto/rpc/codec.h"
 #include "server/core/base/daemon.h"
-#include "server/core/base/features.h"
 #include "server/model/devices/volume_source.h"
 #include "server/model/syntax.h"
 #include "storage/db.h"
@@ -11,7 +10,6 @@
 
 enum {
     /* The log has each record before and after its change, and one write is limited to 7 MiB. */
-    RECORDS_BYTES_MAX = 3 << 20,
     BATCH_BYTES_MAX = 512 << 10, /* leaves space for pending renames, and for several renames in one write */
 };
 
@@ -169,8 +167,7 @@ int references_copy_pending(struct sql *sql, int64_t from, int64_t to, struct er
 struct cursor {
     int64_t row; /* 0 at the end */
     size_t written_bytes;
-    bool can_defer;   /* the schema has the tables */
-    bool pending;     /* they had rows when this write began */
+    bool pending;     /* the tables of pending renames had rows when this write began */
     int64_t deferred; /* the row of this rename, or 0 */
 };
 
@@ -263,29 +260,19 @@ static int rename_in_next(struct sql *sql, const struct reference_rename *rename
     }
     references_note_change(holder.instance);
     const size_t bytes = cursor->written_bytes + protobuf_c_message_get_packed_size(&record->base);
-    if (bytes <= (cursor->can_defer ? BATCH_BYTES_MAX : RECORDS_BYTES_MAX)) {
-        return store_record(sql, cursor, record, arena, err);
-    }
-    if (cursor->can_defer) {
-        return defer_rename(sql, rename, cursor, err);
-    }
-    log_warn("snapshots.rename", "name=%s error=\"Too many snapshots: the oldest keep this name\"", rename->name);
-    cursor->row = 0;
-    return STATUS_OK;
+    return bytes <= BATCH_BYTES_MAX ? store_record(sql, cursor, record, arena, err)
+                                    : defer_rename(sql, rename, cursor, err);
 }
 
 int references_rename(struct sql *sql, const struct reference_rename *rename, struct error *err)
 {
     covey_assert((rename->kind == REFERENCE_VOLUME) == (rename->pool != NULL && rename->new_pool != NULL));
     struct cursor cursor = {.row = INT64_MAX};
-    bool known = false;
-    if (feature_check(sql, FEATURE_SNAPSHOTS, &known, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_DEFERRED_WORK, &cursor.can_defer, err) != STATUS_OK ||
-        references_are_pending(sql, &cursor.pending, err) != STATUS_OK) {
+    if (references_are_pending(sql, &cursor.pending, err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = STATUS_OK;
-    while (status == STATUS_OK && known && cursor.row != 0) {
+    while (status == STATUS_OK && cursor.row != 0) {
         struct arena arena;
         arena_init(&arena);
         status = rename_in_next(sql, rename, &cursor, &arena, err);

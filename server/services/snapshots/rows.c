@@ -2,7 +2,6 @@
 #include "rows.h"
 
 #include "proto/core/hint.h"
-#include "server/core/base/features.h"
 #include "server/services/transfer/copies.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -86,13 +85,8 @@ int snapshot_rows_drop(struct sql *sql, const struct snapshot_table *table, stru
                        int64_t *count, struct error *err)
 {
     char condition[CONDITION_BYTES_MAX];
-    bool known = false;
     if (count != NULL) {
         *count = 0;
-    }
-    const int status = feature_check(sql, table->feature, &known, err);
-    if (!known) {
-        return status;
     }
     write_condition(table, selection, condition);
     char *record = xasprintf(

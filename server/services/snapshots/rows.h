@@ -3,14 +3,12 @@
 #ifndef COVEY_SERVER_SNAPSHOTS_ROWS_H
 #define COVEY_SERVER_SNAPSHOTS_ROWS_H
 
-#include "server/core/base/features.h"
 #include "server/core/operations/kinds.h"
 #include "storage/sql.h"
 
 struct snapshot_table {
     const char *name;
     const char *object_column; /* refers to the instance or volume */
-    enum feature feature;      /* that brings the table */
     /* A query of the objects, with what volume_copies records about a snapshot's volume: id, node_id, storage_pool_id,
      * project, name and uuid. */
     const char *objects;

@@ -3,7 +3,6 @@
 #include "private.h"
 
 #include "references.h"
-#include "server/core/base/features.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/services/transfer/copied_sources.h"
 
@@ -43,9 +42,6 @@ static int read_sweep(struct sql *sql, void *ud, struct error *err)
     const struct snapshot_table *table = sweep->owner->table;
     sweep->expired = NULL;
     sweep->expired_count = 0;
-    if (feature_require(sql, table->feature, ERROR_IGNORED) != STATUS_OK) {
-        return STATUS_OK;
-    }
     const char *text = arena_printf(
         sweep->arena,
         "SELECT id, %s FROM %s WHERE operation = '' AND expiry_date > 0 AND expiry_date <= ?1 ORDER BY expiry_date",

@@ -2,7 +2,6 @@
 #include "copied_sources.h"
 
 #include "proto/core/hint.h"
-#include "server/core/base/features.h"
 #include "server/core/operations/jobs.h"
 #include "server/core/operations/operations.h"
 #include "source_claim.h"
@@ -21,11 +20,6 @@ int copied_source_add(struct sql *sql, const char *operation, enum job_kind kind
     const char *newest = is_volume ? "SELECT coalesce(max(id), 0) FROM storage_volumes_snapshots"
                                    : "SELECT coalesce(max(id), 0) FROM instances_snapshots";
     int64_t last = source.snapshot;
-    bool has_table = false;
-    const int status = feature_check(sql, FEATURE_COPIED_SOURCES, &has_table, err);
-    if (status != STATUS_OK || !has_table) {
-        return status;
-    }
     if (with_snapshots && source.snapshot == 0 && sql_get_int(sql, &last, err, newest, "") != STATUS_OK) {
         return (int)err->code;
     }

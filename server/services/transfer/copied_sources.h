@@ -16,7 +16,7 @@ struct copied_source {
 /* ---- inside a transaction ---- */
 
 /* Records that the operation reads the source under a claim of this kind. `with_snapshots` includes those that the
- * object has now. Does nothing before FEATURE_COPIED_SOURCES. */
+ * object has now. */
 int copied_source_add(struct sql *sql, const char *operation, enum job_kind kind, struct copied_source source,
                       bool with_snapshots, struct error *err);
 /* Finds what the operation reads. The ID is 0 if it has no record. */

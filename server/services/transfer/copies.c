@@ -11,7 +11,6 @@
 #include "covey/internal/v1/agent.pb-c.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/names.h"
 #include "server/core/scheduler/reconcile.h"
 #include "server/services/pools/pools.h"
@@ -107,23 +106,11 @@ static int read_removable(struct sql *sql, void *ud, struct error *err)
         "SELECT count(*) FROM volume_copies WHERE operation <> '' AND operation NOT IN (SELECT uuid FROM operations)";
     struct removal_round *in = ud;
     int64_t orphan_count = 0;
-    bool known = false, kinds = false;
     in->count = 0;
-    if (feature_check(sql, FEATURE_VOLUME_IDS, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
-    }
-    if (feature_check(sql, FEATURE_SNAPSHOTS, &kinds, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    char *text = arena_printf(
-        in->arena,
-        "SELECT id, node_id, storage_pool_id, %s, volume, project, name, uuid FROM volume_copies"
+    static const char text[] =
+        "SELECT id, node_id, storage_pool_id, kind, volume, project, name, uuid FROM volume_copies"
         " WHERE operation = '' AND (?1 = '' OR uuid = ?1) AND id > ?2 AND (?3 = 0 OR node_id = ?3)"
-        " AND (?4 = 0 OR storage_pool_id = ?4) AND epoch = " COPIES_EPOCH " AND " IN_SEARCHED_POOL " ORDER BY id",
-        kinds ? "kind" : "0");
+        " AND (?4 = 0 OR storage_pool_id = ?4) AND epoch = " COPIES_EPOCH " AND " IN_SEARCHED_POOL " ORDER BY id";
     struct sql_stmt *s = sql_query(sql, text, "siii", in->uuid, in->after, (int64_t)in->member, in->pool);
     while (in->count < COPIES_ROUND_MAX && sql_next(s)) {
         if (member_online(the_daemon, (uint64_t)sql_int(s, 1)) && !is_pinned(sql_text(s, 4))) {

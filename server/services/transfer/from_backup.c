@@ -61,8 +61,7 @@ static Covey__Internal__V1__UnpackBackupRequest *unpack_request(const struct tra
     return request;
 }
 
-/* The first request names all snapshots, so that the file is read once. A member of an earlier version unpacks only the
- * first one. The last volume is then missing, and each of the others needs a request of its own. */
+/* The first request names all snapshots, so that the file is read once. */
 static int unpack_snapshots(struct transfer *transfer, struct error *err)
 {
     const size_t count = transfer->snapshot_count;
@@ -75,16 +74,7 @@ static int unpack_snapshots(struct transfer *transfer, struct error *err)
     }
     requests[0]->others = requests + 1;
     requests[0]->n_others = count - 1;
-    for (size_t i = 0; i < count; i++) {
-        if (request_unpacking(transfer, requests[i], err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        const Covey__Internal__V1__VolumeSpec *last = requests[count - 1]->target;
-        if (i == 0 && agent_get_volume_usage(transfer__route(transfer), last, NULL, ERROR_IGNORED) == STATUS_OK) {
-            break;
-        }
-    }
-    return STATUS_OK;
+    return request_unpacking(transfer, requests[0], err);
 }
 
 static int unpack_volume(struct transfer *transfer, struct error *err)

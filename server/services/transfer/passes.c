@@ -2,7 +2,6 @@
  * it ran, so its duration predicts the last pass. */
 #include "passes.h"
 
-#include "server/core/base/features.h"
 #include "server/core/base/view.h"
 #include "server/model/storage/volume_disks.h"
 #include "server/model/storage/xfs_pools.h"
@@ -17,15 +16,10 @@ enum {
 
 enum pass_kind { PASS_IN_USE, PASS_LAST, PASS_WITHOUT_DISK };
 
-bool transfer_updates_disks(void)
-{
-    return feature_is_usable(FEATURE_DISK_UPDATES);
-}
-
 /* A live move starts from the newer of the replica and the last snapshot. A current replica lacks only newer ones. */
 static bool starts_from_snapshot(const struct transfer *transfer)
 {
-    return transfer_updates_disks() && transfer->snapshot_count > 0 &&
+    return transfer->snapshot_count > 0 &&
            (transfer->replica == NULL ||
             (!transfer->compare && transfer->snapshots[transfer->snapshot_count - 1].recorded));
 }
@@ -74,16 +68,8 @@ static int run_pass(struct transfer *transfer, enum pass_kind kind, struct error
 static int run_round(struct transfer *const *transfers, size_t count, struct error *err)
 {
     for (size_t i = 0; i < count; i++) {
-        struct error why = ERROR_INIT;
-        const bool first = transfers[i]->passes == PASSES_NONE;
-        const int status =
-            transfers[i]->passes != PASSES_UNSUPPORTED ? run_pass(transfers[i], PASS_IN_USE, &why) : STATUS_OK;
-        if (status == STATUS_UNIMPLEMENTED && first) { /* a member has an earlier version */
-            log_info("transfer.whole", "volume=%s text=\"%s\"", transfers[i]->volume.source->id, why.text);
-            transfers[i]->passes = PASSES_UNSUPPORTED;
-        } else if (status != STATUS_OK) {
-            *err = why;
-            return status;
+        if (run_pass(transfers[i], PASS_IN_USE, err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
     return STATUS_OK;
@@ -162,7 +148,7 @@ bool transfer__follows_snapshot(const struct transfer *transfer, const struct tr
 {
     const bool is_unused = part != &transfer->volume || (transfer->moves && transfer->passes == PASSES_NONE);
     return volume_has_disk(transfer->volume.target) && is_unused && !str_empty(transfer__preceding(transfer, part)) &&
-           transfer->like == NULL && transfer->replica == NULL && !keeps_sharing(transfer) && transfer_updates_disks();
+           transfer->like == NULL && transfer->replica == NULL && !keeps_sharing(transfer);
 }
 
 int transfer__run_from_snapshot(struct transfer *transfer, const struct transfer_part *part, struct error *err)

@@ -8,10 +8,8 @@
 
 /* Fetches the snapshots of all transfers, and repeats passes over their volumes while that shortens the last one. */
 int transfers_run_in_use(struct transfer *const *transfers, size_t count, struct error *err);
-/* Completes the volume, which nothing uses any more. Copies all of it if a member does not support passes. */
+/* Completes the volume, which nothing uses any more. Without earlier passes, copies all of it. */
 int transfer_run_last_pass(struct transfer *transfer, struct error *err);
-/* Whether all members can start a disk from a replica or a snapshot, and send only its differences. */
-bool transfer_updates_disks(void);
 /* For a live move: creates the volume with all files, but without copying its disk. That has the data of the replica or
  * the last snapshot if possible, and is otherwise one hole. */
 int transfer_run_without_disk(struct transfer *transfer, struct error *err);

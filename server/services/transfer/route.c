@@ -45,7 +45,7 @@ static void report_restore(uint64_t member)
     if (status == STATUS_OK) {
         backup_report_progress(restoring->op, "restore_backup_progress", progress->size, restoring->since_ms);
     }
-    restoring->has_no_progress = status == STATUS_NOT_FOUND || status == STATUS_UNIMPLEMENTED;
+    restoring->has_no_progress = status == STATUS_NOT_FOUND;
     arena_clear(&arena);
 }
 

@@ -3,7 +3,6 @@
 #include "source_claim.h"
 
 #include "copied_sources.h"
-#include "server/core/base/features.h"
 #include "server/model/backups/consistency.h"
 #include "source.h"
 
@@ -178,8 +177,7 @@ static int release_source(struct source_claim *claim, struct error *err)
 bool source_claim_admits_changes(const struct source_claim *claim)
 {
     const VolumeSpec *source = claim->transfer->volume.source;
-    return source->kind == VOLUME_ROOT && !source->machine &&
-           feature_is_on_member(FEATURE_RELEASE_0_5, claim->transfer->from);
+    return source->kind == VOLUME_ROOT && !source->machine;
 }
 
 int source_claim_shorten(struct source_claim *claim, struct error *err)

@@ -5,7 +5,6 @@
 #include "server/agent/registry/registry.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "source_claim.h"
 #include <stdlib.h>
 #include <string.h>
@@ -285,15 +284,14 @@ bool transfer_will_resume(const struct error *err)
 
 /* ---- an image as the source ---- */
 
-/* A deposed leader must not continue or undo a hand-over. A member before version 0.5 would go on unpacking after a
- * cancellation, and might finish after the cleanup. */
+/* A deposed leader must not continue or undo a hand-over. */
 static struct agent_route route_for_image(const struct transfer *transfer)
 {
     struct arena *arena = op_arena(transfer->op);
     if (transfer->moved != NULL) {
         return to_agent_as_leader(transfer->member, arena, TRANSFER_MS);
     }
-    if (str_empty(transfer->image) || !feature_is_on_member(FEATURE_RELEASE_0_5, transfer->member)) {
+    if (str_empty(transfer->image)) {
         return to_agent(transfer->member, arena, UNPACK_IMAGE_MS);
     }
     return to_agent_until_cancelled(transfer->op, transfer->member, UNPACK_IMAGE_MS);

@@ -79,7 +79,7 @@ struct transfer {
     ProtobufCBinaryData hard_links; /* optional: see covey.v1.InstanceSource */
     bool peer_waits;                /* a session with another server is open */
 
-    enum { PASSES_NONE, PASSES_UNSUPPORTED, PASSES_STREAMED, PASSES_FILES } passes; /* see passes.h */
+    enum { PASSES_NONE, PASSES_STREAMED, PASSES_FILES } passes; /* see passes.h */
 
     /* The volatile keys that the destination has chosen for a new instance, or NULL. */
     const Covey__Internal__V1__InstanceKeys *keys;

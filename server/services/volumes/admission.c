@@ -3,7 +3,6 @@
 
 #include "nfs.h"
 #include "proto/core/hint.h"
-#include "server/core/base/features.h"
 #include "server/model/storage/storage_keys.h"
 #include "server/services/pools/size_limits.h"
 #include "server/services/snapshots/names.h"
@@ -346,36 +345,12 @@ static int check_quota(struct sql *sql, const struct volume_admission *in, struc
     return status != STATUS_OK && size_is_zero && is_waived(in, err) ? STATUS_OK : status;
 }
 
-/* An older member would ignore these keys and change the owners of the files, and take an ISO for a block volume. */
-static int check_members_share(struct sql *sql, const struct check *check, struct error *err)
-{
-    const struct settings *config = &check->in->next->config;
-    if (check->in->next->iso) {
-        return feature_require(sql, FEATURE_MACHINES, err);
-    }
-    if (!volume_flag(config, VOLUME_SHIFTED) && !volume_flag(config, VOLUME_UNMAPPED)) {
-        return STATUS_OK;
-    }
-    return feature_require(sql, FEATURE_SHARED_VOLUMES, err);
-}
-
-/* An older member would ignore these keys too. */
-static int check_initial(struct sql *sql, const struct check *check, struct error *err)
+static int check_initial(const struct check *check, struct error *err)
 {
     for (size_t i = 0; i < check->changed.count; i++) {
         const char *key = check->changed.items[i].key;
         if (str_prefix(key, "initial.") && check->in->next->block) {
             return error_invalid(err, "config", "Volume option \"%s\" needs the content type filesystem", key);
-        }
-        if (str_prefix(key, "initial.") && feature_require(sql, FEATURE_APPLICATIONS, err) != STATUS_OK) {
-            return error_prefix(err, "Cannot set %s yet", key);
-        }
-        if (words_contain(KEEP_LAST_CONTENTS_KEY " dependent snapshots.expiry.manual", key) &&
-            feature_require(sql, FEATURE_RELEASE_0_4, err) != STATUS_OK) {
-            return error_prefix(err, "Cannot set %s yet", key);
-        }
-        if (str_prefix(key, "backups.keep.") && feature_require(sql, FEATURE_RELEASE_0_3, err) != STATUS_OK) {
-            return error_prefix(err, "Cannot set %s yet", key);
         }
     }
     return STATUS_OK;
@@ -392,9 +367,8 @@ static int check_all(struct sql *sql, struct check *check, struct error *err)
     check->driver = arena_strdup(check->arena, driver);
     free(driver);
     find_changed(check);
-    if (check_validity(sql, check, err) != STATUS_OK || check_members_share(sql, check, err) != STATUS_OK ||
-        check_initial(sql, check, err) != STATUS_OK || check_restrictions(sql, check, err) != STATUS_OK ||
-        check_protected_keys(check, err) != STATUS_OK) {
+    if (check_validity(sql, check, err) != STATUS_OK || check_initial(check, err) != STATUS_OK ||
+        check_restrictions(sql, check, err) != STATUS_OK || check_protected_keys(check, err) != STATUS_OK) {
         return (int)err->code;
     }
     return check_quota(sql, check->in, err);

@@ -1,31 +1,23 @@
 #include "backup_rows.h"
 
-#include "server/core/base/features.h"
 #include "server/model/backups/consistency.h"
 
 /* The condition for a struct backup_filter. */
 #define CHOSEN                                                                                                         \
     "(?1 = 0 OR id = ?1) AND (?2 = 0 OR instance_id = ?2) AND (?3 = 0 OR storage_volume_id = ?3)"                      \
     " AND (?4 IS NULL OR name = ?4) AND (?5 IS NULL OR operation = ?5)"
-#define LOAD(facts)                                                                                                    \
+#define LOAD                                                                                                           \
     "SELECT id, coalesce(instance_id, 0), coalesce(storage_volume_id, 0), creation_date, expiry_date, size, node_id,"  \
-    " without_snapshots, optimized_storage, scheduled, file, name, operation, " facts " FROM backups WHERE " CHOSEN    \
-    " ORDER BY creation_date, id"
+    " without_snapshots, optimized_storage, scheduled, file, name, operation, consistency, contents, omitted"          \
+    " FROM backups WHERE " CHOSEN " ORDER BY creation_date, id"
 
 int backups_load(struct sql *sql, const struct backup_filter *filter, struct arena *arena, struct backup **out,
                  size_t *count, struct error *err)
 {
-    bool known = false;
     *out = NULL;
     *count = 0;
-    bool has_facts = false;
-    if (feature_check(sql, FEATURE_CONSISTENCY, &known, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_BACKUP_FACTS, &has_facts, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const char *earlier = known ? LOAD("consistency, 0, ''") : LOAD("'', 0, ''");
-    struct sql_stmt *s = sql_query(sql, has_facts ? LOAD("consistency, contents, omitted") : earlier, "iiiss",
-                                   filter->id, filter->instance, filter->volume, filter->name, filter->operation);
+    struct sql_stmt *s =
+        sql_query(sql, LOAD, "iiiss", filter->id, filter->instance, filter->volume, filter->name, filter->operation);
     while (sql_next(s)) {
         *out = arena_grow(arena, *out, *count, sizeof **out);
         (*out)[(*count)++] = (struct backup){.id = sql_int(s, 0),
@@ -50,18 +42,9 @@ int backups_load(struct sql *sql, const struct backup_filter *filter, struct are
 
 int backup_store_consistency(struct sql *sql, const struct backup *backup, struct error *err)
 {
-    bool has_consistency = false, has_facts = false;
-    if (feature_check(sql, FEATURE_CONSISTENCY, &has_consistency, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_BACKUP_FACTS, &has_facts, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (has_facts) {
-        return sql_exec(sql, err, "UPDATE backups SET consistency = ?2, contents = ?3, omitted = ?4 WHERE id = ?1",
-                        "isis", backup->id, backup->consistency, (int64_t)backup->contents, backup->omitted);
-    }
-    return has_consistency ? sql_exec(sql, err, "UPDATE backups SET consistency = ?2 WHERE id = ?1", "is", backup->id,
-                                      backup->consistency)
-                           : STATUS_OK;
+
+    return sql_exec(sql, err, "UPDATE backups SET consistency = ?2, contents = ?3, omitted = ?4 WHERE id = ?1", "isis",
+                    backup->id, backup->consistency, (int64_t)backup->contents, backup->omitted);
 }
 
 int backups_abandon_files(struct sql *sql, const struct backup_filter *filter, struct error *err)
@@ -80,11 +63,6 @@ int backups_abandon_files(struct sql *sql, const struct backup_filter *filter, s
 
 int backups_drop(struct sql *sql, const struct backup_filter *filter, struct error *err)
 {
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_BACKUPS, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     if (backups_abandon_files(sql, filter, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -4,7 +4,6 @@
 #include "replica_parts.h"
 #include "replica_rows.h"
 #include "server/core/base/cluster_calls.h"
-#include "server/core/base/features.h"
 #include "unused_failover.h"
 #include "volumes.h"
 
@@ -40,11 +39,8 @@ static int needs_mark(struct sql *sql, int64_t instance, enum which_instances wh
         " OR EXISTS (SELECT 1 FROM instances_config WHERE instance_id = ?1 AND key = 'replica.members')"
         " OR EXISTS (SELECT 1 FROM instances_profiles p JOIN profiles_config c ON c.profile_id = p.profile_id"
         " WHERE p.instance_id = ?1 AND c.key = 'replica.members'))";
-    bool known = false;
     int64_t count = 0;
-    if (feature_check(sql, FEATURE_REPLICA_EVIDENCE, &known, err) != STATUS_OK ||
-        (known &&
-         sql_get_int(sql, &count, err, query, "ii", instance, (int64_t)(which == ANY_INSTANCE)) != STATUS_OK)) {
+    if (sql_get_int(sql, &count, err, query, "ii", instance, (int64_t)(which == ANY_INSTANCE)) != STATUS_OK) {
         return (int)err->code;
     }
     *needs = count > 0;
@@ -54,15 +50,6 @@ static int needs_mark(struct sql *sql, int64_t instance, enum which_instances wh
 /* The date grows and follows all replicas even if the clock was set back. */
 static int store_mark(struct sql *sql, int64_t instance, struct error *err)
 {
-    bool known = false;
-    if (feature_check(sql, FEATURE_CONTENT_CHANGES, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!known) { /* leaders of version 0.4 understand this too */
-        return sql_exec(sql, err,
-                        "UPDATE instances_replicas SET rest_mark = 0 WHERE instance_id = ?1 AND rest_mark > 0", "i",
-                        instance);
-    }
     return sql_exec(sql, err,
                     "INSERT INTO instances_content_changes (instance_id, changed_date)"
                     " SELECT ?1, max(?2, coalesce(max(taken_date), 0) + 1) FROM instances_replicas"
@@ -251,7 +238,7 @@ int content_change_report(const RecordChangeRequest *change, struct error *err)
     struct error why = ERROR_INIT;
     const int status =
         ask_cluster(NULL, "covey.internal.v1.VolumeVisits", "RecordChange", &change->base, &response, &arena, &why);
-    if (status == STATUS_OK || status == STATUS_UNIMPLEMENTED) {
+    if (status == STATUS_OK) {
         return STATUS_OK;
     }
     *err = why;

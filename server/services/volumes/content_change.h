@@ -30,7 +30,7 @@ int content_change_record_instance(int64_t instance, struct error *err);
 /* On the leader, before the instance with this UUID runs with the volume: marks the stopped ones whose replicas have a
  * copy. */
 int content_change_record_attachment(int64_t volume, const char *uuid, struct error *err);
-/* On any member, after a client's change of files. Does nothing if the leader is older than 0.5. */
+/* On any member, after a client's change of files. */
 int content_change_report(const Covey__Internal__V1__RecordChangeRequest *change, struct error *err);
 /* The leader's handler of that report. */
 int content_change_serve(struct rpc_call *call, const Covey__Internal__V1__RecordChangeRequest *request,

@@ -2,7 +2,6 @@
  * gets the content. Handlers and runs are on the leader, on worker threads. */
 #include "handlers.h"
 #include "nfs.h"
-#include "server/core/base/features.h"
 #include "server/core/base/strictness.h"
 #include "serving.h"
 #include "task.h"
@@ -122,8 +121,7 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     const char *slash = strchr(in->from->name, '/');
     const char *name =
         slash != NULL ? arena_printf(in->arena, "%.*s", (int)(slash - in->from->name), in->from->name) : in->from->name;
-    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, err) != STATUS_OK ||
-        find_source(sql, in, name, &source, err) != STATUS_OK || volume_check_copy(sql, source, err) != STATUS_OK ||
+    if (find_source(sql, in, name, &source, err) != STATUS_OK || volume_check_copy(sql, source, err) != STATUS_OK ||
         (slash != NULL && volume_snapshot_load(sql, source->id, slash + 1, in->arena, &snapshot, err) != STATUS_OK)) {
         return (int)err->code;
     }

@@ -14,7 +14,6 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/data_guard.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
@@ -59,7 +58,7 @@ int volume_store_config(struct sql *sql, int64_t id, const struct settings *conf
 
 /* ---- creation ---- */
 
-static bool default_applies(struct sql *sql, const struct volume *volume, const char *key, const char *driver)
+static bool default_applies(const struct volume *volume, const char *key, const char *driver)
 {
     if (settings_get(&volume->config, key) != NULL || str_prefix(key, "user.") || !volume_key_supported(key, driver)) {
         return false;
@@ -71,8 +70,7 @@ static bool default_applies(struct sql *sql, const struct volume *volume, const 
         return true;
     }
     return !volume->block && !volume_flag(&volume->config, VOLUME_SHIFTED) &&
-           !volume_flag(&volume->config, VOLUME_UNMAPPED) &&
-           feature_require(sql, FEATURE_SHARED_VOLUMES, ERROR_IGNORED) == STATUS_OK;
+           !volume_flag(&volume->config, VOLUME_UNMAPPED);
 }
 
 int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driver, struct arena *arena,
@@ -85,7 +83,7 @@ int volume_add_defaults(struct sql *sql, struct volume *volume, const char *driv
     for (size_t i = 0; i < shared.count; i++) {
         const struct setting *item = &shared.items[i];
         const char *key = str_prefix(item->key, "volume.") ? item->key + strlen("volume.") : NULL;
-        if (key != NULL && default_applies(sql, volume, key, driver)) {
+        if (key != NULL && default_applies(volume, key, driver)) {
             settings_set(&volume->config, key, item->value, arena);
             settings_set(defaults, key, item->value, arena);
         }
@@ -195,8 +193,7 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     char id[37];
     if (phased_load(sql, &pool_kind, in->request->pool, &pool, in->arena, err) != STATUS_OK ||
         project_using(sql, project_or_default(in->request->project), "features.storage.volumes", &in->volume.project_id,
-                      err) != STATUS_OK ||
-        feature_require(sql, FEATURE_CUSTOM_VOLUMES, err) != STATUS_OK) {
+                      err) != STATUS_OK) {
         return (int)err->code;
     }
     if (pool_takes_custom(&pool, err) != STATUS_OK) {
@@ -506,14 +503,7 @@ struct sweep {
 static int read_unfinished(struct sql *sql, void *ud, struct error *err)
 {
     struct sweep *in = ud;
-    bool known = false;
     in->count = 0;
-    if (feature_check(sql, FEATURE_CUSTOM_VOLUMES, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
-    }
     struct sql_stmt *s = sql_query(
         sql,
         "SELECT id, storage_pool_id, node_id, volume, name FROM storage_volumes WHERE type = " SQL_VOLUME_CUSTOM

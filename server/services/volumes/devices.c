@@ -2,7 +2,6 @@
 #include "devices.h"
 
 #include "admission.h"
-#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/model/devices/volume_source.h"
 #include "volumes.h"
@@ -89,9 +88,7 @@ static int check_path(const struct device_settings *device, const struct volume 
                          device->name, volume_content(volume));
 }
 
-/* An older member would mount the whole volume. */
-static int check_subpath(struct sql *sql, const struct device_settings *device, const struct volume *volume,
-                         struct error *err)
+static int check_subpath(const struct device_settings *device, const struct volume *volume, struct error *err)
 {
     if (volume == NULL || *volume_source_subpath(settings_get(&device->options, "source")) == '\0') {
         return STATUS_OK;
@@ -103,11 +100,7 @@ static int check_subpath(struct sql *sql, const struct device_settings *device, 
             "type filesystem",
             device->name);
     }
-    const struct settings *options = &device->options;
-    const bool has_owner = settings_get(options, "initial.uid") != NULL ||
-                           settings_get(options, "initial.gid") != NULL ||
-                           settings_get(options, "initial.mode") != NULL;
-    return feature_require(sql, has_owner ? FEATURE_RELEASE_0_5 : FEATURE_APPLICATIONS, err);
+    return STATUS_OK;
 }
 
 int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
@@ -123,7 +116,7 @@ int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, con
         bool serves = false;
         status = name != NULL ? find_device_volume(sql, project, member, device, &arena, &volume, err) : STATUS_OK;
         if (status == STATUS_OK) {
-            status = check_subpath(sql, device, volume, err);
+            status = check_subpath(device, volume, err);
         }
         if (status == STATUS_OK && name != NULL && volume == NULL) {
             status = error_invalid(

@@ -12,7 +12,6 @@
 #include "server/cluster/members.h"
 #include "server/cluster/offline.h"
 #include "server/core/base/cluster_calls.h"
-#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
 #include "server/services/pools/rules.h"
@@ -54,8 +53,7 @@ static int read_accessible(struct sql *sql, void *ud, struct error *err)
 {
     struct volume_lookup *in = ud;
     bool serves = false;
-    if (feature_require(sql, FEATURE_RELEASE_0_3, err) != STATUS_OK ||
-        volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK ||
+    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK ||
         check_shared_volume(sql, in, err) != STATUS_OK ||
         volume_serves(sql, in->volume->id, &serves, err) != STATUS_OK) {
         return (int)err->code;
@@ -136,8 +134,7 @@ static int emit_volume_event(struct rpc_call *call, const Covey__Internal__V1__E
     return STATUS_OK;
 }
 
-/* The caller's record may be older than its job. An offline member's volume cannot be read anyway, and members before
- * version 0.3 have no visits. */
+/* The caller's record may be older than its job. An offline member's volume cannot be read anyway. */
 int volume_files_end_visits(const struct volume *volume, struct error *err)
 {
     if (volume->block) {
@@ -155,7 +152,7 @@ int volume_files_end_visits(const struct volume *volume, struct error *err)
         status = volume_visit_agent_end_visits(route, &spec, NULL, &why);
     }
     arena_clear(&arena);
-    if (status == STATUS_OK || status == STATUS_NOT_FOUND || status == STATUS_UNIMPLEMENTED) {
+    if (status == STATUS_OK || status == STATUS_NOT_FOUND) {
         return STATUS_OK;
     }
     *err = why;
@@ -175,9 +172,7 @@ static int request_location(struct rpc_call *call, struct volume_location *locat
     const int status =
         ask_cluster(call, VISITS_SERVICE, "LocateVolume", &location->question.base, &response, rpc_arena(call), err);
     location->answer = (const Covey__Internal__V1__LocateVolumeResponse *)response;
-    return status == STATUS_UNIMPLEMENTED ? error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                                                          "Access to the files of volumes needs an upgraded leader")
-                                          : status;
+    return status;
 }
 
 static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, uint64_t *member, struct error *err)

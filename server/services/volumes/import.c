@@ -1,7 +1,6 @@
 /* See import.h. */
 #include "import.h"
 
-#include "server/core/base/features.h"
 #include "task.h"
 
 #include "nfs.h"
@@ -165,8 +164,7 @@ int volume_import_prepare(struct sql *sql, const struct volume_import *import, c
                                                .targeted = import->targeted,
                                                .external = true,
                                                .from_backup = !import->raw};
-    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, err) != STATUS_OK ||
-        compose_volume(sql, import, !caller->restricted, arena, &next, err) != STATUS_OK ||
+    if (compose_volume(sql, import, !caller->restricted, arena, &next, err) != STATUS_OK ||
         volume_name_free(sql, &next.volume, err) != STATUS_OK || volume_admit(sql, &admission, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -4,7 +4,6 @@
 
 #include "server/cluster/members.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
@@ -42,8 +41,7 @@ static int write_settings(struct sql *sql, void *ud, struct buf *result, struct 
     struct volume *volume = NULL;
     struct settings next = {0};
     size_t len = 0;
-    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, err) != STATUS_OK ||
-        volume_find_instance(sql, &in->filter, in->arena, &volume, err) != STATUS_OK ||
+    if (volume_find_instance(sql, &in->filter, in->arena, &volume, err) != STATUS_OK ||
         (!str_empty(request->if_match) &&
          etag_check(request->if_match, volume_show(volume, NULL, 0, in->arena)->etag, err) != STATUS_OK)) {
         return (int)err->code;
@@ -88,8 +86,7 @@ static int write_snapshot(struct sql *sql, void *ud, struct buf *result, struct 
     const Covey__V1__UpdateStorageVolumeSnapshotRequest *request = in->request;
     struct volume *volume = NULL;
     struct volume_snapshot was = {.name = request->name};
-    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, err) != STATUS_OK ||
-        volume_find_instance(sql, &in->filter, in->arena, &volume, err) != STATUS_OK) {
+    if (volume_find_instance(sql, &in->filter, in->arena, &volume, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *s = sql_query(sql,
@@ -138,21 +135,16 @@ int volume_of_instance_snapshot_update(struct rpc_call *call,
 
 int volume_settings_restore(struct sql *sql, int64_t instance, int64_t snapshot, struct error *err)
 {
-    return feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) != STATUS_OK
-               ? STATUS_OK
-               : sql_exec(sql, err,
-                          "UPDATE instances SET volume_settings = (SELECT volume_settings FROM instances_snapshots "
-                          "WHERE id = ?2) WHERE id = ?1",
-                          "ii", instance, snapshot);
+    return sql_exec(sql, err,
+                    "UPDATE instances SET volume_settings = (SELECT volume_settings FROM instances_snapshots "
+                    "WHERE id = ?2) WHERE id = ?1",
+                    "ii", instance, snapshot);
 }
 
 int volume_settings_read(struct sql *sql, int64_t instance, const char *snapshot, struct arena *arena,
                          struct settings *config, const char **description, struct error *err)
 {
     *description = "";
-    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) != STATUS_OK) {
-        return STATUS_OK;
-    }
     struct sql_stmt *s =
         snapshot == NULL
             ? sql_query(sql, "SELECT volume_settings FROM instances WHERE id = ?1", "i", instance)
@@ -169,7 +161,7 @@ int volume_settings_write(struct sql *sql, int64_t instance, const char *snapsho
 {
     struct arena arena;
     size_t len = 0;
-    if (check_keys(config, err) != STATUS_OK || feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, err) != STATUS_OK) {
+    if (check_keys(config, err) != STATUS_OK) {
         return (int)err->code;
     }
     arena_init(&arena);

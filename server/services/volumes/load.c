@@ -4,7 +4,6 @@
 #include "content_change.h"
 #include "nfs.h"
 #include "proto/core/url.h"
-#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
 #include "server/model/devices/volume_source.h"
@@ -83,16 +82,11 @@ int volumes_load(struct sql *sql, const struct volume_filter *filter, struct are
 {
     struct phased_row pool = {0};
     int64_t project = 0;
-    bool known = false;
     *out = NULL;
     *count = 0;
     if (phased_load(sql, &pool_kind, filter->pool, &pool, arena, err) != STATUS_OK ||
-        project_using(sql, filter->project, FEATURE, &project, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_CUSTOM_VOLUMES, &known, err) != STATUS_OK) {
+        project_using(sql, filter->project, FEATURE, &project, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
     }
     struct sql_stmt *s =
         sql_query(sql,
@@ -106,15 +100,8 @@ int volumes_load(struct sql *sql, const struct volume_filter *filter, struct are
 
 int volumes_load_all(struct sql *sql, struct arena *arena, struct volume **out, size_t *count, struct error *err)
 {
-    bool known = false;
     *out = NULL;
     *count = 0;
-    if (feature_check(sql, FEATURE_CUSTOM_VOLUMES, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
-    }
     return take_rows(sql, sql_query(sql, COLUMNS, ""), arena, out, count, err);
 }
 
@@ -158,8 +145,8 @@ int volume_name_free(struct sql *sql, const struct volume *volume, struct error 
 int volumes_of_instances(struct sql *sql, const struct volume_filter *filter, struct arena *arena, struct volume **out,
                          size_t *count, struct error *err)
 {
-    static const char text[] = "SELECT i.id, i.name, n.id, n.name, i.creation_date, %s, i.type FROM instances i JOIN "
-                               "nodes n ON n.id = i.node_id"
+    static const char text[] = "SELECT i.id, i.name, n.id, n.name, i.creation_date, i.volume_settings, i.type"
+                               " FROM instances i JOIN nodes n ON n.id = i.node_id"
                                " WHERE i.storage_pool_id = ?1 AND i.project_id = ?2 AND (?3 = 0 OR i.node_id = ?3)"
                                " AND i.name BETWEEN ?4 AND ?6 AND (?5 < 0 OR i.type = ?5) ORDER BY 2, 4";
     struct phased_row pool = {0};
@@ -170,11 +157,9 @@ int volumes_of_instances(struct sql *sql, const struct volume_filter *filter, st
         project_id(sql, filter->project, &project, err) != STATUS_OK) {
         return (int)err->code;
     }
-    bool settings = feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) == STATUS_OK,
-         remote = pool_driver_remote(pool.type);
+    const bool remote = pool_driver_remote(pool.type);
     struct sql_stmt *s =
-        sql_query(sql, arena_printf(arena, text, settings ? "i.volume_settings" : "NULL"), "iiisis", pool.id, project,
-                  remote ? 0 : (int64_t)filter->member, first_name(filter),
+        sql_query(sql, text, "iiisis", pool.id, project, remote ? 0 : (int64_t)filter->member, first_name(filter),
                   str_empty(filter->type) ? -1 : (int64_t)instance_type_of(filter->type), last_name(filter));
     while (sql_next(s)) {
         *out = arena_grow(arena, *out, *count, sizeof **out);

@@ -2,7 +2,6 @@
  * destination gets copies, one transaction switches the volume over, and the former copies are removed. A move that
  * changes only the project copies no data. */
 #include "handlers.h"
-#include "server/core/base/features.h"
 #include "server/core/base/strictness.h"
 #include "shown_users.h"
 #include "task.h"
@@ -228,8 +227,7 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     struct volume_user *users = NULL;
     size_t count = 0;
     covey__internal__v1__volume_task__init(&in->task);
-    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, err) != STATUS_OK ||
-        volume_find(sql, &in->filter, in->arena, &volume, err) != STATUS_OK ||
+    if (volume_find(sql, &in->filter, in->arena, &volume, err) != STATUS_OK ||
         volume_check_not_moving(sql, volume, in->operation, in->arena, err) != STATUS_OK ||
         phased_load(sql, &pool_kind, str_empty(request->pool) ? request->from_pool : request->pool, &pool, in->arena,
                     err) != STATUS_OK ||

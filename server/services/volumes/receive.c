@@ -1,7 +1,6 @@
 /* Receives a custom volume from another server. Either the member connects to the sender (pull), or a client connects
  * the two (push). */
 #include "handlers.h"
-#include "server/core/base/features.h"
 #include "task.h"
 
 #include "proto/core/hint.h"
@@ -54,7 +53,6 @@ static int find_place(struct sql *sql, struct receiving *in, struct error *err)
     covey__internal__v1__volume_task__init(&in->task);
     if (phased_load(sql, &pool_kind, in->request->pool, &pool, in->arena, err) != STATUS_OK ||
         project_using(sql, filter.project, "features.storage.volumes", &in->task.project, err) != STATUS_OK ||
-        feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, err) != STATUS_OK ||
         volumes_load(sql, &filter, in->arena, &existing, &count, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -5,7 +5,6 @@
 #include "files.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/pools.h"
@@ -166,14 +165,7 @@ struct leaving {
 static int read_leaving(struct sql *sql, void *ud, struct error *err)
 {
     struct leaving *in = ud;
-    bool known = false;
     in->count = 0;
-    if (feature_check(sql, FEATURE_CUSTOM_VOLUMES, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
-    }
     struct sql_stmt *s =
         sql_query(sql,
                   "SELECT v.id FROM storage_volumes v JOIN storage_pools o ON o.id = v.storage_pool_id"

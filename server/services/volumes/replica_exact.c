@@ -1,17 +1,14 @@
 /* See replica_exact.h. */
 #include "replica_exact.h"
 
-#include "server/core/base/features.h"
 #include "server/model/backups/consistency.h"
 #include <inttypes.h>
 #include <string.h>
 
 int replica_is_exact(struct sql *sql, const struct replica *root, bool *exact, struct error *err)
 {
-    bool known = false;
     int64_t count = 0;
-    if (feature_check(sql, FEATURE_EXACT_REPLICAS, &known, err) != STATUS_OK ||
-        (known && root != NULL && root->state != REPLICA_DAMAGED &&
+    if ((root != NULL && root->state != REPLICA_DAMAGED &&
          sql_get_int(sql, &count, err, "SELECT count(*) FROM instances_replicas WHERE id = ?1 AND exact", "i",
                      root->id) != STATUS_OK)) {
         return (int)err->code;
@@ -29,10 +26,8 @@ bool replica_part_is_empty(const struct replica *root, int64_t of)
 
 static int store_evidence(struct sql *sql, const struct replica *row, struct error *err)
 {
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_REPLICA_EVIDENCE, &known, err);
-    if (status != STATUS_OK || !known || row->snapshot != 0) {
-        return status;
+    if (row->snapshot != 0) {
+        return STATUS_OK;
     }
     return sql_exec(sql, err,
                     "UPDATE instances_replicas SET ahead = ?2, rest_mark = ?3, fingerprint = ?4, empty_parts = ?5"
@@ -48,10 +43,8 @@ int replica_insert(struct sql *sql, const struct replica *row, bool exact, struc
                                 " volume, taken_date) VALUES (?1, ?2, ?3, ?4, ?5, ?6)",
                                 "iiiisi", row->instance, row->snapshot, (int64_t)row->member, row->pool_id, row->volume,
                                 row->taken_ns);
-    bool known = false;
     if (status != STATUS_OK || store_evidence(sql, row, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_CONSISTENCY, &known, err) != STATUS_OK ||
-        (known && !str_empty(row->consistency) &&
+        (!str_empty(row->consistency) &&
          sql_exec(sql, err, "UPDATE instances_replicas SET consistency = ?2 WHERE volume = ?1", "ss", row->volume,
                   row->consistency) != STATUS_OK)) {
         return (int)err->code;

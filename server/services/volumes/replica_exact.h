@@ -8,7 +8,7 @@
 
 /* The answer covers the snapshots and volumes on the member of `root`. It is false if `root` is NULL. */
 int replica_is_exact(struct sql *sql, const struct replica *root, bool *exact, struct error *err);
-/* Whether the root's replica dates from before FEATURE_REPLICA_EVIDENCE. It may then lack the flags of chattr and
+/* Whether the root's replica dates from before version 0.4. It may then lack the flags of chattr and
  * privileged attributes, which no difference would add, and its order to a stop is unknown. */
 static inline bool replica_predates_evidence(const struct replica *root)
 {
@@ -16,7 +16,7 @@ static inline bool replica_predates_evidence(const struct replica *root)
 }
 /* Whether the update that wrote this replica found the custom volume `of`, or the root for 0, entirely empty. */
 bool replica_part_is_empty(const struct replica *root, int64_t of);
-/* Inserts the row of a root or a snapshot. `exact` needs FEATURE_EXACT_REPLICAS. */
+/* Inserts the row of a root or a snapshot. */
 int replica_insert(struct sql *sql, const struct replica *row, bool exact, struct error *err);
 /* Describes the replica `id` of the transfer's volume, as its destination knows it. */
 Covey__Internal__V1__VolumeSpec *replica_volume(const struct transfer *transfer, const char *id);

@@ -1,8 +1,6 @@
 /* See replica_parts.h. */
 #include "replica_parts.h"
 
-#include "server/core/base/features.h"
-
 static_assert(PART_VOLUME == 1 && PART_SNAPSHOT == 2 && PART_SOURCE == 3, "numbers in the queries");
 static_assert(VOLUME_CUSTOM == 1 && VOLUME_SNAPSHOT == 2, "numbers in the queries");
 
@@ -95,9 +93,8 @@ int replica_parts_drop_orphans(struct sql *sql, int64_t instance, struct error *
         " WHERE p.instance_id BETWEEN ?1 AND ?2 AND NOT " IN_USE,
         "DELETE FROM instances_replicas_parts AS p WHERE p.instance_id BETWEEN ?1 AND ?2"
         " AND EXISTS (SELECT 1 FROM volume_copies c WHERE c.volume = p.volume)"};
-    bool known = false;
-    int status = feature_check(sql, FEATURE_REPLICA_PARTS, &known, err);
-    for (size_t i = 0; i < 2 && known && status == STATUS_OK; i++) {
+    int status = STATUS_OK;
+    for (size_t i = 0; i < 2 && status == STATUS_OK; i++) {
         status = sql_exec(sql, err, steps[i], "ii", instance, instance != 0 ? instance : INT64_MAX);
     }
     return status;

@@ -2,18 +2,17 @@
 
 #include "proto/core/cleanup.h"
 #include "replica_parts.h"
-#include "server/core/base/features.h"
 #include "server/model/backups/consistency.h"
 
 /* The condition for a struct replica_filter. The range lets SQLite use the index. */
 #define CHOSEN                                                                                                         \
     "(?1 = 0 OR r.id = ?1) AND r.instance_id BETWEEN ?2 AND coalesce(nullif(?2, 0), 1 << 62)"                          \
     " AND (?3 = 0 OR r.node_id = ?3)"
-#define LOAD(later)                                                                                                    \
-    "SELECT r.id, r.instance_id, r.snapshot_id, r.storage_pool_id, r.taken_date, r.node_id, r.volume, n.name, " later  \
+#define LOAD                                                                                                           \
+    "SELECT r.id, r.instance_id, r.snapshot_id, r.storage_pool_id, r.taken_date, r.node_id, r.volume, n.name,"         \
+    " r.state, r.consistency, r.ahead, r.rest_mark, r.fingerprint, r.empty_parts"                                      \
     " FROM instances_replicas r JOIN nodes n ON n.id = r.node_id WHERE " CHOSEN                                        \
     " ORDER BY r.taken_date DESC, r.node_id, r.id"
-#define NO_EVIDENCE ", 0, 0, '', ''"
 #define ORPHAN                                                                                                         \
     "(r.instance_id NOT IN (SELECT id FROM instances)"                                                                 \
     " OR (r.snapshot_id <> 0 AND NOT EXISTS (SELECT 1 FROM instances_snapshots s WHERE s.id = r.snapshot_id"           \
@@ -23,20 +22,9 @@
 int replicas_load(struct sql *sql, const struct replica_filter *filter, struct arena *arena, struct replica **out,
                   size_t *count, struct error *err)
 {
-    bool known = false;
     *out = NULL;
     *count = 0;
-    bool has_consistency = false, has_evidence = false;
-    if (feature_check(sql, FEATURE_REPLICA_EVIDENCE, &has_evidence, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_REPLICA_STATES, &known, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_CONSISTENCY, &has_consistency, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const char *text = has_evidence ? LOAD("r.state, r.consistency, r.ahead, r.rest_mark, r.fingerprint, r.empty_parts")
-                       : has_consistency ? LOAD("r.state, r.consistency" NO_EVIDENCE)
-                       : known           ? LOAD("r.state, ''" NO_EVIDENCE)
-                                         : LOAD("0, ''" NO_EVIDENCE);
-    struct sql_stmt *s = sql_query(sql, text, "iii", filter->id, filter->instance, (int64_t)filter->member);
+    struct sql_stmt *s = sql_query(sql, LOAD, "iii", filter->id, filter->instance, (int64_t)filter->member);
     while (sql_next(s)) {
         *out = arena_grow(arena, *out, *count, sizeof **out);
         (*out)[(*count)++] = (struct replica){.id = sql_int(s, 0),
@@ -69,9 +57,8 @@ static_assert(VOLUME_ROOT == 0 && VOLUME_SNAPSHOT == 2, "numbers in NOTE");
 int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct error *err)
 {
     static const char *const steps[] = {NOTE CHOSEN, DROP CHOSEN};
-    bool known = false;
-    int status = feature_check(sql, FEATURE_REPLICAS, &known, err);
-    for (size_t i = 0; i < 2 && known && status == STATUS_OK; i++) {
+    int status = STATUS_OK;
+    for (size_t i = 0; i < 2 && status == STATUS_OK; i++) {
         status = sql_exec(sql, err, steps[i], "iii", filter->id, filter->instance, (int64_t)filter->member);
     }
     if (status != STATUS_OK || filter->id != 0) {
@@ -135,11 +122,6 @@ int replicas_drop_in_pool(struct sql *sql, int64_t pool, uint64_t member, struct
 
 int replicas_mark(struct sql *sql, const struct replica_filter *filter, enum replica_state state, struct error *err)
 {
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_REPLICA_STATES, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     return sql_exec(sql, err,
                     "UPDATE instances_replicas AS r SET state = ?4 WHERE state <> ?5 AND (state < ?4 OR ?4 = ?5)"
                     " AND snapshot_id = 0 AND " CHOSEN,
@@ -152,11 +134,6 @@ int replicas_mark(struct sql *sql, const struct replica_filter *filter, enum rep
 
 int replica_mark_missing(struct sql *sql, const char *volume, struct error *err)
 {
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_REPLICA_EVIDENCE, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     return sql_exec(sql, err,
                     "UPDATE instances_replicas SET state = ?2, fingerprint = '" MISSING "'"
                     " WHERE volume = ?1 AND snapshot_id = 0",
@@ -170,11 +147,6 @@ bool replica_is_missing(const struct replica *replica)
 
 int replicas_release(struct sql *sql, int64_t instance, struct error *err)
 {
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_REPLICA_STATES, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     return sql_exec(sql, err, "UPDATE instances_replicas SET state = ?3 WHERE instance_id = ?1 AND state = ?2", "iii",
                     instance, (int64_t)REPLICA_HELD, (int64_t)REPLICA_OUTDATED);
 }

@@ -20,7 +20,7 @@ struct replica {
     const char *volume, *location; /* location: the member's name */
     const char *consistency;       /* of a root (server/model/backups/consistency.h); NULL counts as "" */
 
-    /* Of a root, with FEATURE_REPLICA_EVIDENCE. `taken_ns` orders an instance's replicas, so it grows even if the clock
+    /* Of a root. `taken_ns` orders an instance's replicas, so it grows even if the clock
      * is set back. `ahead_ns` is its lead over the clock of that moment. */
     int64_t ahead_ns;
     int64_t rest_mark;       /* see server/services/instances/policy/rest_mark.h */

@@ -4,7 +4,6 @@
 #include "serving.h"
 #include "admission.h"
 #include "handlers.h"
-#include "server/core/base/features.h"
 
 #include "covey/internal/v1/control.pb-c.h"
 #include "server/core/base/project.h"
@@ -106,8 +105,7 @@ static int assign_use(struct sql *sql, struct volume_uses *in, size_t use, const
          sql_get_int(sql, &marked, err,
                      "SELECT count(*) FROM storage_volumes_config WHERE storage_volume_id = ?1 AND key = ?2", "is",
                      volume->id, keys[use]) != STATUS_OK ||
-         (marked == 0 && (feature_require(sql, FEATURE_SERVING_VOLUMES, err) != STATUS_OK ||
-                          check_free(sql, volume, in->arena, err) != STATUS_OK)) ||
+         (marked == 0 && (check_free(sql, volume, in->arena, err) != STATUS_OK)) ||
          volume_spec(sql, volume, in->arena, &in->specs[use], err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -142,8 +140,7 @@ static int forget_images(struct sql *sql, const Request *request, struct error *
 static int write_uses(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct volume_uses *in = ud;
-    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, err) != STATUS_OK ||
-        forget_images(sql, in->request, err) != STATUS_OK) {
+    if (forget_images(sql, in->request, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (assign_use(sql, in, 0, in->request->images, err) != STATUS_OK) {

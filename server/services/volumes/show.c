@@ -8,7 +8,6 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
@@ -83,30 +82,28 @@ static void add_of_instance(struct listing *in, const struct volume *volume, con
 
 static int list_of_instances(struct sql *sql, struct listing *in, struct error *err)
 {
-    static const char snapshots[] = "SELECT i.name, s.name, n.name, s.creation_date, %s FROM instances_snapshots s"
+    static const char snapshots[] = "SELECT i.name, s.name, n.name, s.creation_date, s.volume_settings"
+                                    " FROM instances_snapshots s"
                                     " JOIN instances i ON i.id = s.instance_id JOIN nodes n ON n.id = i.node_id"
                                     " WHERE i.storage_pool_id = ?1 AND i.project_id = ?2 AND (?3 = 0 OR i.node_id = ?3)"
                                     " AND (?4 < 0 OR i.type = ?4) AND i.name BETWEEN ?5 AND ?6 AND s.operation = '' "
                                     "ORDER BY 1, s.creation_date, s.id";
     struct volume *roots = NULL;
     size_t count = 0, next = 0;
-    bool known = false, settings = feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) == STATUS_OK;
     in->filter.type = in->type;
-    if (volumes_of_instances(sql, &in->filter, in->arena, &roots, &count, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_SNAPSHOTS, &known, err) != STATUS_OK) {
+    if (volumes_of_instances(sql, &in->filter, in->arena, &roots, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (count == 0 || !known || in->filter.name != NULL) {
+    if (count == 0 || in->filter.name != NULL) {
         for (size_t i = 0; i < count; i++) {
             add_of_instance(in, &roots[i], NULL);
         }
         return STATUS_OK;
     }
-    char *text = arena_printf(in->arena, snapshots, settings ? "s.volume_settings" : "NULL");
     const int64_t member =
         str_empty(roots->member_name) ? 0 : (int64_t)in->filter.member; /* a shared pool lists all members */
     struct sql_stmt *s =
-        sql_query(sql, text, "iiiiss", roots->pool_id, roots->project_id, member,
+        sql_query(sql, snapshots, "iiiiss", roots->pool_id, roots->project_id, member,
                   str_empty(in->type) ? -1 : (int64_t)instance_type_of(in->type), roots[0].name, roots[count - 1].name);
     while (sql_next(s)) { /* both lists are sorted by instance name */
         while (next < count && strcmp(roots[next].name, sql_text(s, 0)) <= 0) {

@@ -1,6 +1,5 @@
 /* Custom volumes as owners of snapshots (server/services/snapshots): the hooks, and the handlers for changes. */
 #include "admission.h"
-#include "server/core/base/features.h"
 #include "snapshots.h"
 
 #include "proto/core/url.h"
@@ -156,9 +155,6 @@ static int add_scheduled(struct sql *sql, int64_t id, int64_t minute, struct tim
 
 static int list_scheduled(struct sql *sql, struct timetable_round *round, struct error *err)
 {
-    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) != STATUS_OK) {
-        return STATUS_OK;
-    }
     struct sql_stmt *s =
         sql_query(sql,
                   "SELECT v.id, v.creation_date, c.value FROM storage_volumes_config c"

@@ -1,5 +1,4 @@
 /* Lists and shows the snapshots of custom volumes and of instances' root volumes. */
-#include "server/core/base/features.h"
 #include "snapshots.h"
 #include "volumes.h"
 
@@ -43,9 +42,6 @@ static int add_custom(struct sql *sql, struct snapshot_query *in, const char *na
 
 static int add_of_instance(struct sql *sql, struct snapshot_query *in, const char *name, struct error *err)
 {
-    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) != STATUS_OK) {
-        return STATUS_OK;
-    }
     const char *query = name != NULL ? SELECT_OF_INSTANCE("name = ?2") : SELECT_OF_INSTANCE("?2 IS NULL");
     struct sql_stmt *s = sql_query(sql, query, "is", in->volume->id, name);
     while (sql_next(s)) {

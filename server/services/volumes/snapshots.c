@@ -1,7 +1,6 @@
 /* The rows of custom volumes' snapshots, and the form in which rows store a volume's settings. */
 #include "snapshots.h"
 
-#include "server/core/base/features.h"
 #include "server/model/backups/consistency.h"
 #include "volumes.h"
 
@@ -86,7 +85,6 @@ static void read_snapshot(struct sql_stmt *s, struct arena *arena, void *out)
 const struct snapshot_table volume_snapshot_table = {
     .name = "storage_volumes_snapshots",
     .object_column = "storage_volume_id",
-    .feature = FEATURE_VOLUME_SNAPSHOTS,
     .objects = "SELECT id, node_id, storage_pool_id, '' AS project, '' AS name, volume AS uuid FROM storage_volumes",
     .abandoned = "TRUE",
     .columns = "description, settings",

@@ -1,8 +1,6 @@
 /* See unused_failover.h. */
 #include "unused_failover.h"
 
-#include "server/core/base/features.h"
-
 static int load_volumes(struct sql *sql, struct unused_failover *out, struct arena *arena, struct error *err)
 {
     struct sql_stmt *rows = sql_query(
@@ -77,11 +75,6 @@ static int store_lists(struct sql *sql, const struct unused_failover *record, st
 
 int unused_failover_store(struct sql *sql, const struct unused_failover *record, struct error *err)
 {
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_UNUSED_FAILOVERS, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     if (unused_failover_delete(sql, record->instance, err) != STATUS_OK ||
         sql_exec(sql, err,
                  "INSERT INTO unused_failovers (instance_id, lost_id, node_id, taken_date, is_lossless, may_return,"

@@ -7,7 +7,6 @@
 #include "server/core/base/change.h"
 #include "server/core/base/conceal.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
@@ -226,8 +225,7 @@ static int admit_zone(struct sql *sql, const struct zone_work *work, int64_t *ow
 {
     bool visible = false;
     int64_t count = 0;
-    if (feature_require(sql, FEATURE_ZONES, err) != STATUS_OK ||
-        zones_owner(sql, work->project, work->caller, work->arena, owner, &visible, err) != STATUS_OK) {
+    if (zones_owner(sql, work->project, work->caller, work->arena, owner, &visible, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!visible) {

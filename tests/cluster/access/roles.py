@@ -5,7 +5,6 @@ import pathlib
 
 import yaml
 
-from api_level import announcing
 from grants import GROUPS, SERVER, holder, permission, permissions
 from harness import Cluster, busybox_image, main, needs_covey, refused, test, wait_until
 from image_server import ImageServer, split
@@ -339,41 +338,6 @@ def groups_and_roles():
     if not cluster.single:
         check_absent_member(cluster, viewer)
     check_start_without_leader(cluster, viewer)
-
-
-@test(120)
-def roles_wait_for_upgrade():
-    """An older member would let a blocked certificate in, and show the client's secret."""
-    needs_covey("LXD 5.0 has no roles")
-    cluster = Cluster(0, formed=False)
-    for _ in range(2):
-        member = cluster.add(start=False)
-        member.extra_environment |= announcing(5)  # before version 0.2
-        member.start()
-    cluster.form()
-    admin = cluster[1].rest
-    robot = holder(cluster[1], "robot", None, ("default",))
-    requests = [lambda: admin.patch("/1.0", {"config": {"oidc.client.secret": "password7"}}),
-                lambda: admin.patch("/1.0", {"config": {"oidc.client.id": "covey"}}),
-                lambda: admin.post(GROUPS, {"name": "web"}),
-                lambda: admin.post("/1.0/auth/identity-provider-groups", {"name": "dev"}),
-                lambda: robot.set_state("block")]
-
-    def upgrade(member):
-        member.extra_environment.clear()
-        member.restart()
-        cluster.wait_online(SECONDS)
-    upgrade(cluster[1])
-    for request in requests:
-        refused(400, "until all members are upgraded", request)
-    admin.put("/1.0", admin.get("/1.0"))
-    assert robot.client(cluster[1]).get("/1.0/projects") == ["/1.0/projects/default"]
-
-    upgrade(cluster[2])
-    wait_until(lambda: not cluster[1].covey("config", "set", "oidc.claim=name", check=False).returncode, SECONDS)
-    for request in requests:
-        request()
-    assert admin.get("/1.0")["config"]["oidc.client.secret"] is True
 
 
 main()

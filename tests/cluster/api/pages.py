@@ -5,7 +5,6 @@ import urllib.parse
 from collections.abc import Iterator
 from typing import Any
 
-from api_level import announcing
 from grants import holder
 from harness import ROOT, Cluster, Member, main, needs_covey, refused, test, wait_until
 from rest import Client
@@ -15,7 +14,6 @@ sys.path.append(os.path.join(ROOT, "tests", "bench"))
 import records  # noqa: E402
 
 SECONDS = 60
-LEVEL_OF_0_3 = 7
 YEAR_2100 = 4102444800
 NAMES = ("b", "a-1", "C", "a")  # created out of order; "a/snapshot" sorts after "a-1", but "a" before it
 VOLUMES = "/1.0/storage-pools/default/volumes"
@@ -254,27 +252,6 @@ def pages_across_leader_change() -> None:
     changes = [(event["metadata"]["action"], event["metadata"]["source"].rpartition("/")[2])
                for event in stream.matching(lambda event: event["metadata"]["action"].startswith("instance-"))]
     assert changes == [("instance-deleted", "early"), ("instance-created", "behind"), ("instance-created", "zebra")]
-
-
-@test(180, cost="long")
-def pages_wait_for_an_upgraded_leader() -> None:
-    """A leader of version 0.3 would ignore the new fields, so an upgraded member does not forward them."""
-    needs_covey("LXD has no pages")
-    cluster = Cluster(0, formed=False)
-    for _ in range(2):
-        member = cluster.add(start=False)
-        member.extra_environment |= announcing(LEVEL_OF_0_3)
-        member.start()
-    cluster.form()
-    leader, (upgraded,) = cluster.leader(), cluster.followers()
-    upgraded.extra_environment.clear()
-    upgraded.restart()
-    cluster.wait_online(SECONDS)
-    for path, field in (("/1.0/projects?filter=name+eq+x", "filter"), ("/1.0/instances?page_size=1", "page_size")):
-        refused(400, f'{leader.name} handles this request, and its version of covey does not support "{field}"',
-                upgraded.rest.get, path)
-    assert upgraded.rest.get("/1.0/projects") == ["/1.0/projects/default"]
-    assert upgraded.rest.get("/1.0/instances?filter=name+eq+x") == []
 
 
 main()

@@ -1,11 +1,7 @@
 """What a client writes is what it reads back, whatever it calls itself. compat/terraform.py compares with LXD."""
-import os
 
-from api_level import announcing
-from harness import (PASSWORD, ROOT, Cluster, certificate_body, client_certificate, main, needs_covey, refused, test,
-                     wait_until)
+from harness import PASSWORD, Cluster, client_certificate, main, needs_covey, refused, test
 
-SCHEMA_OF_0_4, LEVEL_OF_0_4 = 53, 8
 CLIENTS = ("Go-http-client/1.1", "Incus 6.0.4", "python-requests/2.28")
 
 
@@ -77,32 +73,6 @@ def read_back():
     check_descriptions(follower)
     check_hidden_key(follower)
     check_addresses(follower)
-
-
-@test(120, cost="long")
-def certificate_descriptions_wait_for_an_upgrade():
-    needs_covey("LXD 5.0 has no descriptions of certificates")
-    steps = len([name for name in os.listdir(f"{ROOT}/storage/schema") if name[0].isdigit()])
-    cluster = Cluster(0, formed=False)
-    for _ in range(2):
-        member = cluster.add(start=False)
-        member.extra_environment |= announcing(LEVEL_OF_0_4)
-        member.extra_environment["COVEY_TEST_SCHEMA_LEVEL_BUMP"] = str(SCHEMA_OF_0_4 - steps)
-        member.start()
-    cluster.form()
-    request = {"type": "client", "name": "ci", "certificate": certificate_body(client_certificate())}
-    for member in cluster:
-        refused(400, "pgrade", member.rest.post, "/1.0/certificates", request | {"description": "one"})
-    rest = cluster.followers()[0].rest
-    rest.post("/1.0/certificates", request | {"description": ""})
-    record, = (one for one in rest.get("/1.0/certificates?recursion=1") if one["name"] == "ci")
-    path = f"/1.0/certificates/{record['fingerprint']}"
-    rest.put(path, record | {"description": ""})  # as Incus's clients send it
-    for member in cluster:
-        member.extra_environment = {}
-        member.restart()
-    wait_until(lambda: rest.patch(path, {"description": "one"}) or True, 30, "the upgrade")
-    assert rest.get(path)["description"] == "one"
 
 
 main()

@@ -2,7 +2,6 @@
 import concurrent.futures
 import uuid
 
-from api_level import announcing
 from grants import holder
 from harness import Cluster, main, needs_covey, test, wait_until
 from typed_api import Api, fails
@@ -115,32 +114,6 @@ def stop_and_destroy():
     check_timeout(first, api)
     for ephemeral in False, True:
         check_destroy(first, api, other, ephemeral)
-
-
-@test(180, cost="long")
-def stop_and_destroy_in_a_mixed_cluster():
-    """Two members announce the API level of 0.4. One of them is then lost with an instance."""
-    needs_covey("LXD has no gRPC")
-    cluster = Cluster(3, formed=False)
-    for member in cluster:
-        member.extra_environment = announcing(8)
-        member.restart()
-    cluster.form(config={"cluster.offline_threshold": "11"})
-    cluster.import_image()
-    old = cluster[3]
-    cluster[1].extra_environment = {}
-    cluster[1].restart()
-    cluster.wait_online()
-    api = Api(cluster[1])
-    for name in "c1", "c2":
-        api.call("Instances/LaunchInstance", name=name, image="busybox", target=old.name)
-    assert api.call(STOP, name="c1", force=True).status == "Stopped"
-    api.call(DESTROY, name="c2")
-    old.kill()
-    wait_until(lambda: cluster[1].members()[old.name]["status"] == "Offline", 60, "an offline member")
-    for method in STOP, DESTROY:
-        fails("UNAVAILABLE", old.name, api.call, method, name="c1")
-    assert api.call("Instances/ListInstances").urls == ["/1.0/instances/c1"]
 
 
 main()

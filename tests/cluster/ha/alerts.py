@@ -16,14 +16,12 @@ import uuid
 import grants
 import replicated
 from alert_receivers import PASSWORD, RETRY_AFTER_SECONDS, USER, MailServer, WebReceiver, receiver_config
-from api_level import announcing
 from background import SHORT_OFFLINE, speed_up
 from faults import run_fix
-from harness import ROOT, Cluster, main, needs_covey, program, refused, test, wait_until
+from harness import Cluster, main, needs_covey, program, refused, test, wait_until
 from replicated import fails
 
 SECONDS = 90
-SCHEMA_OF_0_2 = 34
 SECRET = "s3cr3t-of-the-url"
 TOKEN = "tk_s3cr3t"
 WIDE = "語" * 400
@@ -405,28 +403,6 @@ def alerts_of_members_without_quorum_are_one_message():
         member.start(wait=False)
     wait_until(lambda: "ended" in states(web, "/hook", "quorum"), SECONDS, "the end")
     assert states(web, "/hook", "quorum") == ["began", "ended"], web.messages("/hook")
-
-
-@test(180, cost="long")
-def alerts_wait_for_an_upgrade():
-    needs_covey("LXD sends no alerts")
-    speed_up(10)
-    steps = len(list(pathlib.Path(ROOT, "storage/schema").glob("[0-9]*.sql")))
-    cluster, web = Cluster(0, formed=False), WebReceiver()
-    for _ in range(2):
-        member = cluster.add(start=False)
-        member.extra_environment |= announcing(6) | {"COVEY_TEST_SCHEMA_LEVEL_BUMP": str(SCHEMA_OF_0_2 - steps)}
-        member.start()
-    cluster.form()
-    for member in cluster:
-        refused(400, "until all members are upgraded", add, cluster[1], "hook", web.keys("webhook", "/hook"))
-        assert cluster[1].rest.get("/1.0/alert-receivers") == []
-        member.extra_environment.clear()
-        member.restart()
-        cluster.wait_online(SECONDS)
-    wait_until(lambda: add(cluster[1], "hook", web.keys("webhook", "/hook")) or True, SECONDS, "the receiver")
-    report(cluster[1], KIND_DEVICE, "c1", "broken")
-    wait_until(lambda: web.alerts("/hook", "device"), SECONDS, "an alert")
 
 
 main()

@@ -3,34 +3,30 @@ container has what the database says, or a condition names it."""
 import concurrent.futures
 import contextlib
 import os
-import pathlib
 import socket
 
-from api_level import announcing
-from applied import MIB, SECONDS, Applied, change_conditions, configured, in_effect, wait_until_applied
+from applied import MIB, SECONDS, Applied, change_conditions, in_effect, wait_until_applied
 from background import speed_up
 from crashes import allow_crashes, crash_during, waiting_at
 from exact_copies import sql
-from harness import ROOT, Cluster, main, needs_covey, refused, test, wait_until
+from harness import Cluster, main, needs_covey, refused, test, wait_until
 from moving import create_pool
 
 URL, PROFILE = "/1.0/instances/c1", "/1.0/profiles/default"
 HOST_STEPS = "limits", "devices", "size", "done"
 PORT = 18472
 PROXY = {"web": {"type": "proxy", "listen": f"tcp:127.0.0.1:{PORT}", "connect": "tcp:127.0.0.1:80"}}
-SCHEMA_OF_0_3, LEVEL_OF_0_3 = 43, 7
 
 
 class Lab:
     """The container c1 runs on the member that does not lead, in a btrfs pool."""
 
-    def __init__(self, environment=None):
+    def __init__(self):
         needs_covey("crash points")
         speed_up(10)
         self.cluster = Cluster(0, formed=False)
         for _ in range(2):
             member = allow_crashes(self.cluster.add(start=False))
-            member.extra_environment |= environment or {}
             member.start()
         self.cluster.form(config={"cluster.offline_threshold": "300"})
         self.cluster.import_image()
@@ -233,36 +229,6 @@ def changes_of_a_profile_are_not_lost():
     lab.rest.wait(f"/1.0/operations/{operation['id']}", SECONDS)
     lab.pid = lab.rest.get(f"{URL}/state")["pid"]
     assert lab.settled().processes == "555"
-
-
-@test(600, cost="long")
-def changes_during_an_upgrade():
-    """Both members announce version 0.3, so the leader uses its calls and its volatile key."""
-    steps = len(list(pathlib.Path(ROOT, "storage/schema").glob("[0-9]*.sql")))
-    earlier = announcing(LEVEL_OF_0_3) | {"COVEY_TEST_SCHEMA_LEVEL_BUMP": str(SCHEMA_OF_0_3 - steps)}
-    lab = Lab(earlier)
-    lab.patch(PROFILE, lab.next_change())
-    assert in_effect(lab.pid) == lab.last_change()
-    with taken_port():
-        expect_withdrawal(lab, str(PORT), lambda: lab.patch(URL, lab.next_change(size=15 * MIB, **PROXY)))
-    lab.crash(lab.leader, "stored", PROFILE, lab.next_change())
-    assert lab.settled() == lab.last_change()
-
-    marks = "SELECT value FROM instances_config WHERE key = 'volatile.devices.follow'"
-    with taken_port():
-        refused(400, "still saved", lab.patch, PROFILE, lab.next_change(**PROXY))
-        lab.patch(URL, {"config": {"user.other": "1"}})
-        record = lab.rest.get(URL)
-        assert "devices" in record["pending_changes"] and "volatile.devices.follow" not in record["config"], record
-        assert sql(lab.leader, marks)
-        for member in lab.host, lab.leader:
-            member.stop()
-            for key in earlier:
-                del member.extra_environment[key]
-            lab.start(member)
-        lab.expect_condition("devices", str(PORT))
-        assert not sql(lab.leader, marks)
-    assert lab.settled() == lab.last_change() == configured(lab.rest.get(URL))
 
 
 main()

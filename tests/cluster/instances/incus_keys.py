@@ -4,16 +4,14 @@ import pathlib
 from typing import Any
 
 import machines
-from api_level import announcing
 from applied import process_limit_file
 from background import speed_up, wait_for_background
-from harness import Cluster, Member, main, needs_covey, refused, test, wait_until
+from harness import Cluster, Member, main, needs_covey, test, wait_until
 from leftovers import power_off
 from replicated import fails, replicas, shell
 
 MIB = 1 << 20
 SECONDS = 180
-LEVEL_OF_0_3 = 7
 VOLUMES = "/1.0/storage-pools/default/volumes/custom"
 QUICK_STOP = ("-c", "boot.host_shutdown_timeout=0")
 PROTECTED = "protected from being started"
@@ -378,36 +376,6 @@ def copy_and_delete_take_own_volumes() -> None:
 
 
 # ---- upgrades ----
-
-@test(400, cost="long")
-def incus_keys_wait_for_an_upgrade() -> None:
-    needs_covey("LXD 5.0 lacks these keys")
-    cluster = Cluster(0, formed=False)
-    for _ in range(2):
-        member = cluster.add(start=False)
-        member.extra_environment |= announcing(LEVEL_OF_0_3)
-        member.start()
-    cluster.form()
-    member = cluster[1]
-    member.covey("init", "--empty", "c1", "-c", "boot.autostart=false", "-c", "limits.memory.swap=false")
-    member.covey("snapshot", "c1", "first")
-    changes: list[dict[str, Any]] = [
-        *({"config": {key: value}} for key, value in (
-            ("boot.autostart", "last-state"), ("limits.memory.swap", "1GiB"), ("security.protection.start", "true"),
-            ("snapshots.expiry.manual", "1d"))),
-        *({"devices": {"eth1": {"type": "nic", "nictype": "p2p", option: "false"}}}
-          for option in ("attached", "connected"))]
-    for path in ("/1.0/instances/c1", "/1.0/profiles/default"):
-        for change in changes:
-            refused(400, "yet", member.rest.patch, path, change)
-    refused(400, "yet", member.rest.patch, "/1.0/projects/default", {"config": {"limits.disk.pool.default": "1GiB"}})
-    refused(400, "yet", member.rest.post, VOLUMES, {"name": "data", "config": {"snapshots.expiry.manual": "1d"}})
-    refused(400, "yet", member.rest.patch, "/1.0/storage-pools/default",
-            {"config": {"volume.snapshots.expiry.manual": "1d"}})
-    refused(400, "yet", cluster.leader().rest.put, "/1.0/instances/c1", {"restore": "first", "disk_only": True})
-    refused(400, "until all members are upgraded", member.rest.post, "/1.0/instances", b"x",
-            headers={"X-Incus-config": "user.a=b", "Content-Type": "application/octet-stream"})
-
 
 if __name__ == "__main__":
     main()

@@ -5,7 +5,6 @@ import tarfile
 
 import harness
 import machines
-from api_level import announcing
 from harness import Cluster, main, refused, test, wait_until
 from hidden_files import hidden, without_kvm
 from host_cluster import HostCluster
@@ -253,29 +252,6 @@ def machine_placement():
              for name in (running, "stopped")}
     assert "leave too little memory" in lines[running] and "memory" not in lines["stopped"], plan
     cluster[1].covey("stop", "--force", "v1", "v2", "v3")
-
-
-@test(180)
-def machines_wait_for_the_upgrade():
-    """An older member would start a machine as a container."""
-    machines.need_machines()
-    cluster = Cluster(0, formed=False)
-    for _ in range(2):
-        member = cluster.add(start=False)
-        member.extra_environment |= announcing(5)  # before version 0.2
-        member.start()
-    cluster.form()
-    for member in cluster:
-        refused(400, "Cannot create virtual machines yet", cluster[1].rest.post, "/1.0/instances",
-                {"name": "v1", "type": MACHINE, "source": {"type": "none"}})
-        fails(cluster[1], "Cannot add images of virtual machines yet", "image", "import",
-              machines.image_file("metadata.tar.gz"), machines.image_file("disk.qcow2"))
-        member.extra_environment.clear()
-        member.restart()
-        cluster.wait_online(SECONDS)
-    machines.allow_emulation(*cluster)
-    wait_until(lambda: cluster[1].rest.post("/1.0/instances", body("v1")), SECONDS, "a machine after the upgrade")
-    machines.import_image(cluster[1])
 
 
 main()

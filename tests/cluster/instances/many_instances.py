@@ -4,9 +4,8 @@ import json
 import os
 import stat
 
-from harness import ROOT, Cluster, main, needs_covey, test, wait_until
+from harness import Cluster, main, needs_covey, test, wait_until
 
-COUNTS_SCHEMA_STEP = 22
 MANY = 600  # more than the leader describes in one transaction
 
 
@@ -31,25 +30,14 @@ def location(member, name):
 
 @test(120, cost="slow")
 def instance_counts_follow_changes():
-    """Placement works before the schema has the counts, and afterwards they follow every change of an instance."""
+    """The counts for placement follow every change of an instance."""
     needs_covey("LXD stores no counts")
-    steps = len([name for name in os.listdir(f"{ROOT}/storage/schema") if name[0].isdigit()])
-    cluster = Cluster(0, formed=False)
-    for _ in range(2):
-        member = cluster.add(start=False)
-        member.extra_environment["COVEY_TEST_SCHEMA_LEVEL_BUMP"] = str(COUNTS_SCHEMA_STEP - 1 - steps)
-        member.start()
-    cluster.form()
+    cluster = Cluster(2)
     first = cluster[1]
     for name in ("a1", "a2", "a3"):
         create(first, name, "?target=node1")
     create(first, "b1")
     assert location(first, "b1") == "node2"
-    for member in cluster:
-        member.extra_environment.clear()
-        member.restart()
-        cluster.wait_online(60)
-    wait_until(lambda: select(first, f"SELECT 1 FROM schema WHERE version = {COUNTS_SCHEMA_STEP}"), 60, "the step")
     assert counts(first) == {"node1": 3, "node2": 1}
     for name in ("a1", "a2"):
         first.rest.post(f"/1.0/instances/{name}?target=node2", {"name": name, "migration": True})

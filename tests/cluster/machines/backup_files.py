@@ -8,12 +8,11 @@ import disks
 import guest_disks
 import harness
 import machines
-from api_level import announcing
-from disk_backups import StoppedMachine, readings, write
+from disk_backups import StoppedMachine, write
 from disks import MIB
 from harness import Cluster, Member, main, refused, test, wait_until
 from restic_program import use_restic
-from restic_targets import back_up, directory_config, files_in, pull, query, repository
+from restic_targets import back_up, directory_config, pull, query
 
 SECONDS = 1500  # libguestfs builds its machine, and emulates it
 LONG_DIRECTORY = 1100
@@ -125,32 +124,6 @@ def backup_files_of_a_machine() -> None:
     """The network is for the download of a kernel."""
     with guest_disks.libguestfs():
         check_machine()
-
-
-@test(1800, cost="long", real_network=True)
-def backup_files_of_a_disk_in_the_former_layout() -> None:
-    """Damage in the target must not look like damage in the guest's file system."""
-    use_restic()
-    with guest_disks.libguestfs():
-        cluster, tree = Cluster(0, formed=False), pathlib.Path(harness.CURRENT.dir, "tree")
-        member = cluster.add(start=False)
-        member.extra_environment |= announcing(8)
-        member.start()
-        cluster.form(config=directory_config())
-        machines.allow_emulation(member)
-        tree.mkdir()
-        (tree / "file").write_bytes(os.urandom(MIB))
-        member.covey("storage", "volume", "create", "default", "v", "--type=block", "size=8MiB")
-        guest_disks.place(guest_disks.ext4(tree, 8), disks.volume_disk(member, "v"), 0)
-        key = back_up(member, "/1.0/storage-pools/default/volumes/custom/v")
-        assert not readings(member)
-        member.extra_environment.clear()
-        member.restart()
-        assert pulled(member, key, "/file") == (tree / "file").read_bytes()
-        member.restart()
-        pack = max(files_in(repository() / "data"), key=lambda path: path.stat().st_size)
-        write(pack, 0, bytes(pack.stat().st_size))
-        refused((500, 503), "cannot be read from the target", listed, member, key, "/")
 
 
 def build_snapshotted_system() -> pathlib.Path:

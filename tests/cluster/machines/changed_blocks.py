@@ -8,7 +8,6 @@ import disks
 import harness
 import machines
 import pool_usage
-from api_level import announcing
 from disk_backups import (SEGMENT, StoppedMachine, check_changed_segments, check_restored_snapshot, content, readings,
                           write)
 from harness import Cluster, Member, main, test, wait_until
@@ -30,11 +29,6 @@ def start_member(*pool: str) -> Member:
 
 def bases(member: Member) -> list[pathlib.Path]:
     return list(pathlib.Path(member.dir, "storage-pools", "own").glob("snapshots/backup-*"))
-
-
-def restic(*arguments: str) -> str:
-    return subprocess.check_output([str(RESTIC), "--no-cache", "-r", repository(), *arguments], text=True,
-                                   env={"RESTIC_PASSWORD": ENCRYPTION_KEY})
 
 
 def check_restic_alone(machine: StoppedMachine) -> None:
@@ -177,37 +171,6 @@ def disk_backups_without_snapshots_trust_only_the_times() -> None:
     os.utime(machine.disk, ns=(times.st_atime_ns, times.st_mtime_ns))
     machine.check_restore(machine.back_up(2, 2))
     assert not bases(member)
-
-
-def upgrade(cluster: Cluster, member: Member) -> None:
-    member.extra_environment.clear()
-    member.restart()
-    cluster.wait_online(SECONDS)
-
-
-@test(600, cost="long")
-def disk_backups_keep_the_former_layout_until_all_members_are_upgraded() -> None:
-    use_restic()
-    cluster = Cluster(0, formed=False)
-    for _ in range(2):
-        member = cluster.add(start=False)
-        member.extra_environment |= announcing(8)
-        member.start()
-    cluster.form(config=directory_config())
-    member = cluster[1]
-    upgrade(cluster, member)
-    member.covey("storage", "volume", "create", "default", "v", "--type=block", "size=9MiB", "--target", member.name)
-    disk, url = disks.volume_disk(member, "v"), "/1.0/storage-pools/default/volumes/custom/v"
-    write(disk, SEGMENT - 2, b"earlier")
-    backups = {back_up(member, url): content(disk)}
-    assert "/backup/volume/rootfs/root.img" in restic("ls", "latest") and not readings(member)
-    upgrade(cluster, cluster[2])
-    write(disk, SEGMENT - 2, b"later")
-    wait_until(lambda: backups.update({back_up(member, url): content(disk)}) or readings(member), SECONDS, "segments")
-    assert "root.img" not in restic("ls", "latest")
-    for number, (key, expected) in enumerate(backups.items()):
-        restore(member, key, f"copy{number}", target=member.name)
-        assert content(disks.volume_disk(member, f"copy{number}")) == expected
 
 
 main()

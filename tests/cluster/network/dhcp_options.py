@@ -3,17 +3,15 @@ import pathlib
 import socket
 import subprocess
 
-from api_level import announcing
 from application_host import wait_for_log
 from harness import main, refused, test, wait_until
-from host_cluster import HostCluster, pid_of
+from host_cluster import pid_of
 from oci_images import base_layer
 from oci_registry import Registry
 from overlay_cluster import GATEWAY, NAME, PORT, SECONDS, SUBNETS, OverlayCluster, Place, host
 from ovn_lab import OvnCluster
 
 PATH = f"/1.0/networks/{NAME}"
-LEVEL_OF_0_3 = 7
 ROUTER_ADVERTISEMENT, ROUTER_SOLICITATION, RDNSS = 134, 133, 25
 
 
@@ -176,28 +174,6 @@ def dhcp_options_of_ovn():
     place = cluster.launch("c1", cluster[1], NAME)
     assert offered(place, cluster[1].dir) == ["192.0.2.53", f"198.18.0.0/15 10.99.0.7 0.0.0.0/0 {GATEWAY}"]
     check_application(cluster[1], ("--network", NAME))
-
-
-@test(180, cost="long")
-def upgrade_refuses_new_network_keys():
-    """A member of version 0.3 would refuse the network or the instance, or ignore the key."""
-    cluster = HostCluster(0, formed=False)
-    for _ in range(2):
-        old = cluster.add(start=False)
-        old.extra_environment |= announcing(LEVEL_OF_0_3)
-        old.start()
-    cluster.form()
-    rest = cluster[1].rest
-    for member in cluster:
-        rest.post(f"/1.0/networks?target={member.name}", {"name": NAME})
-    rest.post("/1.0/networks", {"name": NAME, "config": SUBNETS})
-    rest.post("/1.0/network-acls", {"name": "db"})
-    for path, change in ((PATH, {"config": {"dns.nameservers": "192.0.2.53"}}),
-                         (PATH, {"config": {"ipv4.dhcp.routes": "192.0.2.0/24,10.99.0.7"}}),
-                         (f"{PATH}?target={old.name}", {"config": {"bridge.external_interfaces": "v5/eth0/5"}}),
-                         ("/1.0/profiles/default",
-                          {"devices": {"eth0": {"type": "nic", "network": NAME, "security.acls": "db"}}})):
-        refused(400, "Wait for other cluster nodes to upgrade", rest.patch, path, change)
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@ import os
 
 import harness
 from background import SHORT_OFFLINE, speed_up
-from harness import ROOT, Cluster, main, refused, test, wait_until
+from harness import Cluster, main, refused, test, wait_until
 from host_cluster import run_inside
 from host_power import cut_power
 from leftovers import power_off
@@ -11,7 +11,6 @@ from overlay_cluster import NAME, OUTSIDE, SECONDS, OverlayCluster, destinations
 
 PATH = f"/1.0/networks/{NAME}"
 OVERLAY = {"name": NAME, "config": {"bridge.mode": "overlay"}}
-OVERLAY_SCHEMA_STEP = 16
 LISTEN, NAMED = "198.51.100.1", "198.51.100.77"
 
 
@@ -233,20 +232,9 @@ def overlay_follows_members():
 
 @test(180, cost="long")
 def overlay_refuses_unfit_members():
-    """Members must be upgraded, and must have addresses that other hosts can reach."""
-    steps = len([name for name in os.listdir(f"{ROOT}/storage/schema") if name[0].isdigit()])
+    """Members must have addresses that other hosts can reach."""
     harness.needs_covey("LXD has no overlays")
-    cluster = Cluster(0, formed=False)
-    for _ in range(2):
-        member = cluster.add(start=False)
-        member.extra_environment["COVEY_TEST_SCHEMA_LEVEL_BUMP"] = str(OVERLAY_SCHEMA_STEP - 1 - steps)
-        member.start()
-    cluster.form()
-    for member in cluster:
-        member.extra_environment.clear()
-        refused(400, "requires all cluster members to be upgraded", cluster[1].rest.post, "/1.0/networks", OVERLAY)
-        member.restart()
-        cluster.wait_online(SECONDS)
+    cluster = Cluster(2)
 
     def names_the_address():
         error = refused(400, "", cluster[1].rest.post, "/1.0/networks", OVERLAY)

@@ -7,7 +7,6 @@ import random
 import re
 import subprocess
 
-from api_level import announcing
 from crashes import allow_crashes, waiting_at
 from harness import Cluster, Member, main, needs_covey, test, volumes_in, wait_until
 from hostile_writer import Writer, assert_same, describe, files_of
@@ -21,7 +20,6 @@ from spare_disks import Disk
 
 MIB = 1 << 20
 XFS = "dir.filesystem=xfs"
-LEVEL_OF_0_4 = 8
 AT_FDCWD, RENAME_EXCHANGE = -100, 2
 SHUT_DOWN, WITHOUT_FLUSH = 0x8004587D, b"\2\0\0\0"  # an ioctl of XFS, and its argument
 
@@ -182,26 +180,6 @@ def failed_xfs_pool_is_repaired_by_its_advice() -> None:
     output(*re.findall(r'run "(xfs_repair .*?)"', said)[0].split())
     member.covey("start", "db")
     assert shell(member, "db", "cat /note") == "kept"
-
-
-@test(200, cost="long")
-def xfs_pool_waits_for_the_upgrade() -> None:
-    needs_covey("LXD creates no file system for a dir pool")
-    cluster = Cluster(0, formed=False)
-    for _ in range(2):
-        member = cluster.add(start=False)
-        member.extra_environment |= announcing(LEVEL_OF_0_4)
-        member.start()
-    cluster.form()
-    create_fast = ("storage", "create", "fast", "dir")
-    for member in cluster:
-        for options in ["--xfs"], ["size=1GiB", "--target", member.name]:
-            fails(cluster[1], "yet: Wait for other cluster nodes", *create_fast, *options)
-        member.extra_environment.clear()
-        member.restart()
-        cluster.wait_online(SECONDS)
-    wait_until(lambda: cluster[1].covey(*create_fast, "--xfs", check=False).returncode == 0, SECONDS, "the upgrade", 1)
-    assert all(os.path.ismount(pool_of(member)) for member in cluster)
 
 
 def change_unnoticeably(top: pathlib.Path) -> None:

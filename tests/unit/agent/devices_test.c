@@ -28,8 +28,7 @@ static char *describe_devices(void)
 
 static int follow(Spec *next)
 {
-    w.err = (struct error)ERROR_INIT;
-    return world_call("FollowDevices", &next->base, NULL);
+    return world_change(next, CHANGE_DEVICES);
 }
 
 static int set_up(void **state)

@@ -139,18 +139,21 @@ static const char *in_force(int64_t pid, const char *v1_file, const char *v2_fil
     return value;
 }
 
-static int apply_all(Spec **specs, size_t count, bool running_only)
-{
-    Covey__Internal__V1__ApplyInstancesRequest request = COVEY__INTERNAL__V1__APPLY_INSTANCES_REQUEST__INIT;
-    request.specs = specs;
-    request.n_specs = count;
-    request.running_only = running_only;
-    return world_call("ApplyInstances", &request.base, NULL);
-}
-
+/* Checks the change first, as the leader does. */
 static int apply(Spec *spec)
 {
-    return apply_all(&spec, 1, false);
+    Covey__Internal__V1__CheckedChange change = COVEY__INTERNAL__V1__CHECKED_CHANGE__INIT, *changes = &change;
+    Covey__Internal__V1__CheckChangesRequest request = COVEY__INTERNAL__V1__CHECK_CHANGES_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    struct rpc_options options = {.timeout_ms = patience(60000), .wait_for_ready = true};
+    change.spec = spec;
+    request.changes = &changes;
+    request.n_changes = 1;
+    if (rpc_unary(w.channel, "covey.internal.v1.ChangeAgent", "CheckChanges", &request.base, &response, &w.arena,
+                  &options, &w.err) != STATUS_OK) {
+        return (int)w.err.code;
+    }
+    return world_change(spec, CHANGE_LIMITS);
 }
 
 static Spec *limited(const char *memory, const char *cpu)
@@ -175,10 +178,6 @@ static void test_running(void **state)
     OK(start(spec, &pid));
     assert_string_equal(MEMORY(pid), "268435456");
     const char *all = CPUS(pid);
-    /* When limits are applied to all containers, one failure does not stop the others. */
-    Spec *both[] = {spec_of("default", "no/name"), limited("300MiB", NULL)};
-    FAILS(STATUS_INVALID_ARGUMENT, "", apply_all(both, 2, true));
-    assert_string_equal(MEMORY(pid), "314572800");
     OK(apply(limited("512MiB", "0")));
     assert_string_equal(MEMORY(pid), "536870912");
     assert_string_equal(CPUS(pid), "0");

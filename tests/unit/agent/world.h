@@ -20,7 +20,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "covey/internal/v1/change.pb-c.h"
 #include "proto/rpc/rpc.h"
+#include "server/model/instances/change_parts.h"
 #include "server/agent/images/image_files.h"
 #include "server/agent/registry/statuses.h"
 #include "server/agent/system/host_config.h"
@@ -111,6 +113,24 @@ static int world_call(const char *method, const ProtobufCMessage *request, Proto
     ProtobufCMessage *ignored;
     struct rpc_options options = {.timeout_ms = patience(60000), .wait_for_ready = true};
     return rpc_unary(w.channel, AGENT, method, request, response ? response : &ignored, &w.arena, &options, &w.err);
+}
+
+/* Applies these parts (enum change_part) as for a client's request. A part that fails gives the error. */
+__attribute__((unused)) static int world_change(Spec *spec, unsigned parts)
+{
+    Covey__Internal__V1__ApplyChangeRequest request = COVEY__INTERNAL__V1__APPLY_CHANGE_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    struct rpc_options options = {.timeout_ms = patience(60000), .wait_for_ready = true};
+    request.spec = spec;
+    request.parts = parts;
+    request.may_be_withdrawn = true;
+    request.busy_wait_ms = 30000;
+    w.err = (struct error)ERROR_INIT;
+    if (rpc_unary(w.channel, "covey.internal.v1.ChangeAgent", "ApplyChange", &request.base, &response, &w.arena, &options, &w.err) != STATUS_OK) {
+        return (int)w.err.code;
+    }
+    const Covey__Internal__V1__ChangeFailure *failure = ((Covey__Internal__V1__ApplyChangeResponse *)response)->failure;
+    return failure != NULL ? error_set(&w.err, (enum status)failure->code, "%s", failure->text) : STATUS_OK;
 }
 
 /* ---- requests from texts; everything lives in the arena ---- */

@@ -16,15 +16,13 @@ static void fences_only_for_a_root_that_others_can_take(void **state)
     assert_false(move_needs_fence(NULL, 0, 0));
 }
 
-/* The strings are those that version 0.1 stores and reads. */
-static void reads_and_writes_the_earlier_form(void **state)
+/* The strings are those that version 0.1 has stored. */
+static void reads_the_earlier_form(void **state)
 {
     static char *forms[][8] = {{"7", "p", "web", "3", "0", "1"},
                                {"7", "p", "web", "0", "1", "0", "fast"},
                                {"7", "p", "web", "0", "0", "0", "", "1"}};
     struct error err = ERROR_INIT;
-    struct arena arena;
-    arena_init(&arena);
     for (size_t i = 0; i < sizeof forms / sizeof *forms; i++) {
         MoveRequest old = COVEY__INTERNAL__V1__MOVE_REQUEST__INIT, read;
         old.values = forms[i];
@@ -38,20 +36,14 @@ static void reads_and_writes_the_earlier_form(void **state)
         assert_string_equal(read.group, i == 1 ? "fast" : "");
         assert_int_equal(read.has_changes, i == 2);
         assert_true(move_request_moves(&read));
-        const MoveRequest *written = move_request_encode(&read, &arena);
-        assert_int_equal(written->n_values, old.n_values);
-        for (size_t k = 0; k < old.n_values; k++) {
-            assert_string_equal(written->values[k], forms[i][k]);
-        }
         old.n_values = 5;
         assert_int_equal(move_request_decode(&old, &read, ERROR_IGNORED), STATUS_INTERNAL);
     }
-    arena_clear(&arena);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(fences_only_for_a_root_that_others_can_take),
-                                       cmocka_unit_test(reads_and_writes_the_earlier_form)};
+                                       cmocka_unit_test(reads_the_earlier_form)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -8,8 +8,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define KEY_RAW "volatile.ceph.raw" /* in a request: all members know raw images */
-
 struct ceph_image ceph__raw_of(const struct ceph_disk *disk)
 {
     struct ceph_image raw = disk->image;
@@ -138,8 +136,8 @@ static bool may_create_users(const struct ceph_image *at)
 static const char *find_obstacle(const struct pool *pool)
 {
     const struct ceph_image at = ceph__locate(pool->spec);
-    if (pools__key(pool->spec, KEY_RAW) == NULL) {
-        return "not all members have been upgraded";
+    if (pools__key(pool->spec, "volatile.ceph.member") == NULL) {
+        return "the request names no cluster member";
     }
     if (!ceph__check_helper()) {
         return "the program " CEPH_RAW_HELPER " does not run";

@@ -6,7 +6,6 @@
 #include "location_leases.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/cluster_calls.h"
-#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/services/instances/instance.h"
 
@@ -45,14 +44,6 @@ static int locate_instance(struct rpc_call *call, const Covey__Internal__V1__Loc
     out->lease_ms = instance->id == leased && !instance->ephemeral && !out->moves ? LOCATION_LEASE_MS : 0;
     *response = out;
     return STATUS_OK;
-}
-
-/* Whether the member's version has the method, and serves it as a holder. */
-static bool serves_holder_call(uint64_t member, const ProtobufCMessage *request)
-{
-    const enum feature feature =
-        request->descriptor == &covey__v1__run_command_request__descriptor ? FEATURE_RELEASE_0_4 : FEATURE_HOLDER_CALLS;
-    return member == daemon_id(the_daemon) || feature_is_on_member(feature, member);
 }
 
 static int request_location(struct rpc_call *call, const char *project, const char *name, bool lease,
@@ -100,36 +91,22 @@ static uint64_t known_leader(void)
 static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, uint64_t *member, struct error *err)
 {
     struct leased_location *location = arena_alloc(rpc_arena(call), sizeof *location);
-    int status = find_location(call, request, location, err);
-    if (status == STATUS_UNIMPLEMENTED) { /* an older leader runs the call itself */
-        *member = known_leader();
-        return *member != 0 && *member != daemon_id(the_daemon) ? STATUS_OK : status;
+    if (find_location(call, request, location, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (status != STATUS_OK) {
-        return status;
-    }
-    const uint64_t holder = location->answer->member;
     rpc_call_set_object(call, location);
-    *member = serves_holder_call(holder, request) ? holder : 0;
+    *member = location->answer->member;
     return STATUS_OK;
-}
-
-Covey__Internal__V1__InstanceSpec *instance_located(const struct rpc_call *call, uint64_t *member)
-{
-    const struct leased_location *found = rpc_call_object(call);
-    covey_assert(found != NULL);
-    *member = found->answer->member;
-    return found->answer->spec;
 }
 
 int instance_held_here(const struct rpc_call *call, Covey__Internal__V1__InstanceSpec **spec, struct error *err)
 {
-    uint64_t member = 0;
-    *spec = instance_located(call, &member);
-    return member == daemon_id(the_daemon)
+    const struct leased_location *found = rpc_call_object(call);
+    covey_assert(found != NULL);
+    *spec = found->answer->spec;
+    return found->answer->member == daemon_id(the_daemon)
                ? STATUS_OK
-               : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_UNIMPLEMENTED,
-                               "The instance's cluster member must be upgraded to support this request");
+               : error_set(err, STATUS_UNAVAILABLE, "The instance is on another cluster member");
 }
 
 bool instance_is_leased(const struct rpc_call *call)

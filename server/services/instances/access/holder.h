@@ -6,10 +6,7 @@
 #include "proto/rpc/rpc.h"
 
 /* For handlers with ROUTE_HOLDER: returns the instance as the leader knew it when the call was routed. It lives as long
- * as the call. *member is its holder: this member, unless the holder has an older version and must be called through
- * its agent. */
-Covey__Internal__V1__InstanceSpec *instance_located(const struct rpc_call *call, uint64_t *member);
-/* The same for calls that only the holder can serve. Fails if that is another member. */
+ * as the call. Fails unless this member holds the instance. */
 int instance_held_here(const struct rpc_call *call, Covey__Internal__V1__InstanceSpec **spec, struct error *err);
 /* Asks the leader, unless the call's lease is still valid. UNAVAILABLE if the instance has, or is about to get, another
  * root volume. */

@@ -3,7 +3,6 @@
 #include "location_leases.h"
 
 #include "server/cluster/cluster.h"
-#include "server/core/base/features.h"
 #include <pthread.h>
 #include <unistd.h>
 
@@ -25,7 +24,7 @@ static struct {
 bool location_lease_grant(const struct instance *instance)
 {
     /* Stopping an ephemeral instance deletes it, and stops do not wait. */
-    if (instance->phase != PHASE_CREATED || instance->ephemeral || !feature_is_usable(FEATURE_LOCATION_LEASES)) {
+    if (instance->phase != PHASE_CREATED || instance->ephemeral) {
         return false;
     }
     AUTO(job_end) struct job *job = job_try(JOB_LEASE, instance->id);

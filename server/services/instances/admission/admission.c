@@ -6,10 +6,8 @@
 #include "by_type.h"
 #include "effects.h"
 #include "ineffective_sizes.h"
-#include "newer_settings.h"
 #include "nics.h"
 #include "proto/core/hint.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/model/keys/spelling.h"
@@ -199,20 +197,9 @@ static int check_references(struct sql *sql, const struct check *check, struct e
     return volumes_check_twins(sql, next->project_id, next->member, &changed, all, check->arena, err);
 }
 
-/* An older member ignores the type, and would start a container. */
-static int check_type(struct sql *sql, const struct check *check, struct error *err)
+static int check_type(const struct check *check, struct error *err)
 {
     const struct admission *admission = check->admission;
-    if (admission->now == NULL && admission->next->type == INSTANCE_TYPE_MACHINE &&
-        feature_require(sql, FEATURE_MACHINES, err) != STATUS_OK) {
-        return error_prefix(err, "Cannot create virtual machines yet");
-    }
-    if (admission->next->type == INSTANCE_TYPE_MACHINE &&
-        settings_get(&admission->next->own.config, "security.nesting") != NULL &&
-        settings_get(&check->own->config, "security.nesting") == NULL &&
-        feature_require(sql, FEATURE_RELEASE_0_3, err) != STATUS_OK) {
-        return error_prefix(err, "Cannot set security.nesting of a virtual machine yet");
-    }
     const struct spec accepted = {.config = check->accepted->config, .devices = check->expanded->devices};
     return admission_check_type(admission->next, &accepted, admission->inherited, check->arena, err);
 }
@@ -222,11 +209,9 @@ static int check_validity(struct sql *sql, const struct check *check, struct err
     const struct admission *admission = check->admission;
     const struct instance *next = admission->next;
     if (check_own_values(check->own, &next->own, false, check->arena, err) != STATUS_OK ||
-        newer_settings_check_options(sql, &next->own.devices, err) != STATUS_OK ||
-        newer_settings_check_keys(sql, &check->own->config, &next->own.config, err) != STATUS_OK ||
         check_usable_sizes(admission->inherited != NULL ? admission->inherited : check->expanded, &next->own, err) !=
             STATUS_OK ||
-        check_device_set(check, err) != STATUS_OK || check_type(sql, check, err) != STATUS_OK ||
+        check_device_set(check, err) != STATUS_OK || check_type(check, err) != STATUS_OK ||
         config_check_new(&check->accepted->config, &next->expanded.config, err) != STATUS_OK ||
         device_set_supported(&check->accepted->devices, &next->expanded.devices, err) != STATUS_OK ||
         without_quorum_admit(sql, admission, check->arena, err) != STATUS_OK ||
@@ -486,8 +471,6 @@ int admission_check_profile(struct sql *sql, const struct profile_admission *pro
     }
     const struct device_set changed = devices_changed(&now->devices, &next->devices, arena);
     if (check_own_values(now, next, true, arena, err) != STATUS_OK ||
-        newer_settings_check_options(sql, &next->devices, err) != STATUS_OK ||
-        newer_settings_check_keys(sql, &now->config, &next->config, err) != STATUS_OK ||
         (!config_restore_unconfirmed() && check_usable_sizes(now, next, err) != STATUS_OK) ||
         config_check_new(&now->config, &next->config, err) != STATUS_OK ||
         device_set_supported(&now->devices, &next->devices, err) != STATUS_OK ||

@@ -5,7 +5,6 @@
 #include "host_spec.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/services/instances/read/ovn_nics.h"
 #include "server/services/volumes/backup_rows.h"
 #include "server/services/volumes/devices.h"
@@ -65,18 +64,13 @@ static bool needs_pools(const struct device_set *devices)
     return false;
 }
 
-/* Only the devices that change are checked, so that a source that has disappeared blocks no other change. Version 0.2
- * would resize the root disk, and therefore does not get it. */
+/* Only the devices that change are checked, so that a source that has disappeared blocks no other change. */
 static int describe_change(struct sql *sql, struct subject *one, struct arena *arena, struct error *err)
 {
     const struct instance *instance = one->instance;
     const struct device_set *all = &one->expanded->devices;
-    const struct device_settings *root = root_device(all);
     const unsigned parts = change_parts_when_stopped(&instance->expanded, one->expanded);
     struct device_set devices = devices_changed(&instance->expanded.devices, all, arena);
-    if (root != NULL && !feature_is_on_member(FEATURE_RELEASE_0_3, instance->member)) {
-        devices_remove(&devices, root->name);
-    }
     Covey__Internal__V1__InstanceSpec *spec = host_spec_create(instance, &one->expanded->config, &devices, arena);
     covey__internal__v1__checked_change__init(&one->change);
     one->change.spec = spec;
@@ -98,36 +92,9 @@ static int describe_change(struct sql *sql, struct subject *one, struct arena *a
 
 /* ---- one member ---- */
 
-/* Before version 0.4, the check gives a running instance its limits at once. Such an instance is therefore validated
- * only after the commit, by its pass. */
-static int check_on_earlier_version(const struct subject *subjects, size_t count, struct arena *arena,
-                                    struct error *err)
-{
-    Covey__Internal__V1__ApplyInstancesRequest request = COVEY__INTERNAL__V1__APPLY_INSTANCES_REQUEST__INIT;
-    request.specs = (Covey__Internal__V1__InstanceSpec **)arena_alloc(arena, count * sizeof(void *));
-    request.keeps_roots = true;
-    for (size_t i = 0; i < count; i++) {
-        const struct instance *instance = subjects[i].instance;
-        if (instance_status(the_daemon, instance->member, instance->project, instance->name, NULL) == CODE_STOPPED) {
-            request.specs[request.n_specs++] = subjects[i].change.spec;
-        }
-    }
-    struct error why = ERROR_INIT;
-    if (request.n_specs == 0 || agent_apply_instances(to_agent(subjects->instance->member, arena, APPLY_CALL_MS),
-                                                      &request, NULL, &why) == STATUS_OK) {
-        return STATUS_OK;
-    }
-    if (why.code == STATUS_UNIMPLEMENTED) { /* the next start validates them */
-        return STATUS_OK;
-    }
-    *err = why;
-    return (int)err->code;
-}
-
 static int check_on_member(struct subject *subjects, size_t count, struct arena *arena, struct error *err)
 {
     const uint64_t member = subjects->instance->member;
-    const bool is_earlier = !feature_is_on_member(FEATURE_CHANGE_AGENT, member);
     CheckedChange *changes[CHECK_BATCH];
     Covey__Internal__V1__CheckChangesRequest request = COVEY__INTERNAL__V1__CHECK_CHANGES_REQUEST__INIT;
     request.changes = changes;
@@ -137,16 +104,11 @@ static int check_on_member(struct subject *subjects, size_t count, struct arena 
         for (size_t i = 0; i < request.n_changes; i++) {
             changes[i] = &subjects[done + i].change;
         }
-        const int status =
-            is_earlier ? check_on_earlier_version(subjects + done, request.n_changes, arena, err)
-                       : change_agent_check_changes(to_agent(member, arena, APPLY_CALL_MS), &request, &response, err);
-        if (status != STATUS_OK) {
-            return status;
+        if (change_agent_check_changes(to_agent(member, arena, APPLY_CALL_MS), &request, &response, err) != STATUS_OK) {
+            return (int)err->code;
         }
-        if (response != NULL) {
-            request.growth = response->growth;
-            request.n_growth = response->n_growth;
-        }
+        request.growth = response->growth;
+        request.n_growth = response->n_growth;
     }
     return STATUS_OK;
 }

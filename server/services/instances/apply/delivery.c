@@ -5,7 +5,6 @@
 #include "host_spec.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/services/volumes/attach.h"
 #include "time_limits.h"
 
@@ -65,8 +64,11 @@ static void note_left(struct delivery *delivery, const Covey__Internal__V1__Chan
                            .is_absent = failure->is_absent != 0};
 }
 
-static int send_to_current_version(struct delivery *delivery, unsigned parts, struct error *err)
+static int send_parts(struct delivery *delivery, unsigned parts, struct error *err)
 {
+    if (parts == 0) {
+        return STATUS_OK;
+    }
     Covey__Internal__V1__ApplyChangeRequest request = COVEY__INTERNAL__V1__APPLY_CHANGE_REQUEST__INIT;
     Covey__Internal__V1__ApplyChangeResponse *response = NULL;
     request.spec = delivery->spec;
@@ -97,73 +99,6 @@ static int send_to_current_version(struct delivery *delivery, unsigned parts, st
     return failure_to_error(delivery, failure, err);
 }
 
-/* ---- members before version 0.4, which need a call for each part ---- */
-
-/* The host resizes the root disk if the specification has that device, and always applies the limits. */
-static int call_apply_instances(const struct delivery *delivery, enum change_part part,
-                                Covey__Internal__V1__InstanceKeys **keys, struct error *err)
-{
-    const struct instance *instance = delivery->instance;
-    const struct device_settings *root = root_device(&instance->expanded.devices);
-    struct device_set devices = {0};
-    if (part == CHANGE_SIZE && root != NULL) {
-        devices_add(&devices, root->name, delivery->arena)->options = root->options;
-    }
-    Covey__Internal__V1__InstanceSpec *spec =
-        host_spec_create(instance, &instance->expanded.config, &devices, delivery->arena);
-    Covey__Internal__V1__ApplyInstancesRequest request = COVEY__INTERNAL__V1__APPLY_INSTANCES_REQUEST__INIT;
-    spec->pool = delivery->spec->pool;
-    request.specs = &spec;
-    request.n_specs = 1;
-    request.busy_wait_ms = busy_wait_ms(delivery);
-    return agent_apply_instances(route(delivery), &request, delivery->chooses_id_map ? keys : NULL, err);
-}
-
-static int send_part(struct delivery *delivery, enum change_part part, struct error *err)
-{
-    const struct instance *instance = delivery->instance;
-    Covey__Internal__V1__InstanceKeys *keys = NULL;
-    const int status = part == CHANGE_DEVICES ? agent_follow_devices(route(delivery), delivery->spec, &keys, err)
-                                              : call_apply_instances(delivery, part, &keys, err);
-    if (status == STATUS_UNIMPLEMENTED && code_alive(instance_live_status(instance, delivery->spec, delivery->arena))) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
-                             "%s of running instances can be changed when member \"%s\" is upgraded",
-                             part == CHANGE_DEVICES ? "Devices" : "Limits", instance->member_name);
-    }
-    if (status != STATUS_OK && status != STATUS_UNIMPLEMENTED) {
-        note_failed_call(delivery, part, err);
-        return status;
-    }
-    if (keys != NULL) {
-        changes_from_map(&delivery->keys, keys->volatile_, keys->n_volatile_, delivery->arena);
-    }
-    delivery->applied |= part;
-    delivery->examined |= part;
-    delivery->touched |= part;
-    return STATUS_OK;
-}
-
-static int send_to_earlier_version(struct delivery *delivery, unsigned parts, struct error *err)
-{
-    int status = STATUS_OK;
-    for (unsigned part = CHANGE_LIMITS; part <= CHANGE_SIZE; part <<= 1) {
-        struct error why = ERROR_INIT;
-        if ((parts & part) == 0 || send_part(delivery, (enum change_part)part, &why) == STATUS_OK) {
-            continue;
-        }
-        if (status == STATUS_OK) {
-            *err = why;
-            status = (int)why.code;
-        }
-        if (delivery->may_be_withdrawn || delivery->is_unanswered) {
-            break;
-        }
-    }
-    return status;
-}
-
-/* ---- all versions ---- */
-
 /* A new leader may not have heard of a start yet, so only the host can confirm that an instance is stopped. */
 static int confirm_stopped(const struct delivery *delivery, bool *is_stopped, struct error *err)
 {
@@ -178,16 +113,6 @@ static int confirm_stopped(const struct delivery *delivery, bool *is_stopped, st
     }
     *is_stopped = state->status_code == CODE_STOPPED;
     return STATUS_OK;
-}
-
-static int send_parts(struct delivery *delivery, unsigned parts, struct error *err)
-{
-    if (parts == 0) {
-        return STATUS_OK;
-    }
-    return feature_is_on_member(FEATURE_CHANGE_AGENT, delivery->instance->member)
-               ? send_to_current_version(delivery, parts, err)
-               : send_to_earlier_version(delivery, parts, err);
 }
 
 static void refuse_volume(struct delivery *delivery, Covey__Internal__V1__DeviceVolume *volume, const struct error *why)
@@ -216,12 +141,12 @@ static bool refuse_unavailable_volumes(struct delivery *delivery)
     return delivery->refusal_count > 0;
 }
 
-/* A volume that cannot be attached holds up only its own device. An earlier version would refuse all devices. */
+/* A volume that cannot be attached holds up only its own device. */
 static int claim_volumes(struct delivery *delivery, struct volume_attachment *volumes, struct error *err)
 {
     const uint64_t member = delivery->instance->member;
     const int status = volumes_attach_begin(delivery->spec, member, NULL, delivery->arena, volumes, err);
-    if (status == STATUS_OK || err->not_leader || !feature_is_on_member(FEATURE_RELEASE_0_5, member)) {
+    if (status == STATUS_OK || err->not_leader) {
         return status;
     }
     volumes_attach_end(volumes);

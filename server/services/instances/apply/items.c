@@ -2,7 +2,6 @@
 #include "items.h"
 
 #include "host_spec.h"
-#include "server/core/base/features.h"
 #include "server/model/instances/limit_groups.h"
 #include <string.h>
 
@@ -48,13 +47,11 @@ int items__record_change(struct sql *sql, int64_t instance, const struct stored_
                          struct error *err)
 {
     struct pending_items present = {0};
-    bool has_table = false;
-    if (feature_check(sql, FEATURE_PENDING_ITEMS, &has_table, err) != STATUS_OK ||
-        pending_items_load(sql, instance, arena, &present, err) != STATUS_OK) {
+    if (pending_items_load(sql, instance, arena, &present, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct changed_items changed = change_items(change->before, change->after, arena);
-    for (const struct changed_item *one = changed.items; has_table && one < changed.items + changed.count; one++) {
+    for (const struct changed_item *one = changed.items; one < changed.items + changed.count; one++) {
         if ((change->parts & one->part) == 0) {
             continue;
         }
@@ -172,10 +169,6 @@ bool items__same(const struct pending_items *a, const struct pending_items *b)
 int items__replace(struct sql *sql, int64_t instance, const struct pending_items *before,
                    const struct pending_items *after, struct error *err)
 {
-    bool has_table = false;
-    if (feature_check(sql, FEATURE_PENDING_ITEMS, &has_table, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     for (const struct pending_item *item = before->items; item < before->items + before->count; item++) {
         if (pending_items_find(after, item->part, item->name) == NULL &&
             sql_exec(sql, err, "DELETE FROM instances_pending_items WHERE instance_id = ?1 AND part = ?2 AND name = ?3",
@@ -183,7 +176,7 @@ int items__replace(struct sql *sql, int64_t instance, const struct pending_items
             return (int)err->code;
         }
     }
-    for (size_t i = 0; has_table && i < after->count; i++) {
+    for (size_t i = 0; i < after->count; i++) {
         if (!is_listed(before, &after->items[i]) && store(sql, instance, &after->items[i], err) != STATUS_OK) {
             return (int)err->code;
         }

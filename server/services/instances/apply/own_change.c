@@ -42,7 +42,7 @@ int own_change_end(struct sql *sql, struct own_change *change, const struct spec
     const bool may_run = power_should_run(power) || power_awaits_exit(power);
     const unsigned parts = change->parts | (may_run ? change_parts(former, expanded) : 0);
     if (parts == 0) {
-        return pending_keep(sql, &change->pending, arena, err);
+        return STATUS_OK;
     }
     if (pending_raise(sql, &change->pending, parts, &former->devices, arena, err) != STATUS_OK) {
         return (int)err->code;

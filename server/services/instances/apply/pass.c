@@ -41,7 +41,7 @@ static int read_run(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     delivery->instance = run->instance;
-    delivery->generation = run->pending.has_table ? run->pending.generation : 0;
+    delivery->generation = run->pending.generation;
     delivery->parts = run->instance->phase == PHASE_CREATED ? run->pending.parts & run->pass->parts & CHANGE_ALL : 0;
     if (delivery->parts == 0) {
         return STATUS_OK;

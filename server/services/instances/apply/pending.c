@@ -1,8 +1,7 @@
-/* See pending.h. Without the table, the generation is the row ID of PENDING_MARK_KEY, which never repeats. */
+/* See pending.h. */
 #include "pending.h"
 
 #include "reservations.h"
-#include "server/core/base/features.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include <stdlib.h>
 #include <string.h>
@@ -10,22 +9,14 @@
 int pending_read(struct sql *sql, int64_t instance, struct arena *arena, struct pending *out, struct error *err)
 {
     *out = (struct pending){.instance = instance, .known_devices = "", .error = ""};
-    if (feature_check(sql, FEATURE_PENDING_CHANGES, &out->has_table, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_PENDING_ITEMS, &out->has_items, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    struct sql_stmt *row = sql_query(
-        sql,
-        out->has_table ? "SELECT generation, known_devices, error, parts FROM instances_changes WHERE instance_id = ?1"
-                       : "SELECT id, value, '' FROM instances_config WHERE instance_id = ?1"
-                         " AND key = '" PENDING_MARK_KEY "'",
-        "i", instance);
+    struct sql_stmt *row =
+        sql_query(sql, "SELECT generation, known_devices, error, parts FROM instances_changes WHERE instance_id = ?1",
+                  "i", instance);
     if (sql_next(row)) {
-        const char *text = sql_text(row, 1);
         out->generation = sql_int(row, 0);
-        out->known_devices = text[0] == '{' ? arena_strdup(arena, text) : "";
+        out->known_devices = arena_strdup(arena, sql_text(row, 1));
         out->error = arena_strdup(arena, sql_text(row, 2));
-        out->parts = out->has_table ? (unsigned)sql_int(row, 3) : pending_mark_parts(text);
+        out->parts = (unsigned)sql_int(row, 3);
     }
     return sql_done(row, err);
 }
@@ -39,23 +30,7 @@ static const char *dump_json(const json_t *value, struct arena *arena)
     return arena_strdup(arena, text);
 }
 
-static int store_mark(struct sql *sql, struct pending *pending, struct arena *arena, struct error *err)
-{
-    if (pending->parts == 0) {
-        return config_put(sql, pending->instance, PENDING_MARK_KEY, NULL, err);
-    }
-    json_auto_t *devices = json_loads(pending->known_devices, 0, NULL);
-    json_object_set_new(devices, "", json_integer(pending->parts));
-    const char *value = devices != NULL ? dump_json(devices, arena) : arena_printf(arena, "%u", pending->parts);
-    if (sql_exec(sql, err, "INSERT OR REPLACE INTO instances_config (instance_id, key, value) VALUES (?1, ?2, ?3)",
-                 "iss", pending->instance, PENDING_MARK_KEY, value) != STATUS_OK) {
-        return (int)err->code;
-    }
-    pending->generation = sql_last_id(sql);
-    return STATUS_OK;
-}
-
-static int store(struct sql *sql, struct pending *pending, struct arena *arena, struct error *err)
+static int store(struct sql *sql, struct pending *pending, struct error *err)
 {
     if ((pending->parts & CHANGE_SIZE) == 0) {
         pending->parts &= ~(unsigned)CHANGE_SHRINK;
@@ -63,9 +38,6 @@ static int store(struct sql *sql, struct pending *pending, struct arena *arena, 
     if ((pending->parts & CHANGE_DEVICES) == 0) {
         pending->parts &= ~(unsigned)CHANGE_GUEST_SOCKET;
         pending->known_devices = "";
-    }
-    if (!pending->has_table) {
-        return store_mark(sql, pending, arena, err);
     }
     return sql_exec(sql, err,
                     "INSERT INTO instances_changes (instance_id, generation, parts, known_devices, error)"
@@ -92,7 +64,7 @@ int pending_raise(struct sql *sql, struct pending *pending, unsigned parts, cons
     }
     pending->generation++;
     pending->parts |= parts;
-    return store(sql, pending, arena, err);
+    return store(sql, pending, err);
 }
 
 int pending_add(struct sql *sql, int64_t instance, unsigned parts, const struct device_set *known, struct error *err)
@@ -133,16 +105,7 @@ int pending_add_missed(struct sql *sql, const struct instance *before, struct in
 
 int pending_add_all_limits(struct sql *sql, struct error *err)
 {
-    bool has_table = false;
-    if (feature_check(sql, FEATURE_PENDING_CHANGES, &has_table, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return has_table ? sql_exec(sql, err, PENDING_ADD_ALL_LIMITS, "") : STATUS_OK;
-}
-
-int pending_keep(struct sql *sql, struct pending *pending, struct arena *arena, struct error *err)
-{
-    return pending->has_table || pending->parts == 0 ? STATUS_OK : store_mark(sql, pending, arena, err);
+    return sql_exec(sql, err, PENDING_ADD_ALL_LIMITS, "");
 }
 
 /* ---- the results of passes ---- */
@@ -193,9 +156,8 @@ bool pending_result_is_new(const struct pending *pending, const struct instance 
     const struct pending_items *before = &instance->pending_items;
     const struct pending_items after = items__after(before, &result->items, &instance->expanded, arena);
     struct guest_view guest;
-    return result->parts != 0 || view_devices(pending, result, &guest, arena) ||
-           (pending->has_items && !items__same(before, &after)) ||
-           (pending->has_table && !str_eq(pending->error, error_after(pending, &after, result, arena)));
+    return result->parts != 0 || view_devices(pending, result, &guest, arena) || !items__same(before, &after) ||
+           !str_eq(pending->error, error_after(pending, &after, result, arena));
 }
 
 int pending_record(struct sql *sql, const struct instance *instance, const struct pending_result *result,
@@ -234,20 +196,16 @@ int pending_record(struct sql *sql, const struct instance *instance, const struc
     }
     now.error = error_after(&now, &after, result, arena);
     now.parts &= ~result->parts;
-    return store(sql, &now, arena, err);
+    return store(sql, &now, err);
 }
 
-struct sql_stmt *pending_query_all(struct sql *sql, bool has_table)
+struct sql_stmt *pending_query_all(struct sql *sql)
 {
     return sql_query(sql,
-                     has_table ? "SELECT i.id, i.node_id, c.generation, c.error, p.name, i.name"
-                                 " FROM instances_changes c INDEXED BY instances_changes_pending"
-                                 " CROSS JOIN instances i ON i.id = c.instance_id"
-                                 " CROSS JOIN projects p ON p.id = i.project_id"
-                                 " WHERE c.parts <> 0 AND i.phase = ?1 ORDER BY c.instance_id"
-                               : "SELECT i.id, i.node_id, c.id, '', p.name, i.name FROM instances i"
-                                 " CROSS JOIN instances_config c ON c.instance_id = i.id"
-                                 " CROSS JOIN projects p ON p.id = i.project_id"
-                                 " WHERE c.key = '" PENDING_MARK_KEY "' AND i.phase = ?1 ORDER BY i.id",
+                     "SELECT i.id, i.node_id, c.generation, c.error, p.name, i.name"
+                     " FROM instances_changes c INDEXED BY instances_changes_pending"
+                     " CROSS JOIN instances i ON i.id = c.instance_id"
+                     " CROSS JOIN projects p ON p.id = i.project_id"
+                     " WHERE c.parts <> 0 AND i.phase = ?1 ORDER BY c.instance_id",
                      "i", (int64_t)PHASE_CREATED);
 }

@@ -4,8 +4,8 @@
 #define COVEY_SERVER_SERVICES_INSTANCES_APPLY_PENDING_H
 
 #include "items.h"
+#include "server/model/instances/change_parts.h"
 #include "server/services/instances/instance.h"
-#include "server/services/instances/read/pending_mark.h"
 
 /* The statement of pending_add_all_limits(), for a database that is not open yet. */
 #define PENDING_ADD_ALL_LIMITS                                                                                         \
@@ -14,8 +14,6 @@
 
 struct pending {
     int64_t instance;
-    bool has_table; /* otherwise hosts get no generation, and `error` is not stored */
-    bool has_items; /* its table exists too */
     int64_t generation;
     unsigned parts;            /* enum change_part */
     const char *known_devices; /* JSON, or "" unless the guest's events are waiting for the host */
@@ -38,8 +36,6 @@ int pending_add_change(struct sql *sql, int64_t instance, const struct spec *bef
 int pending_add_missed(struct sql *sql, const struct instance *before, struct instance *after, struct error *err);
 /* After the database has lost writes: instances that keep running may have the limits of a later configuration. */
 int pending_add_all_limits(struct sql *sql, struct error *err);
-/* Call this after spec_store(), which deletes PENDING_MARK_KEY. */
-int pending_keep(struct sql *sql, struct pending *pending, struct arena *arena, struct error *err);
 
 struct pending_result {
     struct item_outcome items; /* with the generation that the pass has applied */
@@ -54,6 +50,6 @@ int pending_record(struct sql *sql, const struct instance *instance, const struc
                    struct arena *arena, struct error *err);
 
 /* The columns are the ID, the member, the generation, the error, the project and the name. */
-struct sql_stmt *pending_query_all(struct sql *sql, bool has_table);
+struct sql_stmt *pending_query_all(struct sql *sql);
 
 #endif

@@ -5,7 +5,6 @@
 #include "proto/core/speedup.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -79,11 +78,7 @@ int apply__find_and_report(struct sql *sql, struct reconcile_list *owed, struct 
     struct sighting *seen = NULL;
     struct condition *conditions = NULL;
     size_t count = 0, reported = 0;
-    bool has_table = false;
-    if (feature_check(sql, FEATURE_PENDING_CHANGES, &has_table, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    struct sql_stmt *rows = pending_query_all(sql, has_table);
+    struct sql_stmt *rows = pending_query_all(sql);
     while (sql_next(rows)) {
         const struct reconcile_item item = {.id = sql_int(rows, 0), .member = (uint64_t)sql_int(rows, 1)};
         const struct sighting sighting = note_sighting(item.id, sql_int(rows, 2));

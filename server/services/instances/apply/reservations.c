@@ -4,7 +4,6 @@
 #include "host_spec.h"
 #include "pending.h"
 #include "server/agent/network/ip_addresses.h"
-#include "server/core/base/features.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/volumes/devices.h"
@@ -184,11 +183,7 @@ int reservations_add(struct sql *sql, const struct instance *before, struct inst
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     struct reserving in = {.before = before, .after = after, .arena = &arena};
-    bool has_tables = false;
-    if (feature_check(sql, FEATURE_ABSENT_MEMBERS, &has_tables, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; has_tables && i < before->expanded.devices.count; i++) {
+    for (size_t i = 0; i < before->expanded.devices.count; i++) {
         if (reserve_device(sql, &in, &before->expanded.devices.items[i], err) != STATUS_OK) {
             return (int)err->code;
         }

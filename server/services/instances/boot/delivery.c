@@ -7,7 +7,6 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
-#include "server/core/base/features.h"
 #include "server/core/base/state.h"
 #include "server/core/base/table_watch.h"
 #include "server/core/scheduler/reconcile.h"
@@ -92,7 +91,7 @@ int boot_withdraw(const struct instance *instance, struct error *err)
     BootList *stored = NULL;
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    if (!daemon_clustered(the_daemon) || !feature_is_usable(FEATURE_RELEASE_0_5)) {
+    if (!daemon_clustered(the_daemon)) {
         return STATUS_OK;
     }
     if (!without_quorum_is_on(instance)) {
@@ -173,7 +172,7 @@ void boot_tick(struct daemon *daemon, bool serves)
     static uint64_t seen_term; /* only the controller's thread uses these */
     static int64_t recheck_ms;
     const uint64_t term = daemon_leading_term(daemon);
-    if (!serves || !daemon_clustered(daemon) || !feature_is_usable(FEATURE_RELEASE_0_5)) {
+    if (!serves || !daemon_clustered(daemon)) {
         return;
     }
     const bool was_leading = atomic_exchange(&is_leading, true);

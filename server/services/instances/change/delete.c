@@ -3,7 +3,6 @@
 #include "proto/core/hint.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/data_guard.h"
-#include "server/core/base/features.h"
 #include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/nics.h"
@@ -140,10 +139,6 @@ static int remove_later(const struct instance *instance, const Covey__Internal__
                         bool is_in_doubt, struct op *op, struct error *err)
 {
     struct deferral in = {{instance}, spec->pool != NULL ? spec->volume : NULL, is_in_doubt};
-    if (in.volume != NULL &&
-        in.volume[0] == '\0') { /* until the schema gives volumes their IDs, only the row can wait */
-        return feature_refuse(FEATURE_VOLUME_IDS, NULL, err);
-    }
     if (instance_step(op, "defer", write_deferred, &in, instance->id, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -192,7 +187,7 @@ int instance_remove_failed(const struct instance *instance, const Covey__Interna
     }
     const bool stays = about != NULL;
     json_decref(about);
-    if (status != STATUS_OK && status != STATUS_NOT_FOUND && status != STATUS_UNIMPLEMENTED) {
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
         return remove_later(instance, spec, op == NULL || op_taken_up(op), op, err);
     }
     if (!stays) {

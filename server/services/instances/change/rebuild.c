@@ -2,7 +2,6 @@
  * devices. One transaction switches it over, so a crash leaves either the former root or the new one. On the leader. */
 #include "rebuild_options.h"
 #include "server/core/base/data_guard.h"
-#include "server/core/base/features.h"
 #include "server/model/instances/image_requirements.h"
 #include "server/model/instances/oci_rules.h"
 #include "server/model/sql_values.h"
@@ -51,9 +50,6 @@ static int guard_root(struct sql *sql, const struct rebuild *in, struct error *e
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct rebuild *in = ud;
-    if (feature_require(sql, FEATURE_VOLUME_IDS, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     return transfer_record(sql, &in->transfer, err);
 }
 

@@ -538,10 +538,6 @@ static int run_update(struct rpc_call *call, struct instance_update *update, Cov
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, update, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* A leader of an earlier version would delete the replicas, and free the volumes and addresses. */
-    if (!feature_is_usable(FEATURE_ABSENT_MEMBERS) && instance_reachable(update->checked.before, err) != STATUS_OK) {
-        return error_hint(err, "its instances can be changed without it only after all members are upgraded to 0.5");
-    }
     const int64_t id = update->checked.before->id;
     AUTO(job_end) struct job *job = NULL;
     ask_whether_running(update);

@@ -4,7 +4,6 @@
 
 #include "create.h"
 #include "proto/core/size.h"
-#include "server/core/base/features.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/devices/device_options.h"
 #include "server/model/machines/machine_files.h"
@@ -104,8 +103,7 @@ static int insert_snapshot(struct sql *sql, Covey__V1__InstanceSnapshot *was, in
                            struct error *err)
 {
     struct snapshot row = {.name = was->name, .instance_id = id, .was = was};
-    if (feature_require(sql, FEATURE_SNAPSHOTS, err) != STATUS_OK ||
-        timestamp_read(was->created_at, "created_at", &row.created_ns, err) != STATUS_OK ||
+    if (timestamp_read(was->created_at, "created_at", &row.created_ns, err) != STATUS_OK ||
         timestamp_read(was->expires_at, "expires_at", &row.expires_ns, err) != STATUS_OK) {
         return (int)err->code;
     }

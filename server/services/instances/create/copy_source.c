@@ -3,7 +3,6 @@
 #include "copy_source.h"
 
 #include "create.h"
-#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/model/machines/machine_hardware.h"
 #include "server/services/instances/apply/disk_size.h"
@@ -161,11 +160,6 @@ const char *copy_source_settings(const struct spec *source, struct spec *own, st
 
 int copy_source_volume_settings(struct sql *sql, const struct copy_source *from, int64_t instance, struct error *err)
 {
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_VOLUME_SNAPSHOTS, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     if (from->snapshot != NULL) {
         return sql_exec(sql, err,
                         "UPDATE instances SET volume_settings = (SELECT volume_settings FROM instances_snapshots"
@@ -223,8 +217,7 @@ static int insert_snapshots(struct sql *sql, struct creation *creation, int64_t 
                             struct error *err)
 {
     const struct copy_source *from = &creation->original;
-    if (feature_require(sql, FEATURE_SNAPSHOTS, err) != STATUS_OK ||
-        copy_source_keep(sql, operation, JOB_COPY, from, err) != STATUS_OK) {
+    if (copy_source_keep(sql, operation, JOB_COPY, from, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < from->other_count; i++) {

@@ -5,7 +5,6 @@
 #include "import_overrides.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/data_guard.h"
-#include "server/core/base/features.h"
 #include "server/core/base/instance_sizes.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/levels.h"
@@ -244,11 +243,10 @@ static int apply_request(struct sql *sql, struct creation *work, struct error *e
     return instance_keep_own_macs(sql, 0, &(struct settings){0}, &work->own.config, arena, err);
 }
 
-/* Older members would ignore the keys, or refuse them. */
 static int complete_hardware(struct sql *sql, struct creation *work, struct error *err)
 {
     struct spec expanded = {0};
-    if (work->type != INSTANCE_TYPE_MACHINE || feature_require(sql, FEATURE_RELEASE_0_3, ERROR_IGNORED) != STATUS_OK) {
+    if (work->type != INSTANCE_TYPE_MACHINE) {
         return STATUS_OK;
     }
     if (instance_expand(sql, work->profile_ids, work->profile_count, &work->own, &expanded, work->arena, err) !=

@@ -3,7 +3,6 @@
 #include "create.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/data_guard.h"
-#include "server/core/base/features.h"
 #include "server/core/operations/interrupt.h"
 #include "server/model/instances/oci_rules.h"
 #include "server/services/instances/admission/admission_audit.h"
@@ -40,7 +39,7 @@ int creation_load_snapshots(struct op *op, const struct instance *instance, stru
 int creation_keep_snapshots(struct sql *sql, const struct instance *instance, struct error *err)
 {
     const int status = copies_give_up(sql, instance_uuid(instance), err);
-    if (status != STATUS_OK || feature_require(sql, FEATURE_SNAPSHOTS, ERROR_IGNORED) != STATUS_OK) {
+    if (status != STATUS_OK) {
         return status;
     }
     return sql_exec(sql, err, "UPDATE instances_snapshots SET operation = '', source_id = 0 WHERE instance_id = ?1",
@@ -57,8 +56,7 @@ struct filling {
 /* The default of oci.streams serves applications of earlier versions and their copies, so a new one gets the key. */
 static int choose_streams(struct sql *sql, const struct filling *in, struct error *err)
 {
-    const bool sets = in->from_image && settings_get(&in->instance->expanded.config, "oci.streams") == NULL &&
-                      feature_require(sql, FEATURE_RELEASE_0_3, ERROR_IGNORED) == STATUS_OK;
+    const bool sets = in->from_image && settings_get(&in->instance->expanded.config, "oci.streams") == NULL;
     return sets ? config_put(sql, in->instance->id, "oci.streams", "unattended", err) : STATUS_OK;
 }
 

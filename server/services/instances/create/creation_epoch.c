@@ -3,16 +3,10 @@
 
 #include "proto/core/cleanup.h"
 #include "server/cluster/backup_identity.h"
-#include "server/core/base/features.h"
 #include "server/services/transfer/copies.h"
 
 int creation_epoch_record(struct sql *sql, int64_t instance, struct error *err)
 {
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_CREATION_EPOCH, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     return sql_exec(sql, err, "UPDATE instances SET creation_epoch = " COPIES_EPOCH " WHERE id = ?1", "i", instance);
 }
 
@@ -21,12 +15,10 @@ int creation_epoch_is_past(struct sql *sql, int64_t instance, bool *is_past, str
     AUTO(arena_clear) struct arena arena;
     struct backup_identity identity;
     int64_t epoch = 0;
-    bool known = false;
     arena_init(&arena);
     if (backup_identity_read(sql, &arena, &identity, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_CREATION_EPOCH, &known, err) != STATUS_OK ||
-        (known && sql_get_int(sql, &epoch, err, "SELECT creation_epoch FROM instances WHERE id = ?1", "i", instance) !=
-                      STATUS_OK)) {
+        sql_get_int(sql, &epoch, err, "SELECT creation_epoch FROM instances WHERE id = ?1", "i", instance) !=
+            STATUS_OK) {
         return (int)err->code;
     }
     *is_past = identity.epoch > 1 && (uint64_t)epoch != identity.epoch;

@@ -121,26 +121,6 @@ void foreign_add_settings(const Machine *machine, const char *pool, const struct
 
 /* ---- notes ---- */
 
-void foreign_drop_ovf(Machine *machine, struct arena *arena)
-{
-    struct settings config = {0};
-    if (!machine->ovf_environment) {
-        return;
-    }
-    settings_from_map(&config, machine->config, machine->n_config, arena);
-    char **notes = arena_alloc(arena, (machine->n_notes + 1) * sizeof *notes);
-    for (size_t i = 0; i < machine->n_notes; i++) {
-        notes[i] = machine->notes[i];
-    }
-    const char *declared = settings_get(&config, OVF_DECLARED_KEY);
-    notes[machine->n_notes++] =
-        arena_printf(arena, "These OVF properties do not reach the guest, because not all members are upgraded: %s",
-                     declared != NULL ? declared : "");
-    machine->notes = notes;
-    machine->ovf_environment = false;
-    machine->n_config = 0;
-}
-
 static bool is_on(const struct instance *instance, const char *key)
 {
     return key_bool(&instance_keys, key, settings_get(&instance->expanded.config, key));

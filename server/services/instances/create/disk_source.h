@@ -11,9 +11,6 @@
 int create_from_disks(struct rpc_call *call, const Covey__Internal__V1__RestoreInstanceRequest *upload,
                       Covey__V1__Operation **out, struct error *err);
 
-/* Replaces the OVF properties by a note, for a cluster with members that cannot pass them on. Pure. */
-void foreign_drop_ovf(Covey__Internal__V1__ForeignMachine *machine, struct arena *arena);
-
 /* ---- private to this directory ---- */
 
 extern const struct op_kind instance_import_kind, container_import_kind;

@@ -7,67 +7,20 @@
 #include "server/model/machines/machine_identity.h"
 
 typedef Covey__Internal__V1__ForeignMachine Machine;
-typedef Covey__Internal__V1__ForeignDrive Drive;
 
 /* ---- the description ---- */
 
-static void drop_newer_keys(Machine *machine)
-{
-    size_t kept = 0;
-    for (size_t i = 0; i < machine->n_config; i++) {
-        const char *key = machine->config[i]->key;
-        if (!str_prefix(key, MACHINE_SMBIOS_PREFIX) && !str_eq(key, MACHINE_SMBIOS_UUID_KEY)) {
-            machine->config[kept++] = machine->config[i];
-        }
-    }
-    machine->n_config = kept;
-}
-
-static void drop_newer_options(Drive *drive)
-{
-    size_t kept = 0;
-    for (size_t i = 0; i < drive->n_options; i++) {
-        if (!words_contain(DRIVE_ID_OPTIONS, drive->options[i]->key)) {
-            drive->options[kept++] = drive->options[i];
-        }
-    }
-    drive->n_options = kept;
-}
-
-static void warn_first(Machine *machine, const char *text, struct arena *arena)
-{
-    char **notes = arena_alloc(arena, (machine->n_notes + 1) * sizeof *notes);
-    notes[0] = arena_strdup(arena, text);
-    for (size_t i = 0; i < machine->n_notes; i++) {
-        notes[i + 1] = machine->notes[i];
-    }
-    machine->notes = notes;
-    machine->n_notes++;
-    machine->boot_note_count++;
-}
-
-void foreign_hardware_complete(Machine *machine, bool all_upgraded, struct arena *arena)
+void foreign_hardware_complete(Machine *machine, struct arena *arena)
 {
     struct settings config = {0};
     if (machine->container) {
         return;
     }
-    if (all_upgraded) {
-        settings_from_map(&config, machine->config, machine->n_config, arena);
-        settings_set(&config, MACHINE_PLATFORM_KEY, "generic", arena);
-        machine->config = settings_to_map(&config, &covey__internal__v1__foreign_machine__config_entry__descriptor,
-                                          &machine->n_config, arena);
-        return;
-    }
-    drop_newer_keys(machine);
-    for (size_t i = 0; i < machine->n_drives; i++) {
-        drop_newer_options(machine->drives[i]);
-    }
-    warn_first(machine,
-               "Not all members are upgraded, so the machine has other disk IDs and SMBIOS values, may lose its TPM, "
-               "and looks like LXD to cloud-init, which then replaces the guest's static address and SSH host keys; "
-               "to avoid that, import it again after the upgrade",
-               arena);
+
+    settings_from_map(&config, machine->config, machine->n_config, arena);
+    settings_set(&config, MACHINE_PLATFORM_KEY, "generic", arena);
+    machine->config = settings_to_map(&config, &covey__internal__v1__foreign_machine__config_entry__descriptor,
+                                      &machine->n_config, arena);
 }
 
 /* ---- the notes ---- */

@@ -6,7 +6,6 @@
 #include "refresh.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/data_guard.h"
-#include "server/core/base/features.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/source.h"
 
@@ -335,8 +334,7 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
 {
     struct refresh_request *in = ud;
     struct copy_source from;
-    if (feature_require(sql, FEATURE_VOLUME_IDS, err) != STATUS_OK ||
-        instance_load(sql, in->project, in->request->name, in->arena, &in->target, err) != STATUS_OK ||
+    if (instance_load(sql, in->project, in->request->name, in->arena, &in->target, err) != STATUS_OK ||
         instance_agent_spec(sql, in->target, in->arena, &in->spec, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -131,8 +131,8 @@ void guest_follow_socket(const char *project, const char *instance)
         status = agent_follow_guest_socket(to_agent(found->member, &arena, 0), spec, NULL, &err);
     }
     arena_clear(&arena);
-    /* The instance may have been deleted since, and an older member has no guest sockets. */
-    if (status != STATUS_OK && status != STATUS_NOT_FOUND && status != STATUS_UNIMPLEMENTED) {
+    /* The instance may have been deleted since. */
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
         log_warn("guest.socket", "instance=%s project=%s error=\"%s\"", instance, project, err.text);
     }
 }

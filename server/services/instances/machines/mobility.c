@@ -4,7 +4,6 @@
 #include "server/agent/runtimes.h"
 #include "server/cluster/group_config.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/restrictions.h"
 #include "server/model/instances/key_rules.h"
 #include "server/model/keys/cluster_group_keys.h"
@@ -21,7 +20,7 @@ struct question {
     struct machine_boot boot;
     struct machine_common common;
     struct settings group_config;
-    bool is_upgraded, blocks_nesting; /* all members; the project */
+    bool blocks_nesting; /* the project does */
 };
 
 void machine_spec_set(Covey__Internal__V1__InstanceSpec *spec, const char *key, const char *value, struct arena *arena)
@@ -80,8 +79,7 @@ static void add_cpu(const struct question *in, Covey__Internal__V1__InstanceSpec
 static int read_common(struct sql *sql, void *ud, struct error *err)
 {
     struct question *in = ud;
-    if (feature_check(sql, FEATURE_RELEASE_0_3, &in->is_upgraded, err) != STATUS_OK ||
-        project_blocks(sql, in->instance->project_id, "restricted.virtual-machines.nesting", &in->blocks_nesting,
+    if (project_blocks(sql, in->instance->project_id, "restricted.virtual-machines.nesting", &in->blocks_nesting,
                        err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -108,8 +106,7 @@ int machine_prepare_start(const struct instance *instance, Covey__Internal__V1__
         return (int)err->code;
     }
     add_cpu(&in, spec);
-    machine_spec_set(spec, MACHINE_COMMON_REVISION_KEY,
-                     arena_printf(arena, "%d", in.is_upgraded ? MACHINE_REVISION : 0), arena);
+    machine_spec_set(spec, MACHINE_COMMON_REVISION_KEY, arena_printf(arena, "%d", MACHINE_REVISION), arena);
     if (in.blocks_nesting) {
         machine_spec_set(spec, "security.nesting", "false", arena);
     }

@@ -2,7 +2,6 @@
  * older version created can therefore be evacuated whatever today's rules are. */
 #include "destination.h"
 
-#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/admission/admission.h"
@@ -248,7 +247,6 @@ int destination_compose(struct sql *sql, const struct instance *now, const struc
     }
     int64_t snapshots = 0;
     if (there->project_id != now->project_id && !more->instance_only &&
-        feature_require(sql, FEATURE_SNAPSHOTS, ERROR_IGNORED) == STATUS_OK &&
         sql_get_int(sql, &snapshots, err, "SELECT count(*) FROM instances_snapshots WHERE instance_id = ?1", "i",
                     now->id) != STATUS_OK) {
         return (int)err->code;

@@ -218,7 +218,7 @@ static int send_machine(const struct live_move *live, struct error *err)
     request.move = &source;
     request.target = root->instance;
     request.target_address = (char *)live->target_address;
-    request.differences = transfer_updates_disks();
+    request.differences = true;
     request.first = true;
     for (bool paused = false; status == STATUS_OK && !paused; request.first = false) {
         Covey__Internal__V1__SendMachineResponse *sent = NULL;

@@ -5,7 +5,6 @@
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/services/networks/delivery/catch_up.h"
 #include <pthread.h>
@@ -64,9 +63,6 @@ static bool is_registered(const char *id)
 int live_row_add(struct sql *sql, const char *id, const struct instance *instance, const char *source_volume,
                  uint64_t target, struct error *err)
 {
-    if (feature_require(sql, FEATURE_LIVE_MOVES, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     return sql_exec(sql, err,
                     "INSERT INTO live_moves (id, instance_id, project, name, source_id, target_id, source_volume,"
                     " state) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)",

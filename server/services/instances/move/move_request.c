@@ -1,9 +1,7 @@
 /* See move_request.h. */
 #include "move_request.h"
 
-#include <inttypes.h>
-
-/* The positions in MoveRequest.values, which is all that version 0.1 reads and writes. */
+/* The positions in MoveRequest.values, which is all that an operation of version 0.1 has stored. */
 enum { OLD_INSTANCE, OLD_PROJECT, OLD_NAME, OLD_MEMBER, OLD_LIVE, OLD_RAN, OLD_GROUP, OLD_CHANGES, OLD_COUNT };
 
 bool move_request_needs_placement(const MoveRequest *request)
@@ -27,23 +25,6 @@ struct destination move_request_destination(const MoveRequest *request)
                                 .project = !str_empty(request->project) ? request->project : NULL,
                                 .name = request->name,
                                 .more = request->has_changes ? request : NULL};
-}
-
-MoveRequest *move_request_encode(const MoveRequest *request, struct arena *arena)
-{
-    MoveRequest *out = arena_memdup(arena, request, sizeof *request);
-    out->values = arena_alloc(arena, OLD_COUNT * sizeof *out->values);
-    /* A leader refuses a list that is longer than any it knows. */
-    out->n_values = request->has_changes ? OLD_COUNT : !str_empty(request->group) ? OLD_CHANGES : OLD_GROUP;
-    out->values[OLD_INSTANCE] = arena_printf(arena, "%" PRId64, request->instance);
-    out->values[OLD_PROJECT] = request->source_project;
-    out->values[OLD_NAME] = request->name;
-    out->values[OLD_MEMBER] = arena_printf(arena, "%" PRIu64, request->member);
-    out->values[OLD_LIVE] = request->keep_running ? "1" : "0";
-    out->values[OLD_RAN] = request->was_running ? "1" : "0";
-    out->values[OLD_GROUP] = request->group;
-    out->values[OLD_CHANGES] = "1";
-    return out;
 }
 
 int move_request_decode(const MoveRequest *stored, MoveRequest *out, struct error *err)

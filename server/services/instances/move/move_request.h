@@ -15,8 +15,6 @@ bool move_request_moves(const MoveRequest *request);
 /* The result borrows from the request. */
 struct destination move_request_destination(const MoveRequest *request);
 
-/* Returns a copy to store, which leaders of earlier versions can resume too. */
-MoveRequest *move_request_encode(const MoveRequest *request, struct arena *arena);
 /* Reads what this or an earlier version has stored. *out borrows from `stored`. */
 int move_request_decode(const MoveRequest *stored, MoveRequest *out, struct error *err);
 

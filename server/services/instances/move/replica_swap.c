@@ -2,7 +2,6 @@
 #include "replica_swap.h"
 
 #include "covey/internal/v1/replica_copies.call.h"
-#include "server/core/base/features.h"
 #include "server/model/storage/volume_contents.h"
 #include "server/services/instances/policy/rest_mark.h"
 #include "server/services/transfer/route.h"
@@ -52,10 +51,7 @@ static int find_other_replica(struct sql *sql, struct replica_swap *swap, const 
 {
     struct replica *rows = NULL;
     size_t count = 0;
-    /* Until every member is upgraded, no update keeps last contents. */
-    if (feature_check(sql, FEATURE_REPLICA_EVIDENCE, &swap->is_only_replica, err) != STATUS_OK) {
-        return (int)err->code;
-    }
+    swap->is_only_replica = true;
     const int status = replicas_load(sql, &(struct replica_filter){.instance = swap->instance}, op_arena(root->op),
                                      &rows, &count, err);
     for (size_t i = 0; i < count; i++) {
@@ -73,10 +69,8 @@ int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const str
     struct arena *arena = op_arena(root->op);
     struct replica *rows = NULL;
     size_t count = 0;
-    bool known = false;
     *swap = (struct replica_swap){.instance = now->id, .rest_mark = rest_mark(&now->power)};
-    if (feature_check(sql, FEATURE_EXACT_REPLICAS, &known, err) != STATUS_OK ||
-        unsearched_check_replica(sql, now->id, root->member, err) != STATUS_OK ||
+    if (unsearched_check_replica(sql, now->id, root->member, err) != STATUS_OK ||
         replicas_load(sql, &filter, arena, &rows, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -86,7 +80,7 @@ int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const str
         }
     }
     const struct replica *replica = find_replica(rows, count, now->pool_id, 0);
-    if (!known || replica == NULL || root->member == now->member || root->owner.pool_id != now->pool_id) {
+    if (replica == NULL || root->member == now->member || root->owner.pool_id != now->pool_id) {
         return STATUS_OK;
     }
     if (replica_is_exact(sql, replica, &swap->exact, err) != STATUS_OK ||

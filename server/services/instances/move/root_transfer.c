@@ -1,7 +1,6 @@
 /* See root_transfer.h. */
 #include "root_transfer.h"
 
-#include "server/core/base/features.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/machines/state_files.h"
 #include "server/services/transfer/migration.h"
@@ -72,8 +71,7 @@ int root_transfer_from_server(struct transfer *transfer, uint64_t member, const 
 int root_transfer_begin(struct sql *sql, const struct transfer *transfer, const struct instance *instance,
                         struct error *err)
 {
-    if (admission_check_snapshots(sql, instance, transfer->snapshot_count, op_arena(transfer->op), err) != STATUS_OK ||
-        (transfer->snapshot_count > 0 && feature_require(sql, FEATURE_SNAPSHOTS, err) != STATUS_OK)) {
+    if (admission_check_snapshots(sql, instance, transfer->snapshot_count, op_arena(transfer->op), err) != STATUS_OK) {
         return (int)err->code;
     }
     return transfer_record_retry(sql, transfer, err);
@@ -109,7 +107,7 @@ static int store_received_settings(struct sql *sql, const struct transfer_part *
                                    struct arena *arena, struct error *err)
 {
     struct settings own = {0};
-    if (!part->settings_received || feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) != STATUS_OK) {
+    if (!part->settings_received) {
         return STATUS_OK;
     }
     for (size_t i = 0; i < part->config.count; i++) {

@@ -40,7 +40,7 @@ struct power {
     const char *operation; /* of the request that began this generation, or "" */
     const char *error;     /* why the instance does not run, or "" */
     bool pending;          /* that operation has not ended */
-    bool stored;           /* false while a member is too old for the columns: the state is then derived */
+    bool stored;           /* false unless power_read() has filled this in */
 };
 
 /* What a host knows about an instance. */

@@ -7,6 +7,21 @@
 
 enum { DIGEST_CHARACTERS = 24 };
 
+size_t pending_names(unsigned parts, const char *names[PENDING_NAMES_MAX])
+{
+    static const struct {
+        enum change_part part;
+        const char *name;
+    } table[PENDING_NAMES_MAX] = {{CHANGE_LIMITS, "limits"}, {CHANGE_DEVICES, "devices"}, {CHANGE_SIZE, "size"}};
+    size_t count = 0;
+    for (size_t i = 0; i < PENDING_NAMES_MAX; i++) {
+        if ((parts & table[i].part) != 0) {
+            names[count++] = table[i].name;
+        }
+    }
+    return count;
+}
+
 int pending_items_load(struct sql *sql, int64_t instance, struct arena *arena, struct pending_items *out,
                        struct error *err)
 {

@@ -33,6 +33,10 @@ bool pending_item_is_open(const struct pending_item *item, unsigned pending_part
 /* Such as "limits.memory", "device web" or "the root disk's size". */
 const char *pending_item_title(const struct pending_item *item, struct arena *arena);
 
+enum { PENDING_NAMES_MAX = 3 };
+/* Fills `names` with the API's names of the parts, and returns their number. */
+size_t pending_names(unsigned parts, const char *names[PENDING_NAMES_MAX]);
+
 /* Returns the size that a new copy of the instance's root needs instead of the stored one, or NULL if that will do.
  * "" means no size. `expanded` is the configuration that the copy will have. */
 const char *pending_kept_size(const struct instance *instance, const struct spec *expanded);

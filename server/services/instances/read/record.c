@@ -3,7 +3,6 @@
 #include "record.h"
 
 #include "pending_items.h"
-#include "pending_mark.h"
 #include "proto/core/cleanup.h"
 #include "proto/rpc/codec.h"
 #include <string.h>

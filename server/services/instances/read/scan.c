@@ -3,8 +3,6 @@
 #include "scan.h"
 
 #include "pending_items.h"
-#include "pending_mark.h"
-#include "server/core/base/features.h"
 #include "server/model/instances/oci_rules.h"
 
 #include <stdlib.h>
@@ -276,10 +274,10 @@ static int reading_end(struct reading *in, int status, struct error *err)
 
 /* ---- one instance ---- */
 
-#define INSTANCES_QUERY(volume)                                                                                        \
+#define INSTANCES_QUERY                                                                                                \
     "SELECT i.id, i.project_id, i.storage_pool_id, i.node_id, n.name, n.state, p.name, i.name, i.description,"         \
-    " i.operation, i.architecture, i.creation_date, i.last_use_date, i.phase, i.ephemeral, i.stateful, " volume        \
-    ", i.type"                                                                                                         \
+    " i.operation, i.architecture, i.creation_date, i.last_use_date, i.phase, i.ephemeral, i.stateful, i.volume,"      \
+    " i.type"                                                                                                          \
     " FROM instances i CROSS JOIN nodes n ON n.id = i.node_id CROSS JOIN projects p ON p.id = i.project_id"            \
     " WHERE i.id >= ?1 ORDER BY i.id"
 
@@ -316,9 +314,7 @@ static void read_config(struct reading *in, struct instance *one)
 {
     for (struct cursor *row = cursor_seek(in, TABLE_CONFIG, one->id); row->id == one->id; cursor_step(row)) {
         const struct setting setting = {copy_text(in, row, 1), copy_text(in, row, 2)};
-        if (strcmp(setting.key, PENDING_MARK_KEY) == 0) { /* not part of the configuration */
-            one->pending = in->cursors[TABLE_CHANGES].query == NULL ? pending_mark_parts(setting.value) : 0;
-        } else if (setting.value[0] != '\0') {
+        if (setting.value[0] != '\0') {
             append_setting(&one->own.config, setting, in->arena); /* the rows are sorted by key */
         }
     }
@@ -326,9 +322,6 @@ static void read_config(struct reading *in, struct instance *one)
 
 static void read_pending(struct reading *in, struct instance *one)
 {
-    if (in->cursors[TABLE_CHANGES].query == NULL) {
-        return;
-    }
     const struct cursor *row = cursor_seek(in, TABLE_CHANGES, one->id);
     if (row->id == one->id) {
         one->pending = (unsigned)sql_int(row->stmt, 1);
@@ -474,13 +467,8 @@ int instances_select(struct sql *sql, const struct instance_scan *scan, struct i
 static int run_scan(struct sql *sql, const struct instance_scan *scan, struct instance_selection *selection,
                     struct arena *kept, struct arena *each, struct error *err)
 {
-    bool has_changes = false, has_volumes = true; /* the volumes' schema step is the earlier one */
-    if (feature_check(sql, FEATURE_PENDING_CHANGES, &has_changes, err) != STATUS_OK ||
-        (!has_changes && feature_check(sql, FEATURE_VOLUME_IDS, &has_volumes, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
     struct reading in = {.sql = sql, .arena = each, .profiles = {.sql = sql, .arena = kept, .filter = &scan->filter}};
-    in.cursors[TABLE_INSTANCES].query = has_volumes ? INSTANCES_QUERY("i.volume") : INSTANCES_QUERY("NULL");
+    in.cursors[TABLE_INSTANCES].query = INSTANCES_QUERY;
     in.cursors[TABLE_CONFIG].query =
         "SELECT instance_id, key, value FROM instances_config WHERE instance_id >= ?1 ORDER BY instance_id, key";
     in.cursors[TABLE_DEVICES].query = "SELECT instance_id, name, key, value FROM instances_devices d"
@@ -488,11 +476,9 @@ static int run_scan(struct sql *sql, const struct instance_scan *scan, struct in
                                       " WHERE instance_id >= ?1 ORDER BY instance_id";
     in.cursors[TABLE_PROFILES].query = "SELECT instance_id, profile_id, apply_order, id FROM instances_profiles"
                                        " WHERE instance_id >= ?1 ORDER BY instance_id";
-    if (has_changes) {
-        in.cursors[TABLE_CHANGES].query =
-            "SELECT instance_id, parts, error FROM instances_changes INDEXED BY instances_changes_pending"
-            " WHERE parts <> 0 AND instance_id >= ?1 ORDER BY instance_id";
-    }
+    in.cursors[TABLE_CHANGES].query =
+        "SELECT instance_id, parts, error FROM instances_changes INDEXED BY instances_changes_pending"
+        " WHERE parts <> 0 AND instance_id >= ?1 ORDER BY instance_id";
     int status = STATUS_OK;
     size_t next = 0;
     while (status == STATUS_OK && (next = atomic_fetch_add(&selection->taken, TAKEN_AT_ONCE)) < selection->count) {

@@ -5,7 +5,6 @@
 #include "proto/rpc/roles.h"
 #include "server/core/base/conceal.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/machines/machine_state_keys.h"
@@ -46,7 +45,6 @@ static void read_snapshot(struct sql_stmt *s, struct arena *arena, void *out)
 const struct snapshot_table instance_snapshot_table = {
     .name = "instances_snapshots",
     .object_column = "instance_id",
-    .feature = FEATURE_SNAPSHOTS,
     .objects = "SELECT i.id, i.node_id, i.storage_pool_id, i.name,"
                " (SELECT name FROM projects WHERE id = i.project_id) AS project,"
                " coalesce((SELECT value FROM instances_config WHERE instance_id = i.id AND key = 'volatile.uuid'), '')"

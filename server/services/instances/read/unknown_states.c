@@ -4,7 +4,6 @@
 
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/services/instances/instance.h"
 #include <pthread.h>
 
@@ -139,7 +138,7 @@ int unknown_states_announce(struct error *err)
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     struct announcements all = {.arena = &arena};
-    if (!daemon_clustered(the_daemon) || !feature_is_usable(FEATURE_ABSENT_MEMBERS)) {
+    if (!daemon_clustered(the_daemon)) {
         return STATUS_OK;
     }
     if (daemon_read(the_daemon, DB_LOCAL, read_members, &all, NULL, err) != STATUS_OK) {

@@ -3,7 +3,6 @@
 
 #include "server/agent/runtimes.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/core/base/strictness.h"
 #include "server/services/instances/admission/admission.h"
@@ -61,9 +60,6 @@ static int check_neighbours(struct sql *sql, const struct new_move *move, uint64
 static int place(struct sql *sql, struct new_move *move, const char *uuid, struct error *err)
 {
     struct placement_query *query = &move->choice.query;
-    if (query->group != NULL && feature_require(sql, FEATURE_PLACEMENTS, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     int status = target_choice_decide(sql, &move->choice, uuid, err);
     if (status == STATUS_OK && !move->request.placed) {
         status = restriction_check_target(sql, &query->limits, query->group, move->admin, err);
@@ -150,8 +146,7 @@ static int read_plan(struct sql *sql, void *ud, struct error *err)
     return plan_changes(sql, move, move_request_leaves_member(&move->request), err);
 }
 
-/* Leaves the member to the placement rules if the new project may use others, but not the instance's own. A leader of
- * version 0.3 would resume such a move without changing the member. */
+/* Leaves the member to the placement rules if the new project may use others, but not the instance's own. */
 static int read_need_of_placement(struct sql *sql, void *ud, struct error *err)
 {
     struct new_move *move = ud;
@@ -165,8 +160,7 @@ static int read_need_of_placement(struct sql *sql, void *ud, struct error *err)
         has_others = has_others || query.members[i].project_may;
     }
     move->request.placed = move->plan.after->project_id != move->plan.before->project_id && here != NULL &&
-                           !here->project_may && has_others &&
-                           feature_require(sql, FEATURE_RELEASE_0_4, ERROR_IGNORED) == STATUS_OK;
+                           !here->project_may && has_others;
     return STATUS_OK;
 }
 
@@ -310,7 +304,7 @@ int move_create(struct rpc_call *call, const Covey__V1__RenameInstanceRequest *r
                          .project = move.request.source_project,
                          .member = move.member,
                          .resources_json = instance_resources(arena, move.request.source_project, request->old_name),
-                         .request = &move_request_encode(&move.request, arena)->base,
+                         .request = &move.request.base,
                          .prepare = prepare_move,
                          .ud = &move};
     unsigned tries = 0;

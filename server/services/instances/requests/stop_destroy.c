@@ -1,4 +1,4 @@
-/* Instances.StopInstance and DestroyInstance. Both are sequences of the operations that earlier leaders have too. */
+/* Instances.StopInstance and DestroyInstance. Both are sequences of ordinary operations. */
 #include "own_call.h"
 #include "sequence.h"
 
@@ -6,7 +6,6 @@
 #include "proto/core/hint.h"
 #include "proto/rpc/later.h"
 #include "server/core/base/data_guard.h"
-#include "server/core/base/features.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/services/instances/handlers.h"
 #include "server/services/instances/instance.h"
@@ -55,11 +54,7 @@ static void await_creation(struct after_creation *wait, void (*next)(struct sequ
 {
     wait->next = next;
     wait->until_ms = time_mono_ms() + BUSY_WAIT_MS;
-    if (feature_is_usable(FEATURE_RELEASE_0_5)) {
-        look_for_creation(wait);
-    } else { /* the leader may not know the question */
-        next(&wait->sequence);
-    }
+    look_for_creation(wait);
 }
 
 /* ---- stopping ---- */

@@ -5,7 +5,6 @@
 
 #include "covey/internal/v1/instance.pb-c.h"
 #include "proto/rpc/later.h"
-#include "server/core/base/features.h"
 #include "server/services/instances/handlers.h"
 #include "server/services/instances/instance.h"
 #include <stdatomic.h>
@@ -123,10 +122,6 @@ static void on_transition(int status, const ProtobufCMessage *response, const st
 
 static void confirm_state(struct instance_wait *wait, const ProtobufCMessage *state)
 {
-    if (!feature_is_usable(FEATURE_RELEASE_0_5)) { /* the leader may not know the question */
-        finish_wait(wait, state, STATUS_OK, NULL);
-        return;
-    }
     Covey__Internal__V1__FindTransitionRequest request = COVEY__INTERNAL__V1__FIND_TRANSITION_REQUEST__INIT;
     request.project = wait->request.project;
     request.name = wait->request.name;

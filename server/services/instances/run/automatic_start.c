@@ -5,7 +5,6 @@
 #include "power.h"
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
-#include "server/core/base/features.h"
 #include "server/core/base/keys.h"
 #include "server/services/instances/policy/start_protection.h"
 #include "transition.h"
@@ -252,12 +251,7 @@ static int read_states(struct sql *sql, void *ud, struct error *err)
 {
     const struct listing *in = ud;
     Covey__Internal__V1__ListPowerStatesResponse *out = in->out;
-    bool stored = false;
     covey__internal__v1__list_power_states_response__init(out);
-    const int status = feature_check(sql, FEATURE_POWER, &stored, err);
-    if (status != STATUS_OK || !stored) {
-        return status;
-    }
     struct sql_stmt *s =
         sql_query(sql,
                   "SELECT p.name, i.name, i.power, i.power_generation FROM instances i"

@@ -101,7 +101,7 @@ static struct power find_power(const Covey__Internal__V1__ListPowerStatesRespons
     const Covey__Internal__V1__PowerState wanted = {.project = instance->project, .name = instance->name},
                                           *key = &wanted;
     Covey__Internal__V1__PowerState **found = NULL;
-    if (states != NULL && states->n_states > 0) {
+    if (states->n_states > 0) {
         found = bsearch(&key, states->states, states->n_states, sizeof(void *), compare_states);
     }
     if (found == NULL) {
@@ -140,7 +140,6 @@ static bool choose(struct daemon *daemon, const Covey__Internal__V1__ListPowerSt
     return condition->event != POWER_NO_EVENT;
 }
 
-/* Leaves `out` NULL if the leader is of an older version. */
 static int list_states(struct daemon *daemon, struct arena *arena, Covey__Internal__V1__ListPowerStatesResponse **out,
                        struct error *err)
 {
@@ -150,7 +149,7 @@ static int list_states(struct daemon *daemon, struct arena *arena, Covey__Intern
     const int status = call_own_dispatcher(&(struct rpc_options){0}, "covey.internal.v1.Power", "ListPowerStates",
                                            &request.base, &answer, arena, err);
     *out = (void *)answer;
-    return status == STATUS_UNIMPLEMENTED ? STATUS_OK : status;
+    return status;
 }
 
 /* By the view; the leader refuses starts there in any case. */

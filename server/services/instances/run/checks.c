@@ -11,7 +11,6 @@
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
 #include "server/cluster/status_changes.h"
-#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/instance.h"
@@ -56,13 +55,8 @@ static int by_id(const void *a, const void *b)
 static int read_active(struct sql *sql, void *ud, struct error *err)
 {
     struct round *round = ud;
-    bool stored = false;
     round->count = 0;
     round->list = NULL;
-    const int status = feature_check(sql, FEATURE_POWER, &stored, err);
-    if (status != STATUS_OK || !stored) {
-        return status;
-    }
     struct sql_stmt *s =
         sql_query(sql,
                   "SELECT i.id, i.node_id, p.name, i.name, i.power FROM instances i INDEXED BY instances_power"

@@ -1,17 +1,10 @@
 /* See due_start.h. */
 #include "due_start.h"
 
-#include "server/core/base/features.h"
-
 enum { DUE_START_STEP = 43 /* storage/schema/043_due_starts.sql */ };
 
 int due_start_put(struct sql *sql, int64_t instance, const char *operation, struct error *err)
 {
-    bool stored = false;
-    const int status = feature_check(sql, FEATURE_DUE_STARTS, &stored, err);
-    if (status != STATUS_OK || !stored) {
-        return status;
-    }
     return sql_exec(sql, err,
                     "INSERT OR REPLACE INTO instances_due_starts (instance_id, operation)"
                     " SELECT id, ?2 FROM instances WHERE id = ?1 AND power NOT IN ('off', 'stopped', 'failed')",
@@ -36,11 +29,6 @@ int due_start_delete(struct sql *sql, int64_t instance, struct error *err)
 
 int due_start_delete_on_member(struct sql *sql, uint64_t member, struct error *err)
 {
-    bool stored = false;
-    const int status = feature_check(sql, FEATURE_DUE_STARTS, &stored, err);
-    if (status != STATUS_OK || !stored) {
-        return status;
-    }
     return sql_exec(
         sql, err,
         "DELETE FROM instances_due_starts WHERE instance_id IN (SELECT id FROM instances WHERE node_id = ?1)"

@@ -7,7 +7,6 @@
 #include "power.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/services/instances/read/pass_instance.h"
 
 enum {
@@ -41,11 +40,6 @@ struct due {
 
 static int find_due_starts(struct sql *sql, struct reconcile_list *owed, struct error *err)
 {
-    bool stored = false;
-    const int status = feature_check(sql, FEATURE_DUE_STARTS, &stored, err);
-    if (status != STATUS_OK || !stored) {
-        return status;
-    }
     if (reconcile_list_add_rows(owed, sql_query(sql, "SELECT i.id, i.node_id" DUE_STARTS, "iiii", DUE_START_VALUES),
                                 err) != STATUS_OK) {
         return (int)err->code;

@@ -5,7 +5,6 @@
 #include "lifecycle.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/services/instances/read/pass_instance.h"
 
 enum { IGNORED_STOP_MS = 3600 * 1000 }; /* the longest boot.host_shutdown_timeout */
@@ -16,11 +15,6 @@ struct running_since { /* the first pass that found the instance running with th
 
 static int find_due_stops(struct sql *sql, struct reconcile_list *owed, struct error *err)
 {
-    bool stored = false;
-    const int status = feature_check(sql, FEATURE_POWER, &stored, err);
-    if (status != STATUS_OK || !stored) {
-        return status;
-    }
     struct sql_stmt *s =
         sql_query(sql,
                   "SELECT id, node_id FROM instances WHERE power IN ('stopping', 'overdue') AND phase = ?1"

@@ -4,7 +4,6 @@
 #include "due_start.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/policy/rest_mark.h"
@@ -38,13 +37,6 @@ static int read_derived(struct sql *sql, int64_t instance, struct power *out, st
 
 int power_read(struct sql *sql, int64_t instance, struct arena *arena, struct power *out, struct error *err)
 {
-    bool stored = false;
-    if (feature_check(sql, FEATURE_POWER, &stored, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!stored) {
-        return read_derived(sql, instance, out, err);
-    }
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT power, power_generation, power_operation, power_error,"
                                    " EXISTS (SELECT 1 FROM operations WHERE uuid = power_operation AND status < ?2)"
@@ -68,13 +60,8 @@ int power_read(struct sql *sql, int64_t instance, struct arena *arena, struct po
 /* A stop of an instance that is at rest begins a generation too, but its current replicas stay current. */
 static int carry_rest_mark(struct sql *sql, int64_t instance, int64_t before, int64_t after, struct error *err)
 {
-    bool known = false;
     if (before == 0 || after == 0 || before == after) {
         return STATUS_OK;
-    }
-    const int status = feature_check(sql, FEATURE_REPLICA_EVIDENCE, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
     }
     return sql_exec(sql, err, "UPDATE instances_replicas SET rest_mark = ?3 WHERE instance_id = ?1 AND rest_mark = ?2",
                     "iii", instance, before, after);
@@ -88,7 +75,7 @@ static int apply_to(struct sql *sql, struct power_change *change, const struct p
     const bool counts = is_request || is_current || (change->by_holder && power_late_result_counts(now, change->event));
     change->applied = counts && power_next(now->state, change->event, &next);
     change->generation = now->generation;
-    if (!change->applied || !now->stored) {
+    if (!change->applied) {
         return STATUS_OK;
     }
     const char *operation = is_current && change->ends_request ? "" : now->operation;
@@ -156,15 +143,12 @@ int power_apply(struct sql *sql, struct power_change *change, struct error *err)
 
 int power_import(struct sql *sql, int64_t instance, struct error *err)
 {
-    bool stored = false;
     struct power derived;
-    if (feature_check(sql, FEATURE_POWER, &stored, err) != STATUS_OK ||
-        read_derived(sql, instance, &derived, err) != STATUS_OK) {
+    if (read_derived(sql, instance, &derived, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return stored ? sql_exec(sql, err, "UPDATE instances SET power = ?2 WHERE id = ?1", "is", instance,
-                             power_state_name(derived.state))
-                  : STATUS_OK;
+    return sql_exec(sql, err, "UPDATE instances SET power = ?2 WHERE id = ?1", "is", instance,
+                    power_state_name(derived.state));
 }
 
 struct writing {

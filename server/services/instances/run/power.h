@@ -10,7 +10,7 @@
 
 struct op;
 
-/* The last recorded start or stop, for clients. No decision depends on it once the state is stored. */
+/* The last recorded start or stop, for clients. Only an import derives the state from it. */
 #define POWER_KEY "volatile.last_state.power"
 
 /* ---- inside a transaction ---- */

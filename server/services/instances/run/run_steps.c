@@ -15,7 +15,6 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/data_guard.h"
-#include "server/core/base/features.h"
 #include "server/core/base/levels.h"
 #include "server/core/base/view.h"
 #include "server/core/operations/warn.h"
@@ -244,7 +243,7 @@ static int refuse_undecided_start(const struct instance *instance, struct error 
     Covey__Internal__V1__BootList *starts = NULL;
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    if (power_should_run(instance->power.state) || !feature_is_usable(FEATURE_RELEASE_0_5)) {
+    if (power_should_run(instance->power.state)) {
         return STATUS_OK;
     }
     if (boot_agent_list_starts(to_agent(instance->member, &arena, MEMBER_ANSWER_MS), &request, &starts, err) !=

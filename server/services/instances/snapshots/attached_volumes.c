@@ -2,7 +2,6 @@
 #include "attached_volumes.h"
 
 #include "proto/core/hint.h"
-#include "server/core/base/features.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/snapshots.h"
@@ -14,19 +13,10 @@ static struct instance *instance_of(const struct snapshot_target *target)
     return ((const struct snapshot_instance *)target->object.record)->instance;
 }
 
-/* An older member would leave the volumes out, and an older leader could not resume the operation. */
-static int check_level(struct sql *sql, void *ud, struct error *err)
-{
-    return feature_require(sql, FEATURE_RELEASE_0_3, err);
-}
-
 int attached_volumes_read_mode(const char *field, const char *mode, bool *included, struct error *err)
 {
     *included = str_eq(mode, "all-exclusive");
-    if (*included) {
-        return daemon_read(the_daemon, DB_LINEARIZABLE, check_level, NULL, NULL, err);
-    }
-    return str_empty(mode) || str_eq(mode, "root")
+    return *included || str_empty(mode) || str_eq(mode, "root")
                ? STATUS_OK
                : error_invalid(err, field, "%s: must be \"root\" or \"all-exclusive\", not \"%.64s\"", field, mode);
 }
@@ -157,7 +147,7 @@ int attached_volumes_insert(struct sql *sql, const struct snapshot_target *targe
         return STATUS_OK;
     }
     json_t *taken = json_object(), *devices = json_object();
-    int status = check_level(sql, NULL, err);
+    int status = STATUS_OK;
     for (size_t i = 0; i < all->count && status == STATUS_OK; i++) {
         if (which == ATTACHED_EXCLUSIVE || volume_is_dependent(&all->items[i])) {
             status = insert_for_device(sql, target, &all->items[i], operation, taken, devices, err);

@@ -1,6 +1,5 @@
 /* Instances as owners of snapshots (server/services/snapshots): the hooks, and the handlers that change snapshots. */
 #include "attached_volumes.h"
-#include "server/core/base/features.h"
 #include "server/core/scheduler/results.h"
 #include "server/services/instances/export/migration.h"
 #include "server/services/instances/machines/mobility.h"
@@ -174,9 +173,6 @@ static int insert_snapshot(struct sql *sql, const struct snapshot_request *reque
     if (snapshot_insert(sql, &snapshot, operation, err) != STATUS_OK ||
         (request->stateful && reserve_state(sql, target, request->state_bytes, err) != STATUS_OK)) {
         return (int)err->code;
-    }
-    if (feature_require(sql, FEATURE_VOLUME_SNAPSHOTS, ERROR_IGNORED) != STATUS_OK) {
-        return STATUS_OK; /* root volumes have no settings before that step of the schema */
     }
     return sql_exec(sql, err,
                     "UPDATE instances_snapshots SET volume_settings ="

@@ -4,7 +4,6 @@
 
 #include "attached_volumes.h"
 #include "server/core/base/data_guard.h"
-#include "server/core/base/features.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/mobility.h"
@@ -569,9 +568,6 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
     }
     if (!str_empty(in->if_match) && etag_check(in->if_match, instance_etag(in->found, in->arena), err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (in->disk_only && feature_require(sql, FEATURE_RELEASE_0_4, err) != STATUS_OK) { /* for the next leader */
-        return error_prefix(err, "Cannot restore only the disk yet");
     }
     if (data_guard_instance(sql, in->found->id, LOSS_ROLLBACK, err) != STATUS_OK ||
         (in->stateful && check_stateful(sql, in, err) != STATUS_OK) || check_settings(sql, in, err) != STATUS_OK ||

@@ -2,7 +2,6 @@
 #include "acl_users.h"
 
 #include "proto/core/url.h"
-#include "server/core/base/features.h"
 #include "server/core/base/project.h"
 #include "server/model/syntax.h"
 #include "server/services/networks/read/ovn_networks.h"
@@ -97,7 +96,6 @@ static int read_acl(struct search *search, struct sql_stmt *row, struct error *e
 static const struct user_kind {
     const char *collection, *query;
     int (*read)(struct search *search, struct sql_stmt *row, struct error *err);
-    bool needs_ovn;
 } user_kinds[] = {
     {"networks",
      "SELECT p.id, n.name, p.name, c.value, n.type FROM networks_config AS c JOIN networks AS n ON n.id = c.network_id"
@@ -106,14 +104,14 @@ static const struct user_kind {
     {"profiles",
      "SELECT p.id, f.name, p.name, c.value, " NETWORK_OF("profile") FROM_PROFILE_DEVICES
      " JOIN profiles AS f ON f.id = d.profile_id JOIN projects AS p ON p.id = f.project_id" NAMES_ACL,
-     read_device, true},
+     read_device},
     {"instances",
      "SELECT p.id, i.name, p.name, c.value, " NETWORK_OF(
          "instance") " FROM instances_devices_config AS c"
                      " CROSS JOIN instances_devices AS d ON d.id = c.instance_device_id JOIN instances AS i ON i.id = "
                      "d.instance_id"
                      " JOIN projects AS p ON p.id = i.project_id" NAMES_ACL,
-     read_device, true},
+     read_device},
     /* The instances that inherit the device: neither they nor a later profile have one of its name. */
     {"instances",
      "SELECT p.id, i.name, p.name, c.value, " NETWORK_OF("profile") FROM_PROFILE_DEVICES
@@ -123,11 +121,11 @@ static const struct user_kind {
      " AND NOT EXISTS (SELECT 1 FROM instances_profiles AS later JOIN profiles_devices AS other"
      "  ON other.profile_id = later.profile_id AND other.name = d.name"
      "  WHERE later.instance_id = i.id AND later.apply_order > u.apply_order)",
-     read_device, true},
+     read_device},
     {"network-acls",
      "SELECT p.id, a.name, p.name, a.content FROM networks_acls AS a JOIN projects AS p ON p.id = a.project_id"
      " WHERE instr(a.content, ?1)",
-     read_acl, true},
+     read_acl},
 };
 
 static int add_users(struct search *search, const struct user_kind *kind, struct error *err)
@@ -148,12 +146,8 @@ static int add_users(struct search *search, const struct user_kind *kind, struct
 
 static int add_all_users(struct search *search, struct error *err)
 {
-    bool has_ovn = false;
-    if (feature_check(search->sql, FEATURE_OVN, &has_ovn, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     for (size_t i = 0; i < sizeof user_kinds / sizeof *user_kinds; i++) {
-        if ((has_ovn || !user_kinds[i].needs_ovn) && add_users(search, &user_kinds[i], err) != STATUS_OK) {
+        if (add_users(search, &user_kinds[i], err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -241,9 +235,6 @@ int acls_check(struct sql *sql, const struct stored_network *network, const char
     char name[NETWORK_VALUE_BYTES_MAX + 1];
     while (config__next_item(&list, name, sizeof name)) {
         char *content = NULL;
-        if (feature_require(sql, FEATURE_NETWORK_RULES, err) != STATUS_OK) {
-            return (int)err->code;
-        }
         int status =
             sql_get_text(sql, &content, err, "SELECT content FROM networks_acls WHERE project_id = ?1 AND name = ?2",
                          "is", network->project_id, name);
@@ -265,7 +256,7 @@ struct subject_check {
     struct sql *sql;
     int64_t project;
     const char *name;
-    bool has_ovn, on_bridge;
+    bool on_bridge;
 };
 
 /* A peer need not exist: the subject matches nothing while it is not established. */
@@ -282,9 +273,6 @@ static int check_subject(const struct acl_subject *subject, void *ud, struct err
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "it must be an address, a subnet or a range, or the name of an existing ACL");
     }
-    if (!check->has_ovn) { /* An older member would refuse all rules. */
-        return feature_refuse(FEATURE_NAMED_SUBJECTS, NULL, err);
-    }
     return check->on_bridge ? refuse_on_bridge(subject, NULL, err) : STATUS_OK;
 }
 
@@ -297,7 +285,7 @@ int acl_check_subjects(struct sql *sql, int64_t project, const char *name, const
     if (acl_each_named_subject(acl, refuse_on_bridge, NULL, ERROR_IGNORED) == STATUS_OK) {
         return STATUS_OK; /* It has none. */
     }
-    if (feature_check(sql, FEATURE_OVN, &check.has_ovn, err) != STATUS_OK || add_all_users(&search, err) != STATUS_OK) {
+    if (add_all_users(&search, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < users.count; i++) {

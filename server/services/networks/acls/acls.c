@@ -6,7 +6,6 @@
 #include "proto/rpc/call_request.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
@@ -67,15 +66,10 @@ static int read_acls(struct sql *sql, void *ud, struct error *err)
     struct acl_work *work = ud;
     int64_t project = 0;
     struct acl_users users;
-    bool known = false;
     work->count = 0;
     work->acls = NULL;
-    if (project_id(sql, work->project, &project, err) != STATUS_OK ||
-        feature_check(sql, FEATURE_NETWORK_RULES, &known, err) != STATUS_OK) {
+    if (project_id(sql, work->project, &project, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (!known) {
-        return STATUS_OK;
     }
     if (find_owner(sql, work->project, &project, err) != STATUS_OK ||
         acl_users_load(sql, work->name, work->arena, &users, err) != STATUS_OK) {
@@ -157,8 +151,7 @@ static void emit_event(struct rpc_call *call, const char *action, const struct a
 
 static int find_owner_for_write(struct sql *sql, const struct acl_work *work, int64_t *project, struct error *err)
 {
-    if (network_check_writer(sql, work->caller, work->project, err) != STATUS_OK ||
-        feature_require(sql, FEATURE_NETWORK_RULES, err) != STATUS_OK) {
+    if (network_check_writer(sql, work->caller, work->project, err) != STATUS_OK) {
         return (int)err->code;
     }
     return find_owner(sql, work->project, project, err);

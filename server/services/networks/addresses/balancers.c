@@ -14,7 +14,6 @@
 #include "proxy_ports.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
@@ -251,11 +250,11 @@ static int begin_write(struct sql *sql, struct balancer_work *work, struct buf *
 {
     if (network_load_for_write(sql, work->caller, work->project, work->network_name, &work->network, work->arena,
                                err) != STATUS_OK ||
-        find_balancers(sql, work, err) != STATUS_OK || feature_require(sql, FEATURE_BALANCERS, err) != STATUS_OK) {
+        find_balancers(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!work->network.driver->logical) {
-        return rules_require_named_targets("Load balancers on overlays", err);
+        return STATUS_OK;
     }
     ovn_network_changed(work->network.row.id);
     network_remember_id(result, work->network.row.id);
@@ -282,12 +281,6 @@ static const char *complete_content(struct sql *sql, const struct balancer_work 
                                     struct error *err)
 {
     char *content = content_of(balancer, work->arena);
-    for (size_t i = 0; i < balancer->n_config && work->network.driver->logical; i++) {
-        if (str_eq(balancer->config[i]->key, "drain.timeout") &&
-            rules_require_named_targets("Load balancers with drain.timeout", err) != STATUS_OK) {
-            return NULL;
-        }
-    }
     const struct failover_listener listener = {work->address, balancer->config, balancer->n_config, 0};
     if (failover_address_check(sql, &work->network, &listener, work->arena, err) != STATUS_OK ||
         targets_bind(sql, &work->network, work->address, &content, work->arena, err) != STATUS_OK) {

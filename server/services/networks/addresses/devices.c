@@ -4,7 +4,6 @@
 #include "address_users.h"
 #include "external_subnets.h"
 #include "proto/core/hint.h"
-#include "server/core/base/features.h"
 #include "server/model/devices/application_nics.h"
 #include "server/model/devices/device_options.h"
 #include "server/model/keys/peer_keys.h"
@@ -194,9 +193,6 @@ static int check_host_acls(struct sql *sql, int64_t project, const struct device
         return error_set(err, STATUS_INVALID_ARGUMENT, "Option \"%s\" cannot be used with nictype \"%s\"", key,
                          nic_type != NULL ? nic_type : "");
     }
-    if (feature_require(sql, FEATURE_RELEASE_0_4, err) != STATUS_OK) {
-        return error_prefix(err, "Cannot set %s on a bridged NIC yet", key);
-    }
     if (network_project_by_id(sql, project, &own_networks, err) != STATUS_OK ||
         sql_get_int(sql, &own_acls, err, "SELECT count(*) FROM networks_acls WHERE project_id = ?1 AND ?1 <> ?2", "ii",
                     project, (int64_t)HOST_NETWORKS_PROJECT_ID) != STATUS_OK) {
@@ -258,9 +254,6 @@ static int check_static_settings(struct sql *sql, const struct device_settings *
                              "Invalid value for device option \"%s\": %s, so leave out the prefix length", key,
                              is_filtered ? "a filter takes a single address" : "the network provides the subnet");
         }
-    }
-    if (feature_require(sql, FEATURE_RELEASE_0_5, err) != STATUS_OK) {
-        return error_prefix(err, "Cannot set this value of %s yet", option);
     }
     return STATUS_OK;
 }

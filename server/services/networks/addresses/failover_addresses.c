@@ -5,7 +5,6 @@
 #include "server/agent/network/failover.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/model/networks/acl_rules.h"
 
 #include <jansson.h>
@@ -48,16 +47,6 @@ int failover_addresses_load(struct sql *sql, struct arena *arena, struct stored_
 }
 
 /* ---- checks in the database ---- */
-
-/* An older member refuses all rules if one has a key that it does not know. */
-static int check_members_know_key(struct sql *sql, struct error *err)
-{
-    bool usable = false;
-    if (feature_check(sql, FEATURE_FAILOVER_ADDRESSES, &usable, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return usable ? STATUS_OK : feature_refuse(FEATURE_FAILOVER_ADDRESSES, FAILOVER_KEY, err);
-}
 
 /* Does not name the key, which `covey expose` sets without the user typing it. */
 static int refuse(const char *address, const char *reason, struct error *err)
@@ -116,12 +105,8 @@ static int check_listener(struct sql *sql, const struct stored_network *network,
     struct stored_failover_address *stored = NULL;
     size_t count = 0;
     *is_new = false;
-    if (failover_key_value(next->config, next->config_count) == NULL) {
+    if (!failover_is_on(next->config, next->config_count)) {
         return STATUS_OK;
-    }
-    const int status = check_members_know_key(sql, err);
-    if (status != STATUS_OK || !failover_is_on(next->config, next->config_count)) {
-        return status;
     }
     if (failover_addresses_load(sql, arena, &stored, &count, err) != STATUS_OK) {
         return (int)err->code;

@@ -9,7 +9,6 @@
 #include "server/cluster/members.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 #include "server/core/base/list_window.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
@@ -272,7 +271,7 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
     struct forward_work *work = ud;
     const struct stored_network *network = &work->stored;
     int64_t count = 0;
-    if (feature_require(sql, FEATURE_NETWORK_RULES, err) != STATUS_OK || find_network(sql, work, err) != STATUS_OK) {
+    if (find_network(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
     const uint64_t member = network->driver->logical ? 0 : work->target;
@@ -338,7 +337,7 @@ static int create_forward(struct rpc_call *call, const Covey__V1__CreateNetworkF
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct forward_work *work = ud;
-    if (feature_require(sql, FEATURE_NETWORK_RULES, err) != STATUS_OK || read_forwards(sql, work, err) != STATUS_OK) {
+    if (read_forwards(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (work->count == 0) {
@@ -420,7 +419,7 @@ static int update_forward(struct rpc_call *call, const Covey__V1__UpdateNetworkF
 static int delete_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct forward_work *work = ud;
-    if (feature_require(sql, FEATURE_NETWORK_RULES, err) != STATUS_OK || read_forwards(sql, work, err) != STATUS_OK) {
+    if (read_forwards(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
     note_change(work, result);

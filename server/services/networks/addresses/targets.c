@@ -2,7 +2,6 @@
 #include "targets.h"
 
 #include "proto/core/hint.h"
-#include "server/core/base/features.h"
 #include "server/model/networks/named_targets.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/ovn/ovn.h"
@@ -138,8 +137,7 @@ static int bind_names(struct sql *sql, const struct stored_network *network, con
                   first_name);
         return error_hint(err, "use its address, which \"covey list\" shows");
     }
-    if (rules_require_named_targets("Targets that name an instance", err) != STATUS_OK ||
-        refresh(sql, listener, arena, err) != STATUS_OK) {
+    if (refresh(sql, listener, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     return check_new_names(sql, network, listener, err);
@@ -224,14 +222,9 @@ int targets_follow(struct sql *sql, int64_t network, int64_t instance, struct er
 {
     struct stored_listener *affected = NULL;
     size_t count = 0;
-    bool known = false;
-    int status = feature_check(sql, FEATURE_BALANCERS, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct arena arena;
     arena_init(&arena);
-    status = load_affected(sql, network, instance, &affected, &count, &arena, err);
+    int status = load_affected(sql, network, instance, &affected, &count, &arena, err);
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         status = follow_listener(sql, network, &affected[i], &arena, err);
     }

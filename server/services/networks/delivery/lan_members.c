@@ -5,7 +5,6 @@
 #include "server/agent/network/lans.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/features.h"
 #include "server/services/networks/networks_member.h"
 
 enum { ASK_MS = 1500 }; /* The repair of the member's networks waits meanwhile. */
@@ -41,17 +40,12 @@ static int write_record(struct sql *sql, void *ud, struct buf *result, struct er
                     "ii", record->network, record->member);
 }
 
-static bool is_upgraded(void)
-{
-    return feature_is_usable(FEATURE_LANS);
-}
-
 int lan_members_record(const struct phased_task *task, struct arena *arena, struct error *err)
 {
     const Covey__Internal__V1__NetworkSpec *spec = (const Covey__Internal__V1__NetworkSpec *)task->spec;
     struct record record = {.network = task->object, .member = (int64_t)task->member};
     Covey__Internal__V1__HostLans *list = NULL;
-    if (!str_eq(spec->type, network_type_name(NETWORK_PHYSICAL)) || !is_upgraded()) {
+    if (!str_eq(spec->type, network_type_name(NETWORK_PHYSICAL))) {
         return STATUS_OK;
     }
     if (lan_agent_list_lans(to_agent(task->member, arena, NETWORK_AGENT_TIMEOUT_MS), &no_request, &list, err) !=
@@ -108,7 +102,6 @@ static void request_sync(void)
 
 void lan_members_register(void)
 {
-    static const struct lan_cluster cluster = {
-        .is_upgraded = is_upgraded, .list_members = list_members, .ask = ask, .changed = request_sync};
+    static const struct lan_cluster cluster = {.list_members = list_members, .ask = ask, .changed = request_sync};
     lans__register_cluster(&cluster);
 }

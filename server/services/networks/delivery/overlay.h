@@ -28,7 +28,7 @@ int overlays_load_id(struct sql *sql, int64_t id, struct arena *arena, struct ov
 /* The value of a key, or its default. */
 const char *overlay_get(const struct overlay *overlay, const char *key);
 bool overlay_is_encrypted(const struct overlay *overlay);
-/* Refuses a new overlay until all members are upgraded, and adds the VNI and port that `config` leaves open. */
+/* Adds the VNI and port that `config` leaves open. */
 int overlay_complete_config(struct sql *sql, struct settings *config, struct arena *arena, struct error *err);
 /* The UDP ports, between commas, of the tunnels that end at `address`. `member` has that host in its cluster address,
  * or is 0. */

@@ -6,17 +6,11 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
-#include "server/core/base/features.h"
 #include "server/model/networks/failover_rules.h"
 #include "server/model/networks/named_targets.h"
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
-
-int rules_require_named_targets(const char *what, struct error *err)
-{
-    return feature_is_usable(FEATURE_NAMED_TARGETS) ? STATUS_OK : feature_refuse(FEATURE_NAMED_TARGETS, what, err);
-}
 
 /* ---- content ---- */
 
@@ -121,7 +115,6 @@ struct rule_set {
     int64_t member;
     const Change *selection; /* NULL selects all rules */
     Covey__Internal__V1__NetworkRules rules;
-    bool known;
 };
 
 #define SELECT_ACLS "SELECT name, content FROM networks_acls WHERE project_id = ?1"
@@ -225,10 +218,7 @@ static int read_rules(struct sql *sql, void *ud, struct error *err)
     struct rule_set *in = ud;
     const Change *selection = in->selection;
     covey__internal__v1__network_rules__init(&in->rules);
-    int status = feature_check(sql, FEATURE_NETWORK_RULES, &in->known, err);
-    if (status != STATUS_OK || !in->known) {
-        return status;
-    }
+    int status = STATUS_OK;
     if (selection == NULL) {
         return read_acls(sql, in, NULL, err) == STATUS_OK ? read_forwards(sql, in, NULL, err) : (int)err->code;
     }
@@ -248,9 +238,8 @@ static atomic_uint_fast64_t changes; /* counts the changes that were sent to all
 static int send_rules(uint64_t member, struct arena *arena, struct error *err)
 {
     struct rule_set in = {.arena = arena, .member = (int64_t)member};
-    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_rules, &in, NULL, err);
-    if (status != STATUS_OK || !in.known) {
-        return status;
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_rules, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return agent_set_network_rules(to_agent(member, arena, NETWORK_AGENT_TIMEOUT_MS), &in.rules, NULL, err);
 }
@@ -259,17 +248,11 @@ static int send_change(uint64_t member, const Change *selection, struct arena *a
 {
     struct rule_set in = {.arena = arena, .member = (int64_t)member, .selection = selection};
     Change change = *selection;
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_rules, &in, NULL, err);
-    if (status != STATUS_OK || !in.known) {
-        return status;
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_rules, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
     change.rules = &in.rules;
-    status = rules_agent_change_network_rules(to_agent(member, arena, NETWORK_AGENT_TIMEOUT_MS), &change, NULL, err);
-    if (status != STATUS_UNIMPLEMENTED) {
-        return status;
-    }
-    *err = (struct error)ERROR_INIT;
-    return send_rules(member, arena, err); /* An older member takes only all rules at once. */
+    return rules_agent_change_network_rules(to_agent(member, arena, NETWORK_AGENT_TIMEOUT_MS), &change, NULL, err);
 }
 
 int rules_send_to_member(uint64_t member, struct arena *arena, struct error *err)

@@ -48,7 +48,4 @@ int rules_send_to_member(uint64_t member, struct arena *arena, struct error *err
 void acls_bind(void);
 void forwards_bind(void);
 
-/* Refuses `what`, in the plural, until all members have FEATURE_NAMED_TARGETS. */
-int rules_require_named_targets(const char *what, struct error *err);
-
 #endif

@@ -1,7 +1,6 @@
 /* The configuration and the members of overlays, validated against the database; see overlay.h. */
 #include "server/services/networks/delivery/overlay.h"
 
-#include "server/core/base/features.h"
 #include "server/services/networks/addresses/addresses.h"
 
 #include <string.h>
@@ -154,9 +153,6 @@ static int choose_port(struct sql *sql, struct settings *config, struct arena *a
 
 int overlay_complete_config(struct sql *sql, struct settings *config, struct arena *arena, struct error *err)
 {
-    if (feature_require(sql, FEATURE_OVERLAYS, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     if (settings_get(config, "overlay.id") == NULL && choose_vni(sql, config, arena, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -1,5 +1,4 @@
 /* The checks and allocations that follow every creation and update of a network, in its transaction. */
-#include "server/core/base/features.h"
 #include "server/model/networks/host_addresses.h"
 #include "server/services/networks/addresses/address_users.h"
 #include "server/services/networks/addresses/overlaps.h"
@@ -49,76 +48,12 @@ static int check_overlay_without_maas(const struct network_change *change, struc
     return STATUS_OK;
 }
 
-/* An older member refuses a network that has one of these keys, and then cannot start the instances in it. */
-static int check_members_know_keys(struct sql *sql, const struct network_change *change, struct error *err)
-{
-    bool upgraded = false;
-    int status = feature_check(sql, FEATURE_OVN_KEYS, &upgraded, err);
-    if (status != STATUS_OK || upgraded) {
-        return status;
-    }
-    struct sql_stmt *row =
-        sql_query(sql,
-                  "SELECT key FROM networks_config WHERE network_id = ?1 AND (key GLOB 'bgp.*' OR key GLOB 'dns.zone.*'"
-                  " OR key GLOB 'ovn.*' OR key GLOB 'ipv[46].ovn.ranges' OR key GLOB 'ipv[46].gateway'"
-                  " OR key = 'dns.nameservers' OR (?2 AND key GLOB 'ipv[46].routes*'))",
-                  "ii", change->id, (int64_t)(change->type == NETWORK_PHYSICAL));
-    if (!sql_next(row)) {
-        return sql_done(row, err);
-    }
-    status = feature_refuse(FEATURE_OVN_KEYS, sql_text(row, 0), err);
-    sql_done(row, ERROR_IGNORED);
-    return status;
-}
-
-/* The same for the keys and values of version 0.4. An older leader would also leave them out of OVN. */
-static int check_members_know_0_4(struct sql *sql, const struct network_change *change, struct error *err)
-{
-    struct sql_stmt *row = sql_query(sql,
-                                     "SELECT key FROM networks_config WHERE network_id = ?1"
-                                     " AND (key = 'ipv4.dhcp.routes' OR (?2 AND key = 'dns.nameservers')"
-                                     " OR (key = 'bridge.external_interfaces' AND instr(value, '/')))",
-                                     "ii", change->id, (int64_t)(change->type == NETWORK_BRIDGE));
-    if (sql_next(row) && feature_require(sql, FEATURE_RELEASE_0_4, err) != STATUS_OK) {
-        const int status = error_prefix(err, "Cannot set %s yet", sql_text(row, 0));
-        sql_done(row, ERROR_IGNORED);
-        return status;
-    }
-    return sql_done(row, err);
-}
-
-/* An older member refuses a bare prefix, and as the leader would drop the tunnel keys of a joining member. */
-static int check_members_know_0_5(struct sql *sql, const struct network_change *change, struct error *err)
-{
-    int64_t own_keys = 0;
-    if (sql_get_int(sql, &own_keys, err,
-                    "SELECT count(*) FROM networks_config WHERE network_id = ?1 AND node_id IS NOT NULL"
-                    " AND key GLOB 'tunnel.*'",
-                    "i", change->id) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if ((own_keys > 0 || ipv6_is_bare_prefix(settings_get(change->after, "ipv6.address"))) &&
-        feature_require(sql, FEATURE_RELEASE_0_5, err) != STATUS_OK) {
-        return error_prefix(err, "Cannot set %s yet", own_keys > 0 ? "tunnel keys of a member" : "a bare IPv6 prefix");
-    }
-    return STATUS_OK;
-}
-
-static int check_members_know_lans(struct sql *sql, const struct network_change *change, struct error *err)
-{
-    if (settings_get(change->after, "vlan.tagged") != NULL && feature_require(sql, FEATURE_LANS, err) != STATUS_OK) {
-        return error_prefix(err, "Cannot set vlan.tagged yet");
-    }
-    return STATUS_OK;
-}
-
 static int settle_by_type(struct sql *sql, const struct network_change *change, struct arena *arena, struct error *err)
 {
     if (change->type == NETWORK_OVN) {
         return ovn_settle(sql, change, arena, err);
     }
-    if (check_members_know_keys(sql, change, err) != STATUS_OK ||
-        check_overlay_without_maas(change, err) != STATUS_OK || overlay_settle(sql, change->name, err) != STATUS_OK) {
+    if (check_overlay_without_maas(change, err) != STATUS_OK || overlay_settle(sql, change->name, err) != STATUS_OK) {
         return (int)err->code;
     }
     return ovn_settle_uplink(sql, change, arena, err);
@@ -137,9 +72,6 @@ int network_settle(struct sql *sql, int64_t id, const struct settings *before, s
                                           .before = before,
                                           .after = &network.config};
     if (acls_check(sql, &network, settings_get(&network.config, "security.acls"), arena, err) != STATUS_OK ||
-        check_members_know_0_4(sql, &change, err) != STATUS_OK ||
-        check_members_know_0_5(sql, &change, err) != STATUS_OK ||
-        check_members_know_lans(sql, &change, err) != STATUS_OK ||
         address_check_subnets(sql, &change, err) != STATUS_OK ||
         settle_by_type(sql, &change, arena, err) != STATUS_OK ||
         overlaps_check_networks(sql, &change, err) != STATUS_OK) {

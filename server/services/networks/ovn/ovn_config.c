@@ -4,7 +4,6 @@
 
 #include "proto/core/hint.h"
 #include "server/agent/network/ip_addresses.h"
-#include "server/core/base/features.h"
 #include "server/core/base/restrictions.h"
 #include "server/model/networks/host_addresses.h"
 #include "server/model/networks/ovn_names.h"
@@ -320,30 +319,9 @@ static int settle_addresses(struct sql *sql, const struct network_change *change
     return addresses_renumber(sql, change->id, arena, err);
 }
 
-/* An older member that became the leader would ignore these values, or fail to load the network. */
-static int check_members_know_values(struct sql *sql, const struct settings *config, struct error *err)
-{
-    static const char *const keys[] = {"ipv4.dhcp.ranges", "dns.nameservers"};
-    bool upgraded = false;
-    bool none = false;
-    if (feature_check(sql, FEATURE_OVN_VALUES, &upgraded, err) != STATUS_OK ||
-        ovn_uplink_is_none(sql, settings_get(config, "network"), &none, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const char *unknown = none ? "network=" OVN_NO_UPLINK : NULL;
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
-        unknown = settings_get(config, keys[i]) != NULL ? keys[i] : unknown;
-    }
-    if (!upgraded && unknown != NULL) {
-        return feature_refuse(FEATURE_OVN_VALUES, unknown, err);
-    }
-    return STATUS_OK;
-}
-
 int ovn_settle(struct sql *sql, const struct network_change *change, struct arena *arena, struct error *err)
 {
-    if (check_members_know_values(sql, change->after, err) != STATUS_OK ||
-        network_settings_check(NETWORK_OVN, change->after, true, err) != STATUS_OK ||
+    if (network_settings_check(NETWORK_OVN, change->after, true, err) != STATUS_OK ||
         (changes_addresses(change) && settle_addresses(sql, change, arena, err) != STATUS_OK)) {
         return (int)err->code;
     }

@@ -1,7 +1,6 @@
 /* Creates and deletes OVN networks, and reports their state. They have no part on the members, so each change is one
  * write, after which the handler waits for server/services/ovn. Runs on the leader, on worker threads. */
 #include "proto/core/hint.h"
-#include "server/core/base/features.h"
 #include "server/services/networks/read/ovn_networks.h"
 #include "server/services/networks/read/ovn_wait.h"
 
@@ -65,8 +64,7 @@ static int check_name(struct sql *sql, const Covey__V1__CreateNetworkRequest *re
 static int admit(struct sql *sql, const struct creation *in, int64_t *project, struct settings *config,
                  struct error *err)
 {
-    if (network_check_writer(sql, in->caller, in->request->project, err) != STATUS_OK ||
-        feature_require(sql, FEATURE_OVN, err) != STATUS_OK) {
+    if (network_check_writer(sql, in->caller, in->request->project, err) != STATUS_OK) {
         return (int)err->code;
     }
     settings_overlay(config, &in->config, in->arena); /* a copy, because a transaction may run twice */

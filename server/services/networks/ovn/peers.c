@@ -6,7 +6,6 @@
 #include "proto/core/url.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/features.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
@@ -248,7 +247,7 @@ static int begin_write(struct sql *sql, struct peer_work *work, struct buf *resu
 {
     if (network_load_for_write(sql, work->caller, work->project, work->network_name, &work->network, work->arena,
                                err) != STATUS_OK ||
-        find_peers(sql, work, err) != STATUS_OK || feature_require(sql, FEATURE_BALANCERS, err) != STATUS_OK) {
+        find_peers(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
     network_remember_id(result, work->network.row.id);

@@ -2,7 +2,6 @@
 #include "ovn_wait.h"
 
 #include "ovn_networks.h"
-#include "server/core/base/features.h"
 #include "server/services/ovn/ovn.h"
 
 struct selection {
@@ -25,11 +24,6 @@ static bool device_differs(const struct selection *selection, const char *name)
 static int read_networks(struct sql *sql, void *ud, struct error *err)
 {
     struct selection *selection = ud;
-    bool known = false;
-    const int status = feature_check(sql, FEATURE_OVN, &known, err);
-    if (status != STATUS_OK || !known) {
-        return status;
-    }
     struct sql_stmt *rows = sql_query(sql, selection->query, "ii", selection->id, (int64_t)NETWORK_OVN);
     while (sql_next(rows)) {
         if (selection->before == NULL || device_differs(selection, sql_text(rows, 1))) {
