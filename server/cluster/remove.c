@@ -16,6 +16,7 @@
 #include "server/model/storage/storage_keys.h"
 #include "covey/v1/cluster.rpc.h"
 
+#include "server/core/base/data_guard.h"
 #include "server/core/base/identity.h"
 #include "server/core/base/phase.h"
 #include "server/core/base/state.h"
@@ -105,8 +106,8 @@ static int refuse_last(struct sql *sql, const struct removal *in, struct error *
 static int check(struct sql *sql, const struct removal *in, struct error *err)
 {
     int64_t images = 0;
-    if (in->force) {
-        return refuse_last(sql, in, err);
+    if (in->force) { /* images are spared in the first check, which also precedes the failovers */
+        return refuse_last(sql, in, err) == STATUS_OK ? data_guard_member(sql, in->id, in->spare_images, err) : (int)err->code;
     }
     int status = refuse_rows(sql, "SELECT name FROM instances WHERE node_id = ?1 ORDER BY name", in->id, "Node still has the following containers",
         "move them away first with \"covey cluster evacuate\" or \"covey move --target\", or delete them", err);

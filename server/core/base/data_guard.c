@@ -2,9 +2,11 @@
 #include "data_guard.h"
 
 #include "proto/core/hint.h"
+#include "quota.h"
 #include "server/model/keys/key_table.h"
 #include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
+#include "server/model/storage/storage_keys.h"
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -29,6 +31,7 @@ int data_guard_refuse(const char *project, const char *name, enum data_loss loss
         [LOSS_ROLLBACK] = "the snapshot would replace its data",
         [LOSS_RESTORE] = "the backup would replace its data",
         [LOSS_REPLICAS] = "its replicas would be deleted",
+        [LOSS_MEMBER] = "it would be deleted with its member",
         [LOSS_DATABASE] = "it would be discarded with this server's database",
     };
     if (loss == LOSS_DELETION) { /* LXD's words */
@@ -68,6 +71,18 @@ int data_guard_instance(struct sql *sql, int64_t instance, enum data_loss loss, 
 {
     return refuse_protected(sql_query(sql, SELECT_PROTECTION " WHERE i.id = ?2", "si", DELETE_PROTECTION_KEY, instance),
                             loss, err);
+}
+
+int data_guard_member(struct sql *sql, uint64_t member, bool fails_over, struct error *err)
+{
+    struct sql_stmt *rows = sql_query(
+        sql,
+        SELECT_PROTECTION
+        " WHERE i.node_id = ?2 AND i.id NOT IN (SELECT instance_id FROM instances_config WHERE key = '" QUOTA_LEFT "')"
+        " AND NOT (?3 AND (i.id IN (SELECT instance_id FROM instances_replicas)"
+        "  OR EXISTS (SELECT 1 FROM storage_pools WHERE id = i.storage_pool_id AND " POOL_REMOTE ")))",
+        "sii", DELETE_PROTECTION_KEY, (int64_t)member, (int64_t)fails_over);
+    return refuse_protected(rows, LOSS_MEMBER, err);
 }
 
 int data_guard_database(struct sql *sql, const char *action, bool is_confirmed, struct error *err)

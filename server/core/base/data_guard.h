@@ -20,6 +20,7 @@ enum data_loss {
     LOSS_ROLLBACK, /* the restore of a snapshot */
     LOSS_RESTORE,  /* the restore of a backup in place */
     LOSS_REPLICAS, /* it is given up, and its replicas are deleted */
+    LOSS_MEMBER,   /* the forced removal of its member */
     LOSS_DATABASE, /* its server joins a cluster, or disables clustering */
 };
 
@@ -31,6 +32,9 @@ bool data_guard_protects(const struct settings *expanded);
 int data_guard_refuse(const char *project, const char *name, enum data_loss loss, struct error *err);
 /* Refuses a protected instance. One that does not exist has nothing to lose. */
 int data_guard_instance(struct sql *sql, int64_t instance, enum data_loss loss, struct error *err);
+/* Before a forced removal: refuses the member's protected instances, except for the copies that failovers have left.
+ * With `fails_over`, those that have a replica or shared storage are still going to leave the member. */
+int data_guard_member(struct sql *sql, uint64_t member, bool fails_over, struct error *err);
 /* Before this server's database is discarded: refuses instances and custom volumes. With `is_confirmed`, it refuses
  * only protected instances. `action` continues "Cannot ". */
 int data_guard_database(struct sql *sql, const char *action, bool is_confirmed, struct error *err);

@@ -113,6 +113,9 @@ def refresh_replaces_only_copies():
     run(member, "init busybox source", "snapshot source monday", "storage volume create default source",
         "storage volume snapshot default source monday")
     fails(member, "needs --refresh", "copy source twin --replace")
+    run(member, f"init busybox guarded -c {PROTECTION}=true")
+    fails(member, f"{PROTECTION}=false", "move guarded far:guarded")
+    assert other.rest.get("/1.0/instances") == []
     check_volume_origins(member, other, "far:")
     check_instance_origins(member, other, "far:")
     check_volume_origins(member, member, "")

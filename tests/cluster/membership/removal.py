@@ -239,6 +239,9 @@ def forced_removal_of_dead_member():
     dead.kill()
     if not peer_is_lxd():  # there half of it is done before it fails
         refused(503, f"Cluster member {dead.name} ", first.rest.delete, f"/1.0/cluster/members/{dead.name}")
+        first.lxc("config", "set", "c1", "security.protection.delete=true")
+        refused(400, "deleted with its member", first.rest.delete, f"/1.0/cluster/members/{dead.name}?force=1")
+        first.lxc("config", "set", "c1", "security.protection.delete=false")
         assert dead.name in first.members() and len(servers(first)) == 3
     result = first.lxc("cluster", "remove", "--force", dead.name, stdin="no\n", check=False)
     assert result.returncode == 1 and "User aborted delete operation" in result.stderr, result

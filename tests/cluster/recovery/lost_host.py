@@ -260,6 +260,7 @@ def lost_host_leaves_replicas_that_cannot_start():
     follow(first, refusal)
     fails(first, "No replica of unwanted can start", *remove)
     first.covey("config", "set", "unwanted", "replica.members=0")
+    follow(first, fails(first, "is protected", *remove))
     first.covey(*remove, seconds=SECONDS)
     assert not locations(first)
 
