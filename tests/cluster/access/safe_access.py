@@ -204,7 +204,12 @@ def tenants_cannot_reach_the_host_by_default():
     refused(403, "Privileged", tenant.post, "/1.0/instances?project=shop",
             {"name": "new", "source": {"type": "copy", "source": "own"}})
     tenant.patch(own, {"config": {"security.privileged": ""}})
-    refused(403, "Privileged", tenant.put, own, {"restore": "privileged"})
+    tenant.put(own, {"restore": "privileged"})  # a rollback keeps the present security keys
+    assert "security.privileged" not in admin.get(own)["expanded_config"]
+    admin.patch(own, {"devices": {"d": {"type": "disk", "source": member.test.dir, "path": "/mnt"}}})
+    admin.post("/1.0/instances/own/snapshots?project=shop", {"name": "mounting"})
+    tenant.put(own, tenant.get(own) | {"devices": {}})
+    refused(403, "not backed by a pool", tenant.put, own, {"restore": "mounting"})
     admin.patch("/1.0/projects/shop", {"config": {"restricted.containers.nesting": "allow"}})
     tenant.patch(own, {"config": {"security.nesting": "true"}})
 
