@@ -148,8 +148,8 @@ static int write_all(int fd, const uint8_t *data, size_t len, const char *path, 
 /* Beside the file first: what is under its name is whole. */
 static int receive_file(struct covey_stream *stream, const char *path, int64_t *bytes, struct error *err)
 {
-    char *part = xasprintf("%s.part", path);
-    int fd = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600); /* it holds the cluster's key */
+    char *part = xasprintf("%s.XXXXXX.part", path);
+    int fd = mkostemps(part, (int)strlen(".part"), O_CLOEXEC); /* only for its owner: it holds the cluster's key */
     int status = fd < 0 ? error_errno(err, errno, "cannot write %s", part) : STATUS_OK;
     *bytes = 0;
     while (!status) {

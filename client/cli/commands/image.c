@@ -249,7 +249,8 @@ static int open_export(const char *where, const char *name, size_t files, size_t
         *path = xasprintf("%s%s", where, dot ? dot : "");
     else
         *path = xasprintf("%s%s%s", where, index ? ".root" : "", dot ? dot : "");
-    *file = (struct local_file){.folder = AT_FDCWD, .name = *path, .mode = 0644, .is_chosen = true, .slot = index};
+    const bool is_named = str_eq(*path, where);
+    *file = (struct local_file){.folder = AT_FDCWD, .name = *path, .mode = 0644, .is_chosen = is_named, .keeps_existing = !is_named, .slot = index};
     return local_file_open(file, err);
 }
 

@@ -3,6 +3,7 @@
 
 #include "file_transfer.h"
 #include "proto/core/cleanup.h"
+#include "proto/core/hint.h"
 #include "signals.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -47,9 +48,22 @@ static void open_chosen(struct local_file *file, mode_t mode)
     file->fd = open(file->name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode);
 }
 
+static int refuse_existing(const char *path, struct error *err)
+{
+    error_set(err, STATUS_ALREADY_EXISTS, "%s already exists", path);
+    return error_hint(err, "give another name, or move that file away");
+}
+
+int local_file_check_absent(const char *path, struct error *err)
+{
+    struct stat info;
+    return lstat(path, &info) == 0 ? refuse_existing(path, err) : STATUS_OK;
+}
+
 int local_file_open(struct local_file *file, struct error *err)
 {
     const mode_t mode = file->sets_mode ? PRIVATE : file->mode;
+    covey_assert(!file->is_chosen || !file->keeps_existing);
     file->draft = file->former = NULL;
     if (file->is_chosen) {
         open_chosen(file, mode);
@@ -122,6 +136,59 @@ static int replace_former(const struct local_file *file, struct error *err)
     return STATUS_OK;
 }
 
+static bool equals_draft(const struct local_file *file)
+{
+    AUTO(close_descriptor) const int fd = openat(file->folder, file->name, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    AUTO(close_descriptor) const int draft = openat(file->folder, file->draft, O_RDONLY | O_CLOEXEC);
+    AUTO(free_memory) char *blocks = xmalloc((size_t)2 * COPY_BYTES);
+    for (off_t offset = 0;;) {
+        const ssize_t count = pread(fd, blocks, COPY_BYTES, offset);
+        if (count < 0 || pread(draft, blocks + COPY_BYTES, COPY_BYTES, offset) != count ||
+            memcmp(blocks, blocks + COPY_BYTES, (size_t)count) != 0) {
+            return false;
+        }
+        if (count == 0) {
+            return true;
+        }
+        offset += count;
+    }
+}
+
+/* NFS lacks the atomic form. */
+static int rename_to_free_name(const struct local_file *file)
+{
+    const int result = renameat2(file->folder, file->draft, file->folder, file->name, RENAME_NOREPLACE);
+    struct stat info;
+    if (result == 0 || (errno != EINVAL && errno != ENOSYS)) {
+        return result;
+    }
+    if (fstatat(file->folder, file->name, &info, AT_SYMLINK_NOFOLLOW) == 0) {
+        errno = EEXIST;
+        return -1;
+    }
+    return renameat(file->folder, file->draft, file->folder, file->name);
+}
+
+static int name_draft(const struct local_file *file, struct error *err)
+{
+    if (!file->keeps_existing) {
+        return renameat(file->folder, file->draft, file->folder, file->name) == 0
+                   ? STATUS_OK
+                   : error_errno(err, errno, "cannot replace %s", file->name);
+    }
+    if (rename_to_free_name(file) == 0) {
+        return STATUS_OK;
+    }
+    if (errno != EEXIST) {
+        return error_errno(err, errno, "cannot write %s", file->name);
+    }
+    if (!equals_draft(file)) {
+        return refuse_existing(file->name, err);
+    }
+    unlinkat(file->folder, file->draft, 0);
+    return STATUS_OK;
+}
+
 int local_file_close(struct local_file *file, int status, struct error *err)
 {
     if (status == STATUS_OK) {
@@ -130,8 +197,8 @@ int local_file_close(struct local_file *file, int status, struct error *err)
     if (close(file->fd) < 0 && status == STATUS_OK) {
         status = error_errno(err, errno, "cannot write %s", file->name);
     }
-    if (status == STATUS_OK && !file->is_chosen && renameat(file->folder, file->draft, file->folder, file->name) < 0) {
-        status = error_errno(err, errno, "cannot replace %s", file->name);
+    if (status == STATUS_OK && !file->is_chosen) {
+        status = name_draft(file, err);
     }
     signals_partial_end(file->slot, status == STATUS_OK);
     free_names(file);

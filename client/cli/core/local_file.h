@@ -15,6 +15,8 @@ struct local_file {
      * names. Devices, pipes and the files of a read-only directory are written directly. Otherwise any entry but a
      * directory is replaced. */
     bool is_chosen;
+    /* The user has not named the file, so an existing entry stays. That is an error unless it has the same content. */
+    bool keeps_existing;
     size_t slot; /* see signals_partial_begin() */
 
     /* Set by local_file_open(). */
@@ -23,6 +25,8 @@ struct local_file {
     char *former; /* the real path of the chosen file that the draft replaces, or NULL */
 };
 
+/* Fails as a file with `keeps_existing` would, before any work is done for it. */
+int local_file_check_absent(const char *path, struct error *err);
 int local_file_open(struct local_file *file, struct error *err);
 /* Keeps the file if `status` is STATUS_OK, and returns the final status. Call it only after a successful open. */
 int local_file_close(struct local_file *file, int status, struct error *err);

@@ -144,7 +144,7 @@
 {"export", "", "[<remote>:]<instance> [<file>]", 1, 2, "instance-only,optimized-storage,compression",
  "Export an instance to a backup file", run_export,
  .description = "The backup contains the configuration, the root file system and the snapshots. The default file is "
-                "backup.tar.gz, and - writes to standard output.",
+                "backup.tar.gz, which must not exist yet, and - writes to standard output.",
  .examples = "covey export web web.tar.zst --compression zstd"},
 {"import", "", "[<remote>:] <file> [<name>]", 1, 3, "storage,target,config,device",
  "Create an instance from a backup, a disk or an OVA", run_import,

@@ -91,7 +91,7 @@
 {"storage volume export", "", "[<remote>:]<pool> <volume> [<file>]", 2, 3,
  "target,volume-only,optimized-storage,compression",
  "Export a custom volume to a backup file", run_volume_export,
- .description = "The default file is backup.tar.gz, and - writes to standard output.",
+ .description = "The default file is backup.tar.gz, which must not exist yet, and - writes to standard output.",
  .examples = "covey storage volume export default data data.tar.gz"},
 {"storage volume import", "", "[<remote>:]<pool> <file> [<name>]", 2, 3, "target,import-type",
  "Create a custom volume from a backup, a disk or an ISO file", run_volume_import,

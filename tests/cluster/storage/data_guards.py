@@ -2,6 +2,7 @@
 import glob
 import hashlib
 import io
+import contextlib
 import itertools
 import pathlib
 import tarfile
@@ -127,6 +128,23 @@ def check_local_files(member: Member, directory: pathlib.Path) -> None:
         assert kept.read_text() == "yesterday", command
 
 
+def check_unnamed_files(member: Member, directory: pathlib.Path) -> None:
+    """A download replaces only a file whose name the user has given."""
+    kept, image = directory / "backup.tar.gz", directory / "images"
+    kept.write_text("yesterday")
+    with contextlib.chdir(directory):
+        for command in ("export a", "storage volume export default a"):
+            fails(member, "already exists", command)
+        assert kept.read_text() == "yesterday"
+        run(member, "export a backup.tar.gz")
+    image.mkdir()
+    run(member, f"image export busybox {image}", f"image export busybox {image}")
+    exported, = image.iterdir()
+    exported.write_text("another image")
+    fails(member, "already exists", f"image export busybox {image}")
+    assert [one.read_text() for one in image.iterdir()] == ["another image"]
+
+
 @test(180)
 def requests_spare_other_data() -> None:
     needs_covey("the errors")
@@ -140,6 +158,7 @@ def requests_spare_other_data() -> None:
                   check_ambiguous_image):
         check(member)
     check_local_files(member, directory)
+    check_unnamed_files(member, directory)
     for name in "ab":
         assert read(member, f"{name}/mark") == read(member, f"{name}/data/mark") == name
     run(member, "delete --force a b")

@@ -25,6 +25,8 @@ enum {
     KEPT_S = 24 * 3600, /* the server deletes the backup after this time if the client fails to */
 };
 
+#define DEFAULT_FILE "backup.tar.gz"
+
 /* ---- export ---- */
 
 static int receive_backup(struct cli *cli, struct covey_stream *stream, struct backup_reception *file,
@@ -71,11 +73,14 @@ int backup_receive(struct cli *cli, struct covey_client *client, const char *met
 int backup_download(struct cli *cli, struct covey_client *client, const char *method, json_t *request, const char *path,
                     struct error *err)
 {
+    const bool is_chosen = path != NULL;
+    path = is_chosen ? path : DEFAULT_FILE;
     struct backup_reception reception = {.fd = STDOUT_FILENO, .path = path, .label = "Exporting the backup"};
     if (str_eq(path, "-")) {
         return backup_receive(cli, client, method, request, &reception, err);
     }
-    struct local_file file = {.folder = AT_FDCWD, .name = path, .mode = 0600, .is_chosen = true};
+    struct local_file file = {
+        .folder = AT_FDCWD, .name = path, .mode = 0600, .is_chosen = is_chosen, .keeps_existing = !is_chosen};
     if (local_file_open(&file, err) != STATUS_OK) {
         json_decref(request);
         return (int)err->code;
@@ -104,12 +109,13 @@ static int check_directory(const char *path, struct error *err)
     return status;
 }
 
-/* Consumes `object`, which names what is exported. */
+/* Consumes `object`, which names what is exported. `path` is NULL for the default file. */
 static int export_backup(struct cli *cli, struct covey_client *client, const struct backup_methods *kind,
                          json_t *object, const char *path, struct error *err)
 {
     char expires[TIME_BYTES];
-    if (check_directory(path, err) != STATUS_OK) {
+    if (check_directory(path != NULL ? path : DEFAULT_FILE, err) != STATUS_OK ||
+        (path == NULL && local_file_check_absent(DEFAULT_FILE, err) != STATUS_OK)) {
         json_decref(object);
         return (int)err->code;
     }
@@ -146,7 +152,7 @@ static int export_backup(struct cli *cli, struct covey_client *client, const str
                          removed.text);
         }
     }
-    if (status == STATUS_OK && strcmp(path, "-") != 0) {
+    if (status == STATUS_OK && !str_eq(path, "-")) {
         cli_say(cli, "Backup exported successfully!\n");
     }
     json_decref(final);
@@ -217,8 +223,7 @@ int run_export(struct cli *cli, struct error *err)
         return (int)err->code;
     }
     json_t *object = json_pack("{s:s}", "instance", name);
-    const int status =
-        export_backup(cli, client, &of_instances, object, cli->argc > 1 ? cli->argv[1] : "backup.tar.gz", err);
+    const int status = export_backup(cli, client, &of_instances, object, cli->argc > 1 ? cli->argv[1] : NULL, err);
     if (status == STATUS_OK) {
         warn_of_custom_volumes(cli, client, name);
     }
@@ -242,9 +247,9 @@ int run_volume_export(struct cli *cli, struct error *err)
     json_t *object = json_pack("{s:s, s:s, s:s, s:s}", "pool", pool, "type", "custom", "volume", cli->argv[1], "target",
                                target != NULL ? target : "");
     free(pool);
-    const char *path = cli->argc > 2 ? cli->argv[2] : "backup.tar.gz";
+    const char *path = cli->argc > 2 ? cli->argv[2] : NULL;
     const int status = export_backup(cli, client, &of_volumes, object, path, err);
-    if (status == STATUS_OK && has_iso_name(path)) {
+    if (status == STATUS_OK && path != NULL && has_iso_name(path)) {
         line_fprintf(stderr, "Warning: %s is a backup archive, and not an ISO file; import it with --type=backup\n",
                      path);
     }

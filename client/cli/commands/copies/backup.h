@@ -24,8 +24,8 @@ struct backup_reception {
 /* Writes the file that `method` streams to an open file. Consumes the request. */
 int backup_receive(struct cli *cli, struct covey_client *client, const char *method, json_t *request,
                    struct backup_reception *file, struct error *err);
-/* Writes the file that `method` streams; "-" means standard output. An incomplete file is deleted. Consumes the
- * request. */
+/* Writes the file that `method` streams; "-" means standard output. An incomplete file is deleted. NULL means
+ * the default name, which replaces no file. Consumes the request. */
 int backup_download(struct cli *cli, struct covey_client *client, const char *method, json_t *request, const char *path,
                     struct error *err);
 
