@@ -84,6 +84,19 @@ async function readBackup(page) {
   await covey("file", "delete", "--force", "web/root");
   await expectingFailedRequests(() => act(page, row(page.locator("dialog"), "a & b.txt"), "Restore"));
   assert.equal(await covey("file", "pull", "web/root/a & b.txt", "-"), "keep this");
+  const file = "/root/a & b.txt";
+  await covey("start", "web");
+  const describe = () => covey("exec", "web", "--", "stat", "-c", "%F %a %u:%g", file);
+  const restored = await describe();
+  for (const change of ['chown 7:7 "$0"; chmod 666 "$0"', 'echo other >/root/other; ln -sf other "$0"']) {
+    await covey("exec", "web", "--", "sh", "-c", change, file);
+    await button(row(page, "web"), "Files").click();
+    await button(page, "root/").click();
+    await act(page, row(page.locator("dialog"), "a & b.txt"), "Restore");
+    assert.equal(await describe(), restored);
+  }
+  assert.equal(await covey("file", "pull", "web/root/other", "-"), "other\n");
+  await covey("stop", "--force", "web");
 
   await act(page, page, "Verify");
   await sees(page, "No damage was found");

@@ -356,7 +356,9 @@ int host_file_read(struct host *host, struct host_files files, const char *path,
 int host_file_write(struct host *host, struct host_files files, const struct host_file_change *change,
                     struct host_file **out, struct error *err)
 {
-    json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:I, s:I, s:I}", "command", "write", "path", change->path, "type",
+    /* The agent of a machine that was started by version 0.5 refuses this command, but would ignore the write mode. */
+    const char *command = str_eq(change->write, "replace") ? "replace" : "write";
+    json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:I, s:I, s:I}", "command", command, "path", change->path, "type",
                                 change->type, "write", change->write, "uid", (json_int_t)change->uid, "gid",
                                 (json_int_t)change->gid, "mode", (json_int_t)change->mode);
     *out = begin_command(host, files, request, (struct file_pipes){STREAM_TO_HELPER, ASIDE_SOCKET}, err);

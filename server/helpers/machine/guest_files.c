@@ -282,7 +282,7 @@ static int relay_command(struct transfer *transfer, const char *command, struct 
     if (str_eq(command, "read")) {
         return relay_read(transfer, err);
     }
-    if (str_eq(command, "write")) {
+    if (str_eq(command, "write") || str_eq(command, "replace")) {
         return relay_write(transfer, err);
     }
     return str_eq(command, "sftp") ? relay_sftp(transfer, err) : collect_answer(transfer, err);

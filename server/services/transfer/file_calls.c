@@ -128,8 +128,9 @@ static int read_change(const ProtobufCMessage *request, const Covey__V1__FileAtt
     if (!str_eq(out->type, "file") && !str_eq(out->type, "directory") && !str_eq(out->type, "symlink")) {
         return error_invalid_choice(err, "file.type", "file directory symlink", "Bad file type: %.100s", out->type);
     }
-    if (!str_eq(out->write, "overwrite") && !str_eq(out->write, "append")) {
-        return error_invalid_choice(err, "write", "overwrite append", "Bad file write mode: %.100s", out->write);
+    if (!str_eq(out->write, "overwrite") && !str_eq(out->write, "append") && !str_eq(out->write, "replace")) {
+        return error_invalid_choice(err, "write", "overwrite append replace", "Bad file write mode: %.100s",
+                                    out->write);
     }
     if (out->uid >= UINT32_MAX || out->gid >= UINT32_MAX) {
         const char *field = out->uid >= UINT32_MAX ? "file.uid" : "file.gid";

@@ -1,7 +1,6 @@
 /* `covey backup pull`: one file of a backup goes to a local file, or back into an instance. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/copies/backup.h"
-#include "client/cli/commands/instances/file_attributes.h"
 #include "client/cli/commands/instances/file_place.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/local_file.h"
@@ -23,17 +22,17 @@ static char *base_name(const struct cli *cli)
     return file_name_from_text(slash != NULL ? slash + 1 : cli->argv[2]);
 }
 
-/* The caller frees the result. */
-static char *local_path(const struct cli *cli)
+/* Returns the file's path in the directory that the user has given, or NULL if that is no directory. The caller frees
+ * the result. */
+static char *path_in_directory(const struct cli *cli)
 {
     const char *given = cli->argc > 3 ? cli->argv[3] : ".";
     struct stat st;
     if (str_eq(given, "-") || stat(given, &st) < 0 || !S_ISDIR(st.st_mode)) {
-        return xstrdup(given);
+        return NULL;
     }
-    char *bytes = base_name(cli), *path = xasprintf("%s/%s", given, bytes);
-    free(bytes);
-    return path;
+    AUTO(free_memory) char *name = base_name(cli);
+    return xasprintf("%s/%s", given, name);
 }
 
 /* The file gets its time and permissions, but no owner and no set-ID bit, which belong to the container. */
@@ -70,9 +69,9 @@ static void note_owner(const struct cli *cli, const Covey__V1__FileAttributes *a
 }
 
 static int pull_to_file(struct cli *cli, struct covey_client *client, json_t *request, const char *path,
-                        struct error *err)
+                        bool keeps_existing, struct error *err)
 {
-    struct local_file file = {.folder = AT_FDCWD, .name = path, .mode = 0600};
+    struct local_file file = {.folder = AT_FDCWD, .name = path, .mode = 0600, .keeps_existing = keeps_existing};
     if (local_file_open(&file, err) != STATUS_OK) {
         json_decref(request);
         return (int)err->code;
@@ -92,7 +91,6 @@ static int pull_to_file(struct cli *cli, struct covey_client *client, json_t *re
     return local_file_close(&file, status, err);
 }
 
-/* The attributes apply to an existing file before the write, so that the content never has other permissions. */
 static int write_to_instance(struct cli *cli, const struct file_place *place, const struct backup_reception *file,
                              struct error *err)
 {
@@ -105,13 +103,9 @@ static int write_to_instance(struct cli *cli, const struct file_place *place, co
     }
     AUTO(free_memory) char *name = base_name(cli);
     AUTO(free_memory) char *path = clean_path(place->path, place->folder ? name : "");
-    json_auto_t *attributes = json_pack("{s:s, s:I, s:I, s:I}", "type", "file", "uid", (json_int_t)was->uid, "gid",
-                                        (json_int_t)was->gid, "mode", (json_int_t)was->mode & 07777);
-    if (file_attributes_change(cli, place, path, attributes, err) != STATUS_OK ||
-        file_put(cli, place, path, json_incref(attributes), file->fd, name, "", err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return file_attributes_renew_mode(cli, place, path, attributes, err);
+    json_t *attributes = json_pack("{s:s, s:I, s:I, s:I}", "type", "file", "uid", (json_int_t)was->uid, "gid",
+                                   (json_int_t)was->gid, "mode", (json_int_t)was->mode & ALLPERMS);
+    return file_replace(cli, place, path, attributes, file->fd, name, err);
 }
 
 /* The instance's file stays as it is until the download is complete. Consumes the request. */
@@ -152,13 +146,15 @@ int run_backup_pull(struct cli *cli, struct error *err)
     if (cli_flag(cli, "backup-to") != NULL) {
         return pull_to_instance(cli, client, request, err);
     }
-    char *path = local_path(cli);
+    AUTO(free_memory) char *derived = path_in_directory(cli);
+    if (derived != NULL) {
+        return pull_to_file(cli, client, request, derived, true, err);
+    }
+    const char *path = cli->argv[3];
     struct stat st;
     const bool is_stream = str_eq(path, "-") ||
                            (stat(path, &st) == 0 && !S_ISREG(st.st_mode) && !S_ISDIR(st.st_mode)) ||
                            str_prefix(path, "/dev/");
-    const int status = is_stream ? backup_download(cli, client, "BackupRepositories/PullBackupFile", request, path, err)
-                                 : pull_to_file(cli, client, request, path, err);
-    free(path);
-    return status;
+    return is_stream ? backup_download(cli, client, "BackupRepositories/PullBackupFile", request, path, err)
+                     : pull_to_file(cli, client, request, path, false, err);
 }

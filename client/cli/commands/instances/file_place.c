@@ -4,6 +4,7 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/file_transfer.h"
 #include "client/cli/core/remote.h"
+#include "proto/core/cleanup.h"
 #include "proto/core/file_name.h"
 #include "proto/rpc/data_field.h"
 #include <stdlib.h>
@@ -97,8 +98,21 @@ int file_get(struct cli *cli, const struct file_place *place, const char *path, 
                : STATUS_INVALID_ARGUMENT;
 }
 
-int file_put(struct cli *cli, const struct file_place *place, const char *path, json_t *attributes, int fd,
-             const char *source, const char *data, struct error *err)
+/* The write mode is a REST header, and has no JSON form. Consumes `fields`. */
+static int send_first(struct covey_stream *stream, json_t *fields, const char *how, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    ProtobufCMessage *message = client_message(stream->method, fields, &arena, err);
+    json_decref(fields);
+    if (message == NULL || (how != NULL && codec_set_text(message, "write", how, &arena, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    return client_stream_send_message(stream, message, err);
+}
+
+static int write_file(struct cli *cli, const struct file_place *place, const char *path, const char *how,
+                      json_t *attributes, int fd, const char *source, const char *data, struct error *err)
 {
     struct covey_stream *stream;
     struct error sending = ERROR_INIT;
@@ -115,7 +129,7 @@ int file_put(struct cli *cli, const struct file_place *place, const char *path, 
     }
     ProtobufCMessage *part = data_message_new(stream->method->input);
     ProtobufCBinaryData *content = data_field(part);
-    status = client_stream_send(stream, first, &sending);
+    status = send_first(stream, first, how, &sending);
     if (status == STATUS_OK && fd >= 0) {
         char *what = xasprintf("Pushing %s", source);
         status = cli_send_file(cli, stream, part, content, fd, source, what, &sending);
@@ -128,6 +142,18 @@ int file_put(struct cli *cli, const struct file_place *place, const char *path, 
     }
     free(part);
     return cli_upload_end(stream, status, &sending, NULL, err);
+}
+
+int file_put(struct cli *cli, const struct file_place *place, const char *path, json_t *attributes, int fd,
+             const char *source, const char *data, struct error *err)
+{
+    return write_file(cli, place, path, NULL, attributes, fd, source, data, err);
+}
+
+int file_replace(struct cli *cli, const struct file_place *place, const char *path, json_t *attributes, int fd,
+                 const char *source, struct error *err)
+{
+    return write_file(cli, place, path, "replace", attributes, fd, source, "", err);
 }
 
 /* ---- storage volume file ---- */

@@ -27,5 +27,8 @@ int file_get(struct cli *cli, const struct file_place *place, const char *path, 
 /* Creates or replaces one file, and takes `attributes`. If fd is -1, `data` is the content, or the target of a link. */
 int file_put(struct cli *cli, const struct file_place *place, const char *path, json_t *attributes, int fd,
              const char *source, const char *data, struct error *err);
+/* The same for a regular file that keeps nothing of an existing one, and replaces a link instead of following it. */
+int file_replace(struct cli *cli, const struct file_place *place, const char *path, json_t *attributes, int fd,
+                 const char *source, struct error *err);
 
 #endif

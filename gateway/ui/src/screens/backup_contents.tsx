@@ -43,6 +43,7 @@ async function restoreFile(
     const url = backup.kind === "volume" ? volumeUrl(backup, "/files", query) : instanceUrl(backup, "/files", query);
     return change("POST", url, content, {
       "X-LXD-type": file.type,
+      "X-LXD-write": "replace",
       "X-LXD-uid": `${file.uid}`,
       "X-LXD-gid": `${file.gid}`,
       "X-LXD-mode": file.mode.toString(8).padStart(4, "0"),
@@ -113,7 +114,7 @@ function FilesDialog({ path, backup }: FilesProps): JSX.Element {
           title={`Restore ${pathOf([...directory, file])}?`}
           text={
             `The file is written to the ${backup.kind} ${backup.name} of the project ${backup.project}, where it ` +
-            "replaces a file of that name. It passes through this browser, so keep the page open."
+            "replaces a file or link of that name. It passes through this browser, so keep the page open."
           }
           danger
           fields={places.length > 1 ? { member } : {}}

@@ -54,7 +54,7 @@ int file__flush_directory(int directory, struct error *err);
 void file__add_parts(struct buf *out, const char *path);
 /* The command `sftp`: serves requests until the input ends. */
 int file__serve(struct file_work *work, struct error *err);
-/* The command `write`. It also takes "type", "write", "uid", "gid" and "mode" (-1 for the default). */
+/* The commands `write` and `replace`. They also take "type", "write", "uid", "gid" and "mode" (-1 for the default). */
 int file__write(struct file_work *work, struct error *err);
 
 #endif

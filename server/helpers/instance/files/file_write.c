@@ -3,8 +3,11 @@
  * A file is replaced atomically. Its data goes to a draft in the same directory, which then takes its place with the
  * existing owner, permissions and extended attributes. Two kinds of file keep their inode:
  * - Files with several hard links, and mount points, are filled from the draft by one writer at a time.
- * - Devices, pipes and kernel files (/proc/sys) receive the data as it arrives. */
+ * - Devices, pipes and kernel files (/proc/sys) receive the data as it arrives.
+ *
+ * The write mode "replace" keeps nothing of the existing entry, and does not follow it if it is a link. */
 #include "file_work.h"
+#include "proto/core/cleanup.h"
 #include "serve.h"
 
 #include <errno.h>
@@ -538,6 +541,55 @@ static int write_regular(const struct file_work *work, struct error *err)
     return status;
 }
 
+static int check_replaceable(const struct file_work *work, const struct file_location *place, struct error *err)
+{
+    struct statx info;
+    if (statx(place->parent, place->name, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &info) < 0) {
+        return errno == ENOENT ? STATUS_OK : file__path_error(err, errno, "open", work->path);
+    }
+    if (S_ISDIR(info.stx_mode)) {
+        return refuse_kind(work, info.stx_mode, err);
+    }
+    if ((info.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "\"%.200s\" is a mount point and cannot be replaced; write the file to another path",
+                         work->path);
+    }
+    return STATUS_OK;
+}
+
+static int replace_entry(const struct file_work *work, const struct file_location *place, struct error *err)
+{
+    struct draft draft;
+    if (check_replaceable(work, place, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (open_draft(place->parent, &draft) < 0) {
+        return file__path_error(err, errno, "create", work->path);
+    }
+    const bool is_replaced = copy_data(work, work->stream, draft.fd, err) == STATUS_OK &&
+                             check_complete(work, err) == STATUS_OK &&
+                             set_owner(work, draft.fd, "", FILE_MODE, err) == STATUS_OK &&
+                             publish_draft(work, place, &draft, err) == STATUS_OK;
+    close_draft(place->parent, &draft);
+    return is_replaced ? STATUS_OK : (int)err->code;
+}
+
+static int replace_file(const struct file_work *work, struct error *err)
+{
+    AUTO(free_memory) char *copy = xstrdup(work->path);
+    const char *name = NULL;
+    AUTO(close_descriptor) const int parent = file__find_parent(copy, &name, err);
+    struct file_location place = {.parent = parent};
+    if (parent < 0) {
+        return (int)err->code;
+    }
+    if ((size_t)snprintf(place.name, sizeof place.name, "%s", name) >= sizeof place.name) {
+        return file__path_error(err, ENAMETOOLONG, "open", work->path);
+    }
+    return replace_entry(work, &place, err);
+}
+
 /* ---- links and directories ---- */
 
 static int write_link(const struct file_work *work, struct error *err)
@@ -624,6 +676,9 @@ int file__write(struct file_work *work, struct error *err)
     }
     if (str_eq(type, "directory")) {
         return write_folder(work, err);
+    }
+    if (str_eq(helper__text(work->in, "write"), "replace")) {
+        return replace_file(work, err);
     }
     return str_eq(helper__text(work->in, "write"), "append") ? append_to_file(work, err) : write_regular(work, err);
 }

@@ -381,7 +381,11 @@ int file__run(struct file_work *work, struct error *err)
     static const struct {
         const char *name;
         int (*run)(struct file_work *work, struct error *err);
-    } commands[] = {{"read", read_item}, {"write", file__write}, {"remove", remove_item}, {"sftp", serve_sftp}};
+    } commands[] = {{"read", read_item},
+                    {"write", file__write},
+                    {"replace", file__write},
+                    {"remove", remove_item},
+                    {"sftp", serve_sftp}};
     if (enter_container(work, err) != STATUS_OK) {
         return (int)err->code;
     }
