@@ -316,7 +316,6 @@ struct migration_sender {
     const PoolSpec *pool;
     const char *name; /* the snapshot that is being inspected; "" for the volume */
     bool custom, machine;
-    unsigned omitted;
     int64_t disk_bytes; /* of a machine */
 };
 
@@ -349,18 +348,31 @@ static int inspect_volume(void *ud, const char *path, struct error *err)
     return STATUS_OK;
 }
 
-/* rsync sends no flags, and privileged attributes only for the root of a privileged container. */
-static void note_omissions(struct migration_sender *in, const char *path)
+/* rsync sends no flags, and privileged attributes only between privileged containers. A client deletes the source of a
+ * move once the transfer has succeeded. */
+static int check_metadata(const struct migration_sender *in, const char *path, struct error *err)
 {
-    const bool is_privileged_root = !in->custom && json_array_size(in->ids) == 0;
-    const unsigned lost = OMITTED_FLAGS | (is_privileged_root ? 0 : OMITTED_ATTRIBUTES);
-    in->omitted |= metadata_scan__find(path, lost & ~in->omitted);
+    const bool is_privileged_root = !in->custom && json_array_size(in->ids) == 0 && !in->session->offer.unprivileged;
+    const unsigned lost = metadata_scan__find(path, OMITTED_FLAGS | (is_privileged_root ? 0 : OMITTED_ATTRIBUTES));
+    if (lost == 0) {
+        return STATUS_OK;
+    }
+    struct arena arena;
+    arena_init(&arena);
+    const char *noun = in->custom ? "storage volume " : "";
+    error_set(err, STATUS_FAILED_PRECONDITION,
+              "A transfer to another server would lose %s; use \"%sexport\" and \"%simport\" instead",
+              omissions_describe(lost, &arena), noun, noun);
+    arena_clear(&arena);
+    return STATUS_FAILED_PRECONDITION;
 }
 
 static int send_folder(void *ud, const char *path, struct error *err)
 {
     struct migration_sender *in = ud;
-    note_omissions(in, path);
+    if (check_metadata(in, path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const struct migration_offer *offer = &in->session->offer;
     const struct rsync_lane lane = lane_of(in->session);
     if (in->custom) {
@@ -436,8 +448,7 @@ static int send_all(struct migration_sender *in, const Covey__Internal__V1__Send
                       : volumes__read_stable(in->host, request->volume, send_folder, in, err);
 }
 
-int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, unsigned *omitted,
-                  struct error *err)
+int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, struct error *err)
 {
     struct migration_sender in = {.host = host, .name = "", .custom = request->custom};
     if (request->session == NULL || request->volume == NULL) {
@@ -455,7 +466,6 @@ int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationReq
         migration_outcome_send(in.session->streams[CONTROL], err, ERROR_IGNORED);
     }
     status = migration_watch_end(&in.session->watch, status, err);
-    *omitted = in.omitted;
     json_decref(in.ids);
     json_decref(in.inner);
     session_end(host, in.session);
@@ -717,7 +727,9 @@ static int negotiate_and_receive(struct migration_receiver *in, struct error *er
                                      .links = in->session->offer.links,
                                      .checksums = in->session->offer.checksums,
                                      .index = in->session->offer.index,
-                                     .disk = in->session->offer.disk};
+                                     .disk = in->session->offer.disk,
+                                     .unprivileged = request->volume == NULL &&
+                                                     !config__bool(request->spec, "security.privileged")};
     answer.snapshots = arena_alloc(&in->session->arena, (request->n_snapshots + 1) * sizeof(void *));
     for (size_t i = 0; i < request->n_snapshots; i++) {
         for (size_t k = 0; k < in->session->offer.count; k++) {

@@ -6,9 +6,8 @@
 #include "server/lib/migration/stream.h"
 
 /* These implement the methods in agent.proto, and block. */
-/* Sets *omitted to the metadata that LXD's protocol cannot carry (server/model/storage/omissions.h). */
-int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, unsigned *omitted,
-                  struct error *err);
+/* Refuses a volume with metadata that LXD's protocol cannot carry. */
+int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, struct error *err);
 int migrate__open(struct host *host, const Covey__Internal__V1__MigrationSession *request, struct arena *arena,
                   Covey__Internal__V1__MigrationOffer **out, struct error *err);
 int migrate__take(struct host *host, const Covey__Internal__V1__TakeMigrationRequest *request, struct arena *arena,

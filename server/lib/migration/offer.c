@@ -115,6 +115,9 @@ int migration_offer_send(struct migration_stream *control, const struct migratio
     PRESENT(&rsync, xattrs, LXD(RSYNC_FEATURES___XATTRS_XATTRS), offer->xattrs);
     PRESENT(&rsync, links, LXD(RSYNC_FEATURES___LINKS_LINKS), offer->links);
     PRESENT(&rsync, checksums, LXD(RSYNC_FEATURES___CHECKSUMS_CHECKSUMS), offer->checksums);
+    if (offer->unprivileged) {
+        PRESENT(&rsync, unprivileged, LXD(RSYNC_FEATURES___UNPRIVILEGED_UNPRIVILEGED), true);
+    }
     PRESENT(&header, size, LXD(HEADER___SIZE_SIZE), offer->size);
     PRESENT(&header, extents, LXD(HEADER___EXTENTS_EXTENTS), offer->extents);
     if (!str_empty(offer->identity)) {
@@ -228,6 +231,7 @@ int migration_offer_receive(struct migration_stream *control, struct arena *aren
     out->no_delete = header->rsync != NULL && !header->rsync->delete_;
     out->fixed = header->rsync != NULL && !header->rsync->bidirectional;
     out->links = header->rsync != NULL && header->rsync->links;
+    out->unprivileged = header->rsync != NULL && header->rsync->unprivileged;
     out->checksums = header->rsync != NULL && header->rsync->checksums;
     out->snapshots = arena_alloc(arena, (header->n_snapshots + 1) * sizeof(void *));
     for (size_t i = 0; i < header->n_snapshots; i++) {

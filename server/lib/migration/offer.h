@@ -17,11 +17,12 @@ struct migration_offer {
     bool fixed;     /* the sender uses the rsync options that it has offered, whatever the answer says (lxd-migrate) */
     bool links;     /* both ends can send hard links and ACLs */
     bool checksums; /* both ends can compare contents; in an answer, they must */
-    bool index;     /* both ends support the message of index.h */
-    bool disk;      /* the bytes of disks travel, not files */
-    bool extents;   /* both ends can leave out the holes of disks */
-    int64_t size;   /* of the disk; 0 for files */
-    char *identity; /* of the source; NULL or empty if it is unknown */
+    bool unprivileged; /* in an answer: the container cannot have the attributes trusted.* and security.* */
+    bool index;        /* both ends support the message of index.h */
+    bool disk;         /* the bytes of disks travel, not files */
+    bool extents;      /* both ends can leave out the holes of disks */
+    int64_t size;      /* of the disk; 0 for files */
+    char *identity;    /* of the source; NULL or empty if it is unknown */
 };
 
 int migration_offer_send(struct migration_stream *control, const struct migration_offer *offer, struct error *err);

@@ -31,6 +31,11 @@ const char *omissions_words(unsigned omitted, struct arena *arena)
     return join_kinds(omitted, false, arena);
 }
 
+const char *omissions_describe(unsigned omitted, struct arena *arena)
+{
+    return join_kinds(omitted, true, arena);
+}
+
 const char *omissions_explain(const char *subject, unsigned omitted, struct arena *arena)
 {
     return arena_printf(arena, "%s has left out %s.", subject, join_kinds(omitted, true, arena));

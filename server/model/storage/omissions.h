@@ -14,6 +14,8 @@ enum omission {
 
 /* Returns the words for these bits, separated by commas, or "". A word has only lowercase letters and "-". */
 const char *omissions_words(unsigned omitted, struct arena *arena);
+/* Returns them as the object of a sentence, such as "device nodes". */
+const char *omissions_describe(unsigned omitted, struct arena *arena);
 /* Returns a sentence that explains the bits to a user, such as "The import has left out device nodes." */
 const char *omissions_explain(const char *subject, unsigned omitted, struct arena *arena);
 

@@ -1,4 +1,5 @@
 /* An uploaded backup as the source of a transfer. The destination has the file and unpacks it. */
+#include "proto/core/hint.h"
 #include "route.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/operations/warn.h"
@@ -26,14 +27,43 @@ static int load_trust(struct transfer *transfer, struct error *err)
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_trust, transfer, NULL, err);
 }
 
-static void warn_of_omissions(const struct transfer *transfer, unsigned omitted)
+struct rehearsal_lookup {
+    const char *project;
+    int64_t count;
+};
+
+static int count_rehearsals(struct sql *sql, void *ud, struct error *err)
 {
-    const bool is_refused =
-        !transfer->volume.target->allows_privileged && (omitted & (OMITTED_ATTRIBUTES | OMITTED_FLAGS)) != 0;
-    if (omitted != 0) {
-        op_warn(transfer->op, "%s%s", omissions_explain("The restore", omitted, op_arena(transfer->op)),
-                is_refused ? " Only a project that allows privileged containers can restore all metadata." : "");
+    struct rehearsal_lookup *in = ud;
+    return sql_get_int(
+        sql, &in->count, err,
+        "SELECT count(*) FROM backup_rehearsal_projects JOIN projects ON id = project_id WHERE name = ?1", "s",
+        in->project);
+}
+
+/* The project of a rehearsal is always restricted, and its copy is discarded. The other omissions are no loss: a host's
+ * labels mean nothing on another host, an unprivileged container cannot use device nodes, and a host that is itself
+ * unprivileged can set neither attributes nor flags. */
+static int check_omissions(const struct transfer *transfer, unsigned omitted, struct error *err)
+{
+    struct arena *arena = op_arena(transfer->op);
+    const unsigned refused =
+        transfer->volume.target->allows_privileged ? 0 : omitted & (OMITTED_ATTRIBUTES | OMITTED_FLAGS);
+    struct rehearsal_lookup rehearsals = {.project = op_project(transfer->op)};
+    if (refused != 0 &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, count_rehearsals, &rehearsals, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
+    if (refused != 0 && rehearsals.count == 0) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "The backup has %s, which project \"%s\" does not allow",
+                  omissions_describe(refused, arena), op_project(transfer->op));
+        return error_hint(err, "an administrator can restore it into another project, or set "
+                               "restricted.containers.privilege=allow");
+    }
+    if (omitted != 0) {
+        op_warn(transfer->op, "%s", omissions_explain("The restore", omitted, arena));
+    }
+    return STATUS_OK;
 }
 
 static int request_unpacking(struct transfer *transfer, const Covey__Internal__V1__UnpackBackupRequest *request,
@@ -43,8 +73,7 @@ static int request_unpacking(struct transfer *transfer, const Covey__Internal__V
     if (agent_unpack_backup(transfer__route(transfer), request, &response, err) != STATUS_OK) {
         return (int)err->code;
     }
-    warn_of_omissions(transfer, response->omitted);
-    return STATUS_OK;
+    return check_omissions(transfer, response->omitted, err);
 }
 
 static Covey__Internal__V1__UnpackBackupRequest *unpack_request(const struct transfer *transfer,
@@ -97,8 +126,7 @@ static int unpack_volume(struct transfer *transfer, struct error *err)
     if (transfer__create_root(transfer, transfer__route(transfer), &request, err) != STATUS_OK) {
         return (int)err->code;
     }
-    warn_of_omissions(transfer, transfer->keys->omitted);
-    return STATUS_OK;
+    return check_omissions(transfer, transfer->keys->omitted, err);
 }
 
 void transfer_from_backup(struct transfer *transfer, const char *upload)

@@ -5,8 +5,6 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/operations/warn.h"
-#include "server/model/storage/omissions.h"
 #include <string.h>
 
 typedef Covey__Internal__V1__MigrationSession MigrationSession;
@@ -298,13 +296,6 @@ int migration_send(const struct transfer *transfer, const Covey__V1__MigrationTa
     for (size_t i = 0; i < transfer->snapshot_count; i++) {
         request.snapshots[request.n_snapshots++] = offer_snapshot(&transfer->snapshots[i], arena);
     }
-    Covey__Internal__V1__SendMigrationResponse *sent = NULL;
-    if (agent_send_migration(transfer__route_to(transfer, transfer->from, transfer->freezes_source), &request, &sent,
-                             err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (sent->omitted != 0) {
-        op_warn(transfer->op, "%s", omissions_explain("The transfer to the other server", sent->omitted, arena));
-    }
-    return STATUS_OK;
+    return agent_send_migration(transfer__route_to(transfer, transfer->from, transfer->freezes_source), &request, NULL,
+                                err);
 }

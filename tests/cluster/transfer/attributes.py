@@ -98,17 +98,21 @@ def check_trusted(cluster):
     for name, server in (("here", cluster[1]), ("there", other)):
         lxc("remote", "add", name, server.core_address, "--accept-certificate", "--password", PASSWORD)
     lxc("copy", "here:p1", "there:privileged")
-    lxc("copy", "here:p1", "there:unprivileged", "-c", "security.privileged=false")
-    assert (marks("privileged", other), marks("unprivileged", other)) == (wanted, [])
-    os.setxattr(f"{root_of(cluster, 'unprivileged')}/root", *wanted[0])
+    assert marks("privileged", other) == wanted
     cluster[1].covey("remote", "add", "there", other.core_address, "--accept-certificate", "--password", PASSWORD)
-    assert "security.NTACL" in cluster[1].covey("copy", "unprivileged", "there:warned").stderr
-    stale = f"{root_of(cluster, 'warned', other)}/root/stale"
+    os.setxattr(f"{root_of(cluster, 'unprivileged')}/root", *wanted[0])
+    for command in ("copy p1 there:lossy -c security.privileged=false", "move unprivileged there:lossy"):
+        result = cluster[1].covey(*command.split(), check=False)
+        assert result.returncode != 0 and "security.NTACL" in result.stderr and '"export"' in result.stderr, result
+    assert marks("unprivileged") == wanted[:1]
+    os.removexattr(f"{root_of(cluster, 'unprivileged')}/root", wanted[0][0])
+    cluster[1].covey("copy", "unprivileged", "there:plain")
+    stale = f"{root_of(cluster, 'plain', other)}/root/stale"
     os.mknod(stale)
     os.chown(stale, owner := os.stat(os.path.dirname(stale)).st_uid, owner)
     subprocess.run(["chattr", "+i", stale], check=True)
-    cluster[1].covey("copy", "unprivileged", "there:warned", "--refresh")
-    assert not os.path.exists(f"{root_of(cluster, 'warned', other)}/root/stale")
+    cluster[1].covey("copy", "unprivileged", "there:plain", "--refresh")
+    assert not os.path.exists(f"{root_of(cluster, 'plain', other)}/root/stale")
 
 
 @test(240, cost="costly")
