@@ -151,18 +151,21 @@ const char *catalog_explain_hold(const struct stored *backup, struct arena *aren
 enum catalog_match { CATALOG_NO_MATCH, CATALOG_OTHER_CLUSTER, CATALOG_SAME_NAME, CATALOG_SAME_OBJECT };
 
 struct catalog_query {
-    struct stored_name wanted; /* with the cluster and the epoch that ask; `id` is 0 if no object has the name */
-    const char *cluster;       /* only IDs that begin with this; may be NULL */
-    int64_t before_ms;         /* only earlier backups; INT64_MAX for all */
-    enum catalog_match least;  /* the weakest match that counts */
+    struct stored_name wanted;     /* with the cluster and the epoch that ask; `id` is 0 if no object has the name */
+    const char *cluster;           /* only IDs that begin with this; may be NULL */
+    int64_t before_ms;             /* only earlier backups; INT64_MAX for all */
+    enum catalog_match least;      /* the weakest match that counts */
+    const struct stored **skipped; /* no backup of their objects counts */
+    size_t skipped_count;
 };
 
 /* Backups with a time in the future count only if there are no others. */
 struct catalog_choice {
-    const struct stored *backup; /* the last whole one, or else `last`; NULL if none matches */
-    const struct stored *last;   /* the last one, which may be damaged or incomplete */
-    const struct stored *future; /* one that was made after `last`, but whose time lies in the future; or NULL */
-    const struct stored *rival;  /* one of a second cluster that matches as well, or NULL */
+    const struct stored *backup;     /* the last whole one, or else `last`; NULL if none matches */
+    const struct stored *last;       /* the last one, which may be damaged or incomplete */
+    const struct stored *future;     /* one that was made after `last`, but whose time lies in the future; or NULL */
+    const struct stored *consistent; /* if `backup` is inconsistent: its object's last whole one that is not; or NULL */
+    const struct stored *rival;      /* one of a second cluster that matches as well, or NULL */
     enum catalog_match match;
 };
 
@@ -190,6 +193,8 @@ struct catalog_notes {
 void catalog_note(struct catalog_notes *notes, bool incomplete, struct arena *arena, const char *text);
 /* Appends the reasons why later backups were passed over. */
 void catalog_explain_choice(const struct catalog_choice *choice, struct catalog_notes *notes, struct arena *arena);
+/* Appends the reason why `consistent` is used instead of `backup`. */
+void catalog_explain_consistent(const struct catalog_choice *choice, struct catalog_notes *notes, struct arena *arena);
 /* Appends a note if the chosen backup is not whole. */
 void catalog_explain_last_resort(const struct stored *chosen, struct catalog_notes *notes, struct arena *arena);
 /* Appends the reservations about a backup and its set, such as a failed rehearsal or missing metadata. */

@@ -67,6 +67,11 @@ static enum catalog_match match_of(const struct catalog_query *query, const stru
     if (query->cluster != NULL && !str_prefix(name->cluster, query->cluster)) {
         return CATALOG_NO_MATCH;
     }
+    for (size_t i = 0; i < query->skipped_count; i++) {
+        if (stored_same_object(name, &query->skipped[i]->name)) {
+            return CATALOG_NO_MATCH;
+        }
+    }
     if (stored_same_object(name, &query->wanted)) {
         return CATALOG_SAME_OBJECT;
     }
@@ -74,6 +79,19 @@ static enum catalog_match match_of(const struct catalog_query *query, const stru
         return CATALOG_NO_MATCH;
     }
     return str_eq(name->cluster, query->wanted.cluster) ? CATALOG_SAME_NAME : CATALOG_OTHER_CLUSTER;
+}
+
+static const struct stored *find_consistent(struct stored *const *found, size_t count, const struct stored *chosen,
+                                            int64_t before_ms)
+{
+    for (size_t i = 0; i < count && chosen != NULL && catalog_is_inconsistent(chosen); i++) {
+        const struct stored *one = found[i];
+        if (one->order < chosen->order && stored_same_object(&one->name, &chosen->name) && !one->is_future &&
+            one->name.created_ms < before_ms && catalog_is_sound(one)) {
+            return one;
+        }
+    }
+    return NULL;
 }
 
 static struct catalog_choice choose_matching(const struct backup_catalog *catalog, const struct catalog_query *query,
@@ -95,6 +113,7 @@ static struct catalog_choice choose_matching(const struct backup_catalog *catalo
             choice.rival = found[i];
         }
     }
+    choice.consistent = find_consistent(found, count, choice.backup, query->before_ms);
     choice.match = match;
     return choice;
 }
@@ -210,6 +229,16 @@ void catalog_explain_choice(const struct catalog_choice *choice, struct catalog_
                                   stored_time_text(choice->last, arena), catalog_flaw(choice->last, arena),
                                   stored_time_text(choice->backup, arena)));
     }
+}
+
+void catalog_explain_consistent(const struct catalog_choice *choice, struct catalog_notes *notes, struct arena *arena)
+{
+    catalog_note(notes, false, arena,
+                 arena_printf(arena,
+                              "The backup of %s is inconsistent, so that of %s is used. To use the later one, choose "
+                              "it by its key, %s",
+                              stored_time_text(choice->backup, arena), stored_time_text(choice->consistent, arena),
+                              choice->backup->key));
 }
 
 void catalog_explain_last_resort(const struct stored *chosen, struct catalog_notes *notes, struct arena *arena)

@@ -124,9 +124,6 @@ int choose_stored_backup(struct rpc_call *call, const Covey__V1__ChooseStoredBac
     if (recovery__find(&recovery, err) != STATUS_OK) {
         return recovery__hint_targets(&recovery, err);
     }
-    if (earlier_project_warn(&recovery, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     struct target_note *elsewhere = NULL;
     const size_t count = recovery__compare_targets(&recovery, &elsewhere);
     for (size_t i = 0; i < count; i++) {

@@ -128,7 +128,8 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
          " UNION SELECT value FROM storage_volumes_config WHERE key = 'backups.target') used"
          " WHERE EXISTS (SELECT 1 FROM config c WHERE c.key IN ('backups.target.' || used.value || '.url',"
          " 'backups.target.' || used.value || '.directory')) ORDER BY value"},
-        {"project_ids", "SELECT json_object('name', name, 'id', id) FROM projects ORDER BY id"},
+        {"project_ids", "SELECT json_object('name', name, 'id', id, 'former_id', former_id, 'named_ns', named_at)"
+                        " FROM projects ORDER BY id"},
         {"pools", "SELECT json_object('name', name, 'driver', driver) FROM storage_pools ORDER BY name"},
         {"network_member_config",
          "SELECT json_object('project', p.name, 'network', w.name, 'member', n.name, 'key', c.key, 'value', c.value)"

@@ -1,6 +1,7 @@
 /* Asks the catalog for the backup that a recovery requests. See recover.h. */
 #include "recover.h"
 
+#include "earlier_project.h"
 #include "former.h"
 #include "listing.h"
 #include "proto/core/hint.h"
@@ -161,6 +162,12 @@ static int refuse_absent(const struct recovery *recovery, bool rehearses, struct
     error_because(err, CAUSE_NO_BACKUP, STATUS_NOT_FOUND, "%s has no %sbackup of %s \"%.128s\" in project \"%.64s\"",
                   recovery->bucket.label, matching, stored_kind_name(recovery->wanted.kind), request->source,
                   recovery->wanted.project);
+    if (recovery->query.skipped_count > 0) {
+        error_hint(err,
+                   "the backups under that name are from an earlier project named %s; to restore the last one "
+                   "anyway, give its key, %s",
+                   recovery->wanted.project, recovery->query.skipped[0]->key);
+    }
     if (rehearses) {
         error_hint(err, "a rehearsal needs a backup that this cluster has made of this very instance, and after "
                         "any recovery of the database");
@@ -199,10 +206,10 @@ static int ask_catalog(struct recovery *recovery, bool rehearses, struct catalog
         query.least = query.wanted.id != 0 ? CATALOG_SAME_OBJECT : CATALOG_SAME_NAME;
     }
     recovery->query = query;
-    if (recovery__list_all(recovery, err) != STATUS_OK) {
+    if (recovery__list_all(recovery, err) != STATUS_OK ||
+        earlier_project_choose(recovery, &recovery->query, choice, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *choice = catalog_choose(&recovery->catalog, &query, recovery->arena);
     if (choice->backup != NULL || query.wanted.kind != STORED_VOLUME) {
         return STATUS_OK;
     }
@@ -210,9 +217,8 @@ static int ask_catalog(struct recovery *recovery, bool rehearses, struct catalog
         return (int)err->code;
     }
     if (shares) {
-        query.wanted.project = default_project;
-        recovery->query = query;
-        *choice = catalog_choose(&recovery->catalog, &query, recovery->arena);
+        recovery->query.wanted.project = default_project;
+        *choice = catalog_choose(&recovery->catalog, &recovery->query, recovery->arena);
     }
     return STATUS_OK;
 }
@@ -221,9 +227,12 @@ static void explain(struct recovery *recovery, const struct catalog_choice *choi
 {
     struct catalog_choice taken = *choice;
     covey_assert(choice->backup != NULL && recovery->backup != NULL);
-    taken.backup = recovery->backup;
+    const bool is_consistent = recovery->backup == choice->consistent;
+    taken.backup = is_consistent ? choice->backup : recovery->backup;
     catalog_explain_choice(&taken, &recovery->reservations, recovery->arena);
-    if (choice->backup != recovery->backup) {
+    if (is_consistent) {
+        catalog_explain_consistent(choice, &recovery->reservations, recovery->arena);
+    } else if (choice->backup != recovery->backup) {
         recovery__note(recovery, "The last backup with all its volumes intact is %s; to recover it, give that key",
                        choice->backup->key);
     }
@@ -234,7 +243,8 @@ static void explain(struct recovery *recovery, const struct catalog_choice *choi
     }
 }
 
-/* A recovery does not go back past a flawed backup unasked, because that may cost more data than the flaw. */
+/* A recovery does not go back past a damaged or incomplete backup unasked, because that may cost more data than the
+ * flaw. It does pass over an inconsistent one, whose data may look right and be wrong. */
 static int find_source(struct recovery *recovery, struct error *err)
 {
     const Covey__V1__RecoverBackupRequest *request = recovery->request;
@@ -253,6 +263,9 @@ static int find_source(struct recovery *recovery, struct error *err)
     recovery->rehearses = rehearses;
     recovery->match = choice.match;
     recovery->backup = recovery->takes_whole ? choice.backup : choice.last;
+    if (recovery->backup == choice.backup && choice.consistent != NULL && !rehearses) {
+        recovery->backup = choice.consistent;
+    }
     explain(recovery, &choice);
     return STATUS_OK;
 }
@@ -266,7 +279,7 @@ static int find_chosen(struct recovery *recovery, struct error *err)
         take_key(recovery, recovery->request->key, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (choice.last == recovery->backup) {
+    if (choice.last == recovery->backup || choice.consistent == recovery->backup) {
         explain(recovery, &choice);
     }
     return STATUS_OK;

@@ -3,6 +3,7 @@
  * is refused creates nothing. The objects stay if the operation fails later. See recover.h. */
 #include "recover.h"
 
+#include "earlier_project.h"
 #include "proto/core/hint.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/keys.h"
@@ -365,7 +366,8 @@ static int create_project(struct recreation *in, const json_t *record, struct er
 {
     const json_t *profile = NULL;
     size_t i = 0;
-    if (call_method(in, "Projects", "CreateProject", json_deep_copy(record), err) != STATUS_OK) {
+    if (call_method(in, "Projects", "CreateProject", json_deep_copy(record), err) != STATUS_OK ||
+        earlier_project_continue(in->first, err) != STATUS_OK) {
         return (int)err->code;
     }
     note_creation(in, "Project", "project", in->first->project);

@@ -37,7 +37,8 @@ static bool needs_all(struct listing *listing, const struct stored_name *instanc
 {
     const struct backup_catalog catalog = listing_finish(listing);
     struct stored **history = NULL;
-    return catalog_history(&catalog, instance, &history) > 0 && (!history[0]->is_whole || history[0]->is_future);
+    return catalog_history(&catalog, instance, &history) > 0 &&
+           (!history[0]->is_whole || history[0]->is_future || catalog_is_inconsistent(history[0]));
 }
 
 static struct stored_name name_of_volume(const struct stored_name *instance, const struct volume *volume)
@@ -102,7 +103,8 @@ static void add_reservations(struct usable_backup *out, struct recovery *recover
 {
     struct catalog_notes *notes = &recovery->reservations;
     const struct catalog_query query = {.wanted = *instance, .before_ms = INT64_MAX, .least = recovery->least_match};
-    if (catalog_choose(&recovery->catalog, &query, recovery->arena).last != recovery->backup) {
+    const struct catalog_choice choice = catalog_choose(&recovery->catalog, &query, recovery->arena);
+    if (choice.last != recovery->backup && (choice.last != choice.backup || choice.consistent != recovery->backup)) {
         catalog_note(notes, false, recovery->arena,
                      arena_printf(recovery->arena,
                                   "\"covey backup restore\" uses the earlier backup only if you give its key, %s",

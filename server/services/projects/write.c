@@ -157,8 +157,9 @@ int project_insert(struct sql *sql, const char *name, const char *description, c
                    int64_t *id, struct error *err)
 {
     static const struct settings none;
-    int status =
-        sql_exec(sql, err, "INSERT INTO projects (name, description) VALUES (?1, ?2)", "ss", name, description);
+    const int64_t named_ns = config_restore_unconfirmed() ? 0 : time_unix_ns(); /* see backups/earlier_project.h */
+    int status = sql_exec(sql, err, "INSERT INTO projects (name, description, named_at) VALUES (?1, ?2, ?3)", "ssi",
+                          name, description, named_ns);
     if (status == STATUS_ALREADY_EXISTS) {
         return error_set(err, STATUS_ALREADY_EXISTS, "Project \"%s\" already exists", name);
     }
@@ -344,7 +345,8 @@ static int rename_now(struct sql *sql, void *ud, const char *uuid, struct error 
     if (project_tokens_release_name(sql, in->name, in->new_name, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return sql_exec(sql, err, "UPDATE projects SET name = ?2 WHERE id = ?1", "is", id, in->new_name);
+    return sql_exec(sql, err, "UPDATE projects SET name = ?2, named_at = ?3 WHERE id = ?1", "isi", id, in->new_name,
+                    time_unix_ns());
 }
 
 /* An operation that an older version created has not renamed the project yet. */

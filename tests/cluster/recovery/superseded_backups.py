@@ -54,9 +54,13 @@ def the_backups_of_an_earlier_project_are_recognized() -> None:
     holder(old, "present", {"shop": "viewer"})
     in_shop("init --empty db", "storage volume create default files")
     for command in ("restore off db copy --dry-run", "restore off kept", "restore off default/saved",
-                    "import off db imported"):
-        assert warns(command), command
-    assert not warns("restore off db --target-project archive --dry-run")
+                    "import off db imported", f"export off db {old.dir}/file", "rehearse off kept",
+                    "restore off db --target-project archive"):
+        result = old.covey("backup", *command.split(), "--project", "shop", check=False)
+        assert result.returncode != 0 and warning in result.stderr, (command, result)
+    keys = {one["name"]: one["key"] for one in old.rest.get(f"{TARGET}/backups")}
+    assert warns(f"restore off {keys['kept']}") and warns(f"restore off {keys['saved']}")
+    assert not warns(f"restore off {keys['db']} --target-project archive --dry-run")
 
     run(old, "backup create off web")
     old.stop()
@@ -64,6 +68,21 @@ def the_backups_of_an_earlier_project_are_recognized() -> None:
     assert result.stderr.count(warning) >= 2 and "shop/db: NO BACKUP" in result.stdout, result
     assert "shop/default/files: NO BACKUP" in result.stdout and "shop/default/saved: backup" in result.stdout, result
     assert new.rest.get("/1.0/instances?project=shop") == ["/1.0/instances/kept?project=shop"]
+    assert warning in new.covey("backup", "restore", "off", "db", "--project", "shop", check=False).stderr
+
+
+@test(180)
+def a_restored_project_keeps_its_backups() -> None:
+    old, new = create_servers(2)
+    create = "project create shop -c features.profiles=false"
+    run(old, create, *(f"{command} --project shop" for command in (
+        "init --empty a", "init --empty b", "backup create off a b", "delete a b")), "project delete shop")
+    run(old, "backup restore off a --project shop", "backup restore off b --project shop")
+
+    # Another cluster's project is the same one only if the user says so.
+    run(new, create)
+    assert "earlier project" in new.covey("backup", "restore", "off", "a", "--project", "shop", check=False).stderr
+    run(new, f"backup restore off a --project shop --cluster {old.rest.get(f'{TARGET}/backups')[0]['cluster']}")
 
 
 @test(180)

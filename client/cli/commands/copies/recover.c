@@ -3,6 +3,7 @@
 
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/copies/backup.h"
+#include "client/cli/commands/copies/backup_choice.h"
 #include "client/cli/commands/instance.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/file_transfer.h"
@@ -12,6 +13,7 @@
 #include "client/cli/core/terminal.h"
 #include "client/cli/core/typed_time.h"
 #include "covey/v1/backup_target.pb-c.h"
+#include "proto/core/hint.h"
 #include "server/model/backups/bucket_rules.h"
 #include <stdlib.h>
 #include <string.h>
@@ -244,6 +246,19 @@ static int start_import(struct cli *cli, struct covey_client *client, json_t *re
     return status;
 }
 
+/* The clients of the present project could read what is imported into it. */
+static int check_project(const struct cli *cli, struct covey_client *client, const struct stored_name *backup,
+                         const char *project, struct error *err)
+{
+    if (str_empty(backup->project) || str_eq(backup->project, project) || cli_flag(cli, "project") != NULL ||
+        (backup->kind == STORED_VOLUME && str_eq(backup->project, backup_project_of_volumes(client, project)))) {
+        return STATUS_OK;
+    }
+    error_set(err, STATUS_FAILED_PRECONDITION, "The backup is of project %s, and the present project is %s",
+              backup->project, project);
+    return error_hint(err, "choose the project to import it into with --project");
+}
+
 int run_backup_import(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
@@ -258,11 +273,10 @@ int run_backup_import(struct cli *cli, struct error *err)
     arena_init(&arena);
     project = str_empty(project) ? "default" : project;
     const bool parsed = stored_parse(json_text(request, "key"), &arena, &backup);
-    if (parsed && !str_empty(backup.project) && !str_eq(backup.project, project) && cli_flag(cli, "project") == NULL) {
-        fprintf(stderr, "Warning: the backup is of project %s, but is imported into project %s; see --project\n",
-                backup.project, project);
+    int status = parsed ? check_project(cli, client, &backup, project, err) : STATUS_OK;
+    if (status == STATUS_OK) {
+        status = start_import(cli, client, json_incref(request), &operation, err);
     }
-    int status = start_import(cli, client, json_incref(request), &operation, err);
     if (status == STATUS_OK) {
         status = cli_wait(cli, client, operation, NULL, err);
     }
