@@ -1,6 +1,7 @@
 /* Creates backups. That takes as long as the volumes are large, so a thread does it and the leader polls. If the daemon
  * exits, the partial file is removed and the next call starts again. Removing the file cancels the work. */
 #include "backup_files.h"
+#include "backup_pause.h"
 #include "backup_views.h"
 #include "backups.h"
 #include "server/agent/restic/records.h"
@@ -184,13 +185,138 @@ static int finish_file(struct host *host, const char *id, const struct file_fact
     return status;
 }
 
+static int write_file(struct backup_work *in, struct error *err)
+{
+    const int status = backup_views_hold(in->host, in->request, write_views, in, &in->last, err);
+    snprintf(in->facts.consistency, sizeof in->facts.consistency, "%s", in->last.consistency);
+    in->facts.in_use = in->last.in_use && !in->last.is_paused;
+    return status;
+}
+
+static void remove_job(struct host *host, const char *id)
+{
+    for (struct backup_job **at = &host->transfers->backups; *at != NULL; at = &(*at)->next) {
+        if (str_eq((*at)->id, id)) {
+            struct backup_job *job = *at;
+            *at = job->next;
+            free(job);
+            return;
+        }
+    }
+}
+
+/* Returns false if the backup has a job already. */
+static bool add_job(struct host *host, const char *id)
+{
+    transfers__lock(host);
+    const bool is_new = find_job(host, id) == NULL;
+    if (is_new) {
+        struct backup_job *job = xmalloc(sizeof *job);
+        *job = (struct backup_job){.next = host->transfers->backups, .running = true, .err = ERROR_INIT};
+        snprintf(job->id, sizeof job->id, "%s", id);
+        host->transfers->backups = job;
+    }
+    transfers__unlock(host);
+    return is_new;
+}
+
+static int create_file(struct host *host, const char *id, struct error *err)
+{
+    int fd = -1;
+    if (backups__make_file(host, id, &fd, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    close(fd);
+    return STATUS_OK;
+}
+
+/* ---- a set in one pause ---- */
+
+struct set_work {
+    struct backup_work *first;
+    struct backup_work *others;
+    size_t begun; /* of the others; these have a job and a file */
+};
+
+/* A file from an interrupted attempt shows another instant. */
+static int begin_other(struct set_work *set, struct error *err)
+{
+    struct host *host = set->first->host;
+    const Request *request = set->first->request->others[set->begun];
+    if (!host__name_ok(request->id)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid backup ID");
+    }
+    if (!add_job(host, request->id)) {
+        return error_set(err, STATUS_ABORTED, "A backup of the set is being created already");
+    }
+    set->others[set->begun++] =
+        (struct backup_work){.host = host, .request = request, .volumes = json_array(), .last.is_paused = true};
+    host_backup_remove(host, request->id);
+    return create_file(host, request->id, err);
+}
+
+/* All files exist from the start, so that their removal cancels the work at any time. */
+static int write_set(void *ud, struct error *err)
+{
+    struct set_work *set = ud;
+    while (set->begun < set->first->request->n_others) {
+        if (begin_other(set, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    for (size_t i = 0; i < set->begun; i++) {
+        if (write_file(&set->others[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    set->first->last.is_paused = true;
+    return write_file(set->first, err);
+}
+
+/* Whether a guest has frozen its file systems concerns only disks. */
+static void note_pause(struct backup_work *in, const char *consistency)
+{
+    if (str_eq(consistency, CONSISTENCY_NONE) ||
+        volume_has_disk(in->request->volumes[in->request->n_volumes - 1]->volume)) {
+        snprintf(in->facts.consistency, sizeof in->facts.consistency, "%s", consistency);
+    }
+}
+
+/* The other files are finished first, so all of them exist once the requested one does. */
+static int write_with_others(struct backup_work *in, struct error *err)
+{
+    struct set_work set = {.first = in, .others = xcalloc(in->request->n_others, sizeof *set.others)};
+    struct backup_pause pause = {.host = in->host, .request = in->request, .use = write_set, .ud = &set};
+    int status = backup_pause_run(&pause, err);
+    for (size_t i = 0; i < set.begun && status == STATUS_OK; i++) {
+        note_pause(&set.others[i], pause.consistency);
+        status = finish_file(in->host, set.others[i].request->id, &set.others[i].facts, err);
+    }
+    for (size_t i = 0; i < set.begun; i++) {
+        if (status != STATUS_OK) {
+            host_backup_remove(in->host, set.others[i].request->id);
+        }
+        transfers__lock(in->host);
+        remove_job(in->host, set.others[i].request->id);
+        transfers__unlock(in->host);
+        json_decref(set.others[i].volumes);
+    }
+    free(set.others);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (!pause.was_needed) {
+        return write_file(in, err);
+    }
+    note_pause(in, pause.consistency);
+    return STATUS_OK;
+}
+
 static void backup_main(struct host *host, void *arg)
 {
     struct backup_work *in = arg;
     struct error err = ERROR_INIT;
-    int status = backup_views_hold(host, in->request, write_views, in, &in->last, &err);
-    snprintf(in->facts.consistency, sizeof in->facts.consistency, "%s", in->last.consistency);
-    in->facts.in_use = in->last.in_use;
+    int status = in->request->n_others > 0 ? write_with_others(in, &err) : write_file(in, &err);
     crash_point("backup:packed");
     if (status == STATUS_OK) {
         status = finish_file(host, in->request->id, &in->facts, &err);
@@ -212,33 +338,9 @@ static void backup_main(struct host *host, void *arg)
 
 /* ---- the request ---- */
 
-static void remove_job(struct host *host, const char *id)
-{
-    for (struct backup_job **at = &host->transfers->backups; *at != NULL; at = &(*at)->next) {
-        if (str_eq((*at)->id, id)) {
-            struct backup_job *job = *at;
-            *at = job->next;
-            free(job);
-            return;
-        }
-    }
-}
-
 static int start_job(struct host *host, const Request *request, struct error *err)
 {
-    int fd = -1;
-    struct backup_job *job = xcalloc(1, sizeof *job);
-    *job = (struct backup_job){.running = true, .err = ERROR_INIT};
-    snprintf(job->id, sizeof job->id, "%s", request->id);
-    transfers__lock(host);
-    bool other = find_job(host, request->id) != NULL;
-    if (!other) {
-        job->next = host->transfers->backups;
-        host->transfers->backups = job;
-    }
-    transfers__unlock(host);
-    if (other) {
-        free(job);
+    if (!add_job(host, request->id)) {
         return STATUS_OK;
     }
     struct backup_work *work = xcalloc(1, sizeof *work);
@@ -246,9 +348,8 @@ static int start_job(struct host *host, const Request *request, struct error *er
     work->volumes = json_array();
     arena_init(&work->arena);
     work->request = (const Request *)codec_copy(&request->base, &work->arena);
-    int status = backups__make_file(host, request->id, &fd, err);
+    int status = create_file(host, request->id, err);
     if (status == STATUS_OK) {
-        close(fd);
         status = host__deep_thread(host, backup_views_stack_bytes(request), backup_main, work, err);
     }
     if (status != STATUS_OK) {

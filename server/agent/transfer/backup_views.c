@@ -39,7 +39,10 @@ int backup_views_hold(struct host *host, const Covey__Internal__V1__MakeBackupRe
                       void *ud, struct backup_read *last, struct error *err)
 {
     const char **paths = xcalloc(request->n_volumes + 1, sizeof *paths);
-    *last = (struct backup_read){.without_freeze = request->without_freeze, .consistency = ""};
+    *last = (struct backup_read){.without_freeze = request->without_freeze,
+                                 .accepts_inconsistent = request->accepts_inconsistent,
+                                 .is_paused = last->is_paused,
+                                 .consistency = ""};
     const int status = hold_rest(&(struct held_views){host, request, use, ud, paths, 0, last}, err);
     free(paths);
     return status;
@@ -47,5 +50,9 @@ int backup_views_hold(struct host *host, const Covey__Internal__V1__MakeBackupRe
 
 size_t backup_views_stack_bytes(const Covey__Internal__V1__MakeBackupRequest *request)
 {
-    return request->n_volumes * VOLUME_STACK_BYTES;
+    size_t count = request->n_volumes;
+    for (size_t i = 0; i < request->n_others; i++) {
+        count = request->others[i]->n_volumes > count ? request->others[i]->n_volumes : count;
+    }
+    return count * VOLUME_STACK_BYTES;
 }

@@ -125,7 +125,12 @@ static int read_in_long_pause(const struct stable_read *read, struct error *err)
     return status;
 }
 
-/* A backup takes too long for a pause. */
+static bool needs_one_instant(const struct stable_read *read)
+{
+    return read->backup == NULL ||
+           (!read->backup->accepts_inconsistent && !nfs_volume__has_directory(read->volume.spec));
+}
+
 static int read_files_in_place(const struct stable_read *read, struct error *err)
 {
     struct writers writers = {.host = read->host};
@@ -133,7 +138,7 @@ static int read_files_in_place(const struct stable_read *read, struct error *err
         read->backup->in_place = true;
     }
     int status = writers__watch(&writers, &read->volume, err);
-    if (status == STATUS_OK && read->backup == NULL) {
+    if (status == STATUS_OK && needs_one_instant(read)) {
         status = writers__hold(&writers, err);
     }
     if (status == STATUS_OK) {
@@ -155,7 +160,7 @@ static int read_files(struct stable_read *read, struct error *err)
     const struct opened_volume *volume = &read->volume;
     struct capture_part part = {.source = volume, .plan.pool = &volume->pool};
     struct error why = ERROR_INIT;
-    if (read->backup == NULL && writers__check_local(volume->spec, err) != STATUS_OK) {
+    if (needs_one_instant(read) && writers__check_local(volume->spec, err) != STATUS_OK) {
         return (int)err->code;
     }
     if ((read->backup != NULL && read->backup->without_freeze) || !writers__exist(read->host, volume) ||
@@ -226,6 +231,9 @@ static int read_opened(struct stable_read *read, struct error *err)
         read->backup->shares_inodes = (pool__clones(&volume->pool) && !pool__clones_files(&volume->pool)) ||
                                       volume->pool.driver->volume_snapshot != NULL;
         read->backup->baseline = unchanged_baseline_of_volume(volume->path);
+    }
+    if (read->backup != NULL && read->backup->is_paused) {
+        return volumes__read_live(read->host, volume->spec, read->use, read->ud, err);
     }
     const bool must_not_pause = read->backup != NULL && read->backup->without_freeze &&
                                 pool__clones_files(&volume->pool) && writers__apply_to(volume->spec);

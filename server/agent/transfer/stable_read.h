@@ -22,7 +22,9 @@ int volumes__read_stable(struct host *host, const VolumeSpec *spec,
                          int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err);
 
 struct backup_read {
-    bool without_freeze; /* the writers of a file system volume must not be paused */
+    bool without_freeze;       /* the writers of a file system volume must not be paused */
+    bool accepts_inconsistent; /* they are not paused for the whole read */
+    bool is_paused;            /* the caller has paused all writers, so the volume is read in place */
 
     /* The result. */
     const char *consistency; /* see server/model/backups/consistency.h */
@@ -31,8 +33,8 @@ struct backup_read {
     bool shares_inodes;                 /* a snapshot in the pool has the inodes and times of its volume */
     struct unchanged_baseline baseline; /* of the requested volume, from before any temporary copy */
 };
-/* Like volumes__still(), but a file system volume that cannot be copied first is read while it is in use, because an
- * inconsistent backup is better than none. */
+/* Like volumes__still(), but reports an inconsistent read instead of failing. An existing directory on NFS is always
+ * read while it is in use, because other computers can write to it too. */
 int stable_read__for_backup(struct host *host, const VolumeSpec *spec, struct backup_read *backup,
                             int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err);
 

@@ -277,7 +277,8 @@ int writers__check_local(const VolumeSpec *volume, struct error *err)
     error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
                   "%s can write to the volume on another cluster member, so a copy would show no single instant", who);
     free(who);
-    return error_hint(err, "stop that instance, or export the volume, which accepts that");
+    return error_hint(err, "stop that instance; with backups.freeze=false on all instances that attach the volume, a "
+                           "backup or an export accepts that");
 }
 
 int writers__refuse(struct error *err)

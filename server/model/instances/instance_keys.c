@@ -336,10 +336,10 @@ static const struct config_key rows[] = {
      MACHINES},
     {"agent.nic_config", &boolean, "false", KEY_NEXT_START, "Let the guest agent apply the `name` and `mtu` of NICs.",
      MACHINES},
-    {"backups.freeze", &boolean, NULL, KEY_LIVE,
+    {"backups.freeze", &boolean, "true", KEY_LIVE,
      "Freeze the instance while a backup copies it and its volumes, so that they show one instant even in pools "
-     "without snapshots. Default: if the pool has space for the copies. Otherwise the backup is marked as "
-     "inconsistent, which the doctor reports unless this key is `false`."},
+     "without snapshots. If the pool lacks the space for the copies, that lasts for the whole backup. `false` accepts "
+     "inconsistent backups instead."},
     {"backups.keep", &backup_count, "3", KEY_LIVE, "Number of backups from `backups.schedule` to keep."},
     {"backups.keep.daily", &backup_periods, "0", KEY_LIVE,
      "Also keep the last scheduled backup from each of this many days."},

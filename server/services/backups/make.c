@@ -5,6 +5,7 @@
 
 #include "facts.h"
 #include "proto/core/hint.h"
+#include "restic.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/operations/warn.h"
@@ -16,6 +17,8 @@
 #include "server/services/volumes/nfs.h"
 
 enum { MAKE_ATTEMPTS_MAX = 3 }; /* for an instance whose volumes keep being replaced */
+
+#define INTERRUPTED "an instance started, was stopped or could not be paused meanwhile"
 
 struct backup_run {
     struct op *op;
@@ -121,14 +124,45 @@ static void report_silent_changes(struct op *op, const struct backup_part *part,
     warnings_raise(the_daemon, &warning);
 }
 
-static void note_result(struct op *op, struct backup_part *part, const Covey__Internal__V1__MakeBackupResponse *made)
+static int refuse_inconsistent(const char *reason, struct error *err)
 {
-    const bool has_started = part->was_idle && made->in_use;
+    error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "The backup would show no single instant, because %s",
+                  reason);
+    return error_hint(err, "stop the instances that write to the data and try again, or accept inconsistent backups "
+                           "with backups.freeze=false on them");
+}
+
+/* Runs before the part is stored. Other computers can write to an existing directory, so it has no instant anyway. */
+static int check_result(const struct backup_part *part, unsigned omitted, struct arena *arena, struct error *err)
+{
+    if (part->row.optimized && (omitted & OMITTED_FLAGS) != 0) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "An optimized backup cannot keep %s",
+                  omissions_describe(OMITTED_FLAGS, arena));
+        return error_hint(err, "create the backup without optimized storage");
+    }
+    if (part->request.accepts_inconsistent || volume_has_directory(part->owner.volume)) {
+        return STATUS_OK;
+    }
+    if (str_eq(part->row.consistency, CONSISTENCY_NONE)) {
+        return refuse_inconsistent(INTERRUPTED, err);
+    }
+    return part->is_of_instance && part->in_use
+               ? refuse_inconsistent("the volume is in use, and could not be read together with the instance", err)
+               : STATUS_OK;
+}
+
+static int take_result(struct op *op, struct backup_part *part, const Covey__Internal__V1__MakeBackupResponse *made,
+                       struct error *err)
+{
+    const bool has_started = part->must_be_idle && made->in_use;
     part->row.consistency =
         consistency_combine(part->row.consistency, has_started ? CONSISTENCY_NONE : made->consistency);
     part->row.contents = made->contents <= CONTENTS_EMPTY ? (enum contents)made->contents : CONTENTS_UNKNOWN;
     part->row.omitted = omissions_words(made->omitted, op_arena(op));
     part->in_use = made->in_use;
+    if (check_result(part, made->omitted, op_arena(op), err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (!str_empty(made->silent_changes)) {
         part->facts.is_suspect = true;
         report_silent_changes(op, part, made->silent_changes);
@@ -138,6 +172,7 @@ static void note_result(struct op *op, struct backup_part *part, const Covey__In
                                            part->row.volume != 0 ? "volume" : "instance", part->name.name);
         op_warn(op, "%s", omissions_explain(subject, made->omitted, op_arena(op)));
     }
+    return STATUS_OK;
 }
 
 int backup_part_write(struct op *op, struct backup_part *part, int64_t *size, struct error *err)
@@ -158,7 +193,7 @@ int backup_part_write(struct op *op, struct backup_part *part, int64_t *size, st
         const bool waits = !done && made->waiting;
         *size = status == STATUS_OK ? made->size : 0;
         if (status == STATUS_OK && done) {
-            note_result(op, part, made);
+            status = take_result(op, part, made, err);
         }
         arena_clear(&arena);
         if (done) {
@@ -227,11 +262,10 @@ static int send_volume(struct backup_run *run, struct backup_part *part, struct 
 /* ---- the set ---- */
 
 /* A later run must not capture the remaining parts, which would then show another instant than the stored ones. */
-static int skip_capture(struct backup_run *run, bool in_use, struct error *err)
+static int skip_capture(struct backup_run *run, struct error *err)
 {
     const char *step = arena_printf(run->arena, "skipped-%llu", (unsigned long long)last_part(run)->row.member);
     backup_set_skip_capture(&run->set);
-    last_part(run)->was_idle = !in_use;
     if (op_write(run->op, step, copies_write_give_up, (void *)op_uuid(run->op), NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -262,20 +296,23 @@ static int capture(struct backup_run *run, struct error *err)
     crash_point("backup:captured");
     if (status == STATUS_RESOURCE_EXHAUSTED && run->set.capture->may_skip) {
         *err = (struct error)ERROR_INIT;
-        return skip_capture(run, true, err);
+        return skip_capture(run, err);
     }
     if (status == STATUS_RESOURCE_EXHAUSTED) {
-        error_prefix(err, "A pool has no space for the temporary copies that backups.freeze=true requires");
-        return error_hint(err, "free space in the pool or enlarge it, or unset that key and stop the instance");
+        error_prefix(err, "A pool has no space for the temporary snapshots of the backup");
+        return error_hint(err, "free space in the pool or enlarge it, or unset backups.freeze");
     }
     if (status != STATUS_OK) {
         return status;
     }
     if (taken->skipped) {
-        return skip_capture(run, taken->in_use, err);
+        return skip_capture(run, err);
     }
     assign_baselines(&run->set, taken);
     const bool is_torn = str_eq(taken->consistency, CONSISTENCY_NONE);
+    if (is_torn && !last_part(run)->request.accepts_inconsistent) {
+        return refuse_inconsistent(INTERRUPTED, err);
+    }
     for (size_t i = 0; i < run->set.count; i++) {
         struct backup_part *part = &run->set.parts[i];
         if (part->is_captured && (is_torn || part->owner.volume == NULL || part->owner.volume->block)) {
@@ -283,6 +320,44 @@ static int capture(struct backup_run *run, struct error *err)
         }
     }
     return is_torn ? mark_inconsistent(run, err) : STATUS_OK;
+}
+
+static bool can_share_pause(const struct backup_part *part, const struct backup_part *last)
+{
+    return part == last || (part->row.member == last->row.member && !part->owner.volume->iso &&
+                            !volume_has_directory(part->owner.volume));
+}
+
+static int add_other(struct backup_run *run, struct backup_part *first, struct backup_part *part, struct error *err)
+{
+    Covey__Internal__V1__MakeBackupRequest *request = &first->request;
+    request->others = arena_grow(run->arena, request->others, request->n_others, sizeof(void *));
+    request->others[request->n_others++] = &part->request;
+    part->is_read_with_others = true;
+    return part->name.restic ? restic_prepare(run->op, &run->bucket, &part->name, part->disk_owner, &part->request, err)
+                             : STATUS_OK;
+}
+
+/* Without a capture, the request for the first volume has the member read all parts in one pause, if any is in use. */
+static int share_pause(struct backup_run *run, struct error *err)
+{
+    struct backup_part *first = run->set.parts, *last = last_part(run);
+    if (run->set.capture != NULL || last->request.accepts_inconsistent) {
+        return STATUS_OK;
+    }
+    while (!can_share_pause(first, last)) {
+        first++;
+    }
+    last->must_be_idle = first != last;
+    if (first == last || first->row.size > 0) {
+        return STATUS_OK;
+    }
+    for (struct backup_part *part = last; part > first; part--) {
+        if (can_share_pause(part, last) && add_other(run, first, part, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
 /* The instance is stored last, so a target that lists its backup has the whole set. */
@@ -298,7 +373,8 @@ static int attempt_set(struct backup_run *run, struct error *err)
     if (!has_named_target(run)) {
         return backup_part_store(run->op, &run->bucket, last, run->upload->path, &run->is_missing, err);
     }
-    if (backup_set_prepare(run->op, &run->bucket, &run->set, err) != STATUS_OK || capture(run, err) != STATUS_OK) {
+    if (backup_set_prepare(run->op, &run->bucket, &run->set, err) != STATUS_OK || capture(run, err) != STATUS_OK ||
+        share_pause(run, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (struct backup_part *part = run->set.parts; part < last; part++) {
@@ -405,10 +481,11 @@ static int complete_set(struct backup_run *run, struct error *err)
     }
     if (str_eq(last_part(run)->row.consistency, CONSISTENCY_NONE) &&
         !volume_has_directory(last_part(run)->owner.volume)) {
-        op_warn(run->op,
-                "The backup of \"%s\" is inconsistent: volumes that were in use could not be copied at one instant. "
-                "That needs space for a temporary copy in their pools, and backups.freeze must not be false.",
-                last_part(run)->name.name);
+        op_warn(
+            run->op,
+            "The backup of \"%s\" is inconsistent: backups.freeze is false, and volumes that were in use could not be "
+            "copied at one instant.",
+            last_part(run)->name.name);
     }
     if (has_named_target(run)) {
         report_keys(run);
@@ -440,6 +517,9 @@ static void give_up(const struct backup_run *run, const struct error *failure)
             backup_watch_failure(run->upload->name, part->name.kind, part->name.id, failure);
         } else if (is_missing && !op_cancelled(run->op)) {
             backup_watch_manual_failure(run->upload->name, part->name.kind, part->name.id, failure);
+        }
+        if (part->is_read_with_others && part->name.restic && part->row.size == 0) {
+            restic_abandon(&run->bucket, stored_key(&part->name, run->arena));
         }
         if (part != last && part->row.size == 0 && member_online(the_daemon, part->row.member)) {
             remove_file(run, part); /* no row names the file of a volume that was deleted meanwhile */

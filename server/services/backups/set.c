@@ -5,7 +5,6 @@
 
 #include "policy.h"
 #include "server/core/base/daemon.h"
-#include "server/model/backups/consistency.h"
 #include "server/model/keys/key_table.h"
 #include "server/model/storage/compression.h"
 #include "server/services/pools/pools.h"
@@ -17,15 +16,34 @@ typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
 
 enum { NS_PER_MS = 1000000 };
 
-enum freeze { FREEZE_IF_POSSIBLE, FREEZE_ALWAYS, FREEZE_NEVER };
-
-static enum freeze freeze_of(const struct instance *instance)
+static bool may_freeze(const struct instance *instance)
 {
-    const char *value = settings_get(&instance->expanded.config, "backups.freeze");
-    if (str_empty(value)) {
-        return FREEZE_IF_POSSIBLE;
+    return key_bool(&instance_keys, "backups.freeze", settings_get(&instance->expanded.config, "backups.freeze"));
+}
+
+int backup_accepts_inconsistent(struct sql *sql, const struct backup_owner *owner, struct arena *arena, bool *accepts,
+                                struct error *err)
+{
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    *accepts = owner->instance != NULL && !may_freeze(owner->instance);
+    if (owner->volume != NULL && volume_users(sql, owner->volume, arena, &users, &count, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return key_bool(&instance_keys, "backups.freeze", value) ? FREEZE_ALWAYS : FREEZE_NEVER;
+    for (size_t i = 0; i < count; i++) {
+        struct instance *user = NULL;
+        if (users[i].instance == 0) {
+            continue;
+        }
+        if (instance_load_id(sql, users[i].instance, arena, &user, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        *accepts = !may_freeze(user);
+        if (!*accepts) {
+            break;
+        }
+    }
+    return STATUS_OK;
 }
 
 /* The ID of a part's temporary snapshot. */
@@ -122,7 +140,7 @@ static int plan_capture(struct sql *sql, const char *operation, struct arena *ar
         backup_pool_has_snapshots(sql, instance->pool_id, instance->member, arena, &can, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool freezes = freeze_of(instance) != FREEZE_NEVER;
+    const bool freezes = may_freeze(instance);
     if (!can && !freezes) {
         return STATUS_OK;
     }
@@ -347,15 +365,22 @@ void backup_set_skip_capture(struct backup_set *set)
     set->capture = NULL;
 }
 
-static void apply_freeze_key(struct backup_set *set, const struct instance *instance)
+/* The instance's key decides for the whole set. */
+static int apply_freeze_key(struct sql *sql, struct backup_set *set, struct arena *arena, struct error *err)
 {
-    const enum freeze freeze = freeze_of(instance);
+    const struct backup_owner *owner = &set->parts[set->count - 1].owner;
+    bool accepts = false;
+    if (backup_accepts_inconsistent(sql, owner, arena, &accepts, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < set->count; i++) {
-        set->parts[i].request.without_freeze = freeze == FREEZE_NEVER;
+        set->parts[i].request.accepts_inconsistent = accepts;
+        set->parts[i].request.without_freeze = accepts && owner->instance != NULL;
     }
     if (set->capture != NULL) {
-        set->capture->may_skip = freeze == FREEZE_IF_POSSIBLE;
+        set->capture->may_skip = !accepts;
     }
+    return STATUS_OK;
 }
 
 static int load_part(struct sql *sql, struct backup_set *set, struct backup_part *part, const ProtobufCMessage *asked,
@@ -402,16 +427,19 @@ int backup_set_load(struct sql *sql, const char *operation, const ProtobufCMessa
     for (size_t i = 0; i < count; i++) {
         struct backup_part *part = &out->parts[(i + count - 1) % count];
         part->row = rows[i];
+        part->is_of_instance = i > 0;
         if (load_part(sql, out, part, asked, arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
     out->count = count;
+    if (apply_freeze_key(sql, out, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const struct instance *instance = out->parts[count - 1].owner.instance;
     if (instance == NULL) {
         return STATUS_OK;
     }
-    apply_freeze_key(out, instance);
     return volumes_attached(sql, instance->project_id, instance->member, &instance->expanded.devices, arena,
                             &out->attached, &out->attached_count, err);
 }

@@ -13,7 +13,9 @@ struct backup_part {
     struct backup_plan plan;
     struct backup_facts facts; /* for a named target; see facts.h */
     bool in_use;               /* set by backup_part_write(): a running instance could write to it */
-    bool was_idle;             /* for an instance: its volumes were read in place because nothing was running */
+    bool must_be_idle;         /* for an instance: its volumes were read in place, so it must not have run since */
+    bool is_read_with_others;  /* the request of another part may have written its file */
+    bool is_of_instance;       /* it is a volume in the set of an instance */
     bool is_captured;          /* it is read from a temporary snapshot */
     const char *disk_owner;    /* the ID of its own volume if that has a disk, or else NULL */
     /* Its last volume is the owner's own, or the temporary snapshot that stands for it. */
@@ -47,6 +49,9 @@ int backup_set_follow(struct sql *sql, const char *operation, struct arena *aren
 /* The set is empty if the operation has no rows any more, or if its instance was deleted. `asked` is its request. */
 int backup_set_load(struct sql *sql, const char *operation, const ProtobufCMessage *asked, struct arena *arena,
                     struct backup_set *out, struct error *err);
+/* Whether backups.freeze=false lets the owner's backups be inconsistent. A volume needs it on all its instances. */
+int backup_accepts_inconsistent(struct sql *sql, const struct backup_owner *owner, struct arena *arena, bool *accepts,
+                                struct error *err);
 /* Makes each part read its own volume, after the capture was skipped. Needs no transaction. */
 void backup_set_skip_capture(struct backup_set *set);
 /* Deletes the rows, and marks the temporary snapshots for copies_remove(operation). */

@@ -5,6 +5,7 @@
 #include "server/core/base/advice.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/volumes/nfs.h"
+#include "set.h"
 
 enum { NS_PER_MS = 1000000 };
 
@@ -15,38 +16,6 @@ struct flaw_check {
     struct condition *found;
     size_t count;
 };
-
-static bool refuses_freeze(const struct instance *instance)
-{
-    const char *value = settings_get(&instance->expanded.config, "backups.freeze");
-    return !str_empty(value) && !key_bool(&instance_keys, "backups.freeze", value);
-}
-
-/* Whoever sets backups.freeze=false has chosen inconsistent backups. For a volume, all its instances must have. */
-static int find_consent(struct sql *sql, const struct backup_owner *owner, struct arena *arena, bool *consents,
-                        struct error *err)
-{
-    struct volume_user *users = NULL;
-    size_t count = 0;
-    *consents = owner->instance != NULL && refuses_freeze(owner->instance);
-    if (owner->volume != NULL && volume_users(sql, owner->volume, arena, &users, &count, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < count; i++) {
-        struct instance *user = NULL;
-        if (users[i].instance == 0) {
-            continue;
-        }
-        if (instance_load_id(sql, users[i].instance, arena, &user, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        *consents = refuses_freeze(user);
-        if (!*consents) {
-            break;
-        }
-    }
-    return STATUS_OK;
-}
 
 /* The instance of a set is stored after its volumes, and then reports for them. */
 static int find_running_set(struct sql *sql, const struct flawed_object *one, bool *runs, struct error *err)
@@ -90,9 +59,7 @@ static const char *advise(const struct flawed_object *one, const struct conditio
     if (one->flaw.missing_volumes > 0) {
         return arena_printf(arena, "Find out what has removed files from the target, and %s.", again);
     }
-    return arena_printf(arena,
-                        "Make space in the pool for a temporary copy of the data, or stop the instances that write to "
-                        "it. Then %s. To accept inconsistent backups, set backups.freeze=false on those instances.",
+    return arena_printf(arena, "For a consistent one, %s. To accept inconsistent backups, set backups.freeze=false.",
                         again);
 }
 
@@ -107,7 +74,7 @@ static int add_flawed(struct sql *sql, struct flaw_check *check, const struct fl
     if ((owner.volume == NULL && owner.instance == NULL) || volume_has_directory(owner.volume)) {
         return STATUS_OK;
     }
-    if (find_consent(sql, &owner, arena, &consents, err) != STATUS_OK ||
+    if (backup_accepts_inconsistent(sql, &owner, arena, &consents, err) != STATUS_OK ||
         find_running_set(sql, one, &set_runs, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -1,4 +1,4 @@
-"""Copies keep the attributes and flags that only the host's root can set, or say that they do not."""
+"""Copies keep the attributes and flags that only the host's root can set, or fail."""
 import contextlib
 import os
 import shutil
@@ -108,11 +108,9 @@ def privileged_metadata_travels_on_btrfs() -> None:
 
 def check_restricted_import(member: Member, file: str) -> None:
     member.covey("project", "create", "tenant", "-c", "restricted=true")
-    warnings = member.covey("storage", "volume", "import", "own", file, "data", "--project", "tenant").stderr
-    assert "security.NTACL" in warnings and "chattr" in warnings and "privileged containers" in warnings, warnings
-    path = harness.on_host(f"{member.dir}/storage-pools/own/custom/tenant_data/files/locked")
-    assert not os.listxattr(path) and not flags_of(path) & LOCKS
-    member.covey("storage", "volume", "delete", "own", "data", "--project", "tenant")
+    result = member.covey("storage", "volume", "import", "own", file, "data", "--project", "tenant", check=False)
+    assert all(text in result.stderr for text in ("security.NTACL", "chattr", "containers.privilege=allow")), result
+    assert result.returncode != 0 and member.rest.get("/1.0/storage-pools/own/volumes/custom?project=tenant") == []
 
 
 def check_archive(subject: LockedSubject, wanted: State) -> None:
@@ -123,8 +121,8 @@ def check_archive(subject: LockedSubject, wanted: State) -> None:
         assert said.count("Warning") == said.count("does not contain the instance's custom volumes"), (command, said)
     subject.check_copy(wanted, "imported", "imported")
     check_restricted_import(member, f"{file}-data.tar.gz")
-    warnings = member.covey("storage", "volume", "export", "own", "data", f"{file}.bin", "--optimized-storage").stderr
-    assert "chattr" in warnings, warnings
+    result = member.covey(*f"storage volume export own data {file}.bin --optimized-storage".split(), check=False)
+    assert result.returncode != 0 and "chattr" in result.stderr, result
 
 
 def check_restic(subject: LockedSubject, wanted: State) -> None:

@@ -101,28 +101,22 @@ def write_without_pause(world, instance):
 
 @step(1.5)
 def fill_pool(world, instance):
-    """A dir pool has no space for a temporary copy, for as many nights as retention keeps backups. The last sound
-    backup stays, and the doctor names the instance for as long as its last backup is torn."""
+    """A dir pool has no space for a temporary copy, for as many nights as retention keeps backups. The backups pause
+    the writer, or fail."""
     require(not world.faults and not world.damaged)
     attach_dir_volume(world, instance)
     nights, target = world.dice.randint(1, 2), instance.keys["backups.target"]
     steps.set_keys(world, instance, {"backups.schedule": NIGHT, "backups.keep": str(nights)})
     steps.night(world, days=1)
     checks.check_retention(world)
-
-    def findings():
-        return [one for one in world.findings_about(instance) if "inconsistent" in one["description"]]
     with busy(world, instance, target), world.hosts.named(instance.member).full("dir", SPARE_BYTES):
         world.note(f"  the dir pool of {instance.member} is nearly full")
         for _ in range(nights):
             steps.night(world, days=1)
             checks.check_retention(world)
-        if world.backups_of(instance, target)[-1].torn:
-            world.eventually(f"the doctor is silent about the torn backup of {instance.name}",
-                             lambda: not findings())
+        assert not world.backups_of(instance, target)[-1].torn, f"the last backup of {instance.name} is torn"
         world.attempt(f"replica update {instance}")
         world.wait_for_operations()
-    world.eventually(f"{instance.name} has a sound backup again, but the doctor says", findings)
 
 
 # --- to a stopped instance ---

@@ -146,7 +146,7 @@ export const INSTANCE_BACKUP_KEYS: ScheduleKeys = {
     label: "Freeze during a backup",
     hint: "The instance and its volumes then show one instant, even in pools without snapshots.",
     choices: YES_OR_NO,
-    placeholder: "Default: if the pool has space",
+    placeholder: "Default: yes",
   },
 };
 
