@@ -166,6 +166,11 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                .fix = "Remove the reported cause, and run \"covey backup create TARGET NAME\".",
                                .severity = WARNING_HIGH,
                                .periodic = true},
+    [WARNING_BACKUP_PLAIN] = {.check = "backup-unencrypted",
+                              .name = "Backups are not encrypted",
+                              .fix = "Give the target an encryption_key, or set that to none.",
+                              .severity = WARNING_MODERATE,
+                              .periodic = true},
     [WARNING_REPLICA_EMPTIED] = {.check = "replica-emptied",
                                  .name = "Replicated data was emptied",
                                  .fix = "If the data is needed, restore the named snapshot. " CONDITION_LAST_RESORT

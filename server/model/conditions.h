@@ -86,6 +86,7 @@ enum warning_kind {
     WARNING_BACKUP_FUTURE = 96,   /* a target has backups whose time lies in the future */
     WARNING_BACKUP_EMPTIED = 97,  /* a root or volume has become empty, and its last backup with contents is kept */
     WARNING_BACKUP_FLAWED = 98,   /* the last backup of an object is inconsistent or incomplete */
+    WARNING_BACKUP_PLAIN = 99,    /* a target from before version 0.6 has no encryption_key */
     WARNING_JOB_BLOCKS = 101,     /* a job keeps automatic work waiting */
     WARNING_LOST_COPY = 102,      /* a `-lost` instance that no warning about its failover names */
     WARNING_DISK_LOST = 103,      /* a pool was created again without the data of its instances and volumes */

@@ -98,12 +98,13 @@ SERVER = {
     "backups.target.off.addressing": ("virtual-host", "dns"),
     "backups.target.off.bandwidth_limit": ("10MiB", "fast"),
     "backups.target.off.expire_superseded": ("true", "maybe"),
-    "backups.target.off.directory": ("/mnt/backups", "backups"),
+    "backups.target.off.directory": ("backups",),  # A valid one is refused without a key.
     "backups.target.off.format": ("restic", "zip"),
     "backups.database.encrypted": ("false", "maybe"),
     "backups.database.schedule": ("@weekly", "sometimes"),
     "backups.target.off.ca_cert": ("text",),  # Both refuse it.
-    "backups.target.off.encryption_key": ("0f" * 32, "short"),
+    "backups.target.off.encryption_key": ("none", "short"),  # A key would stay as a retired one.
+    "backups.retired_keys.off": ("short",),
     "backups.target.off.path": ("a/b", "a//b"),
     "backups.target.off.secret_key": ("secret",),
     "backups.target.off.session_token": ("token",),

@@ -26,6 +26,14 @@ def configure(member: Member, **keys: str) -> None:
     member.rest.patch("/1.0", {"config": {f"backups.target.off.{key}": value for key, value in keys.items()}})
 
 
+def lose_retired_keys(member: Member) -> None:
+    """covey forgets keys only if the target's present location has no backup that needs them."""
+    path = member.rest.get(TARGET)["config"].get("path", "")
+    configure(member, path="elsewhere")
+    member.covey("backup", "target", "edit", "off", "--forget-retired-keys")
+    configure(member, path=path)
+
+
 def repository(top: pathlib.Path | None = None, project: str = "default") -> pathlib.Path:
     """The only cluster's repository in the target's directory, or in the directory of a bucket."""
     clusters = (top or pathlib.Path(harness.CURRENT.dir, "backups")).glob("restic/*")

@@ -27,20 +27,20 @@
  "Show a backup target, without its secrets", run_backup_target_show,
  .description = "For the format restic, the output includes the repositories and their last verification.",
  .examples = "covey backup target show offsite"},
-{"backup target edit", "set", "[<remote>:]<backup-target> [<key>=<value>...]", 1, -1, "force",
+{"backup target edit", "set", "[<remote>:]<backup-target> [<key>=<value>...]", 1, -1,
+ "force,forget-retired-keys",
  "Change a backup target", run_backup_target_edit,
  .description = "An empty value removes a key. Without keys, the command opens an editor or reads YAML from standard "
                 "input.\n"
-                "A change of the location, the credentials, the format or the encryption key is tested first, and no "
-                "encryption key can be dropped while backups may need it. --force skips both checks.",
+                "A change of the location, the credentials, the format or the encryption key is tested first. A replaced "
+                "encryption key is retired, and still decrypts the earlier backups.",
  .examples = "covey backup target edit offsite bandwidth_limit=100Mbit"},
 {"backup target test", "", "[<remote>:]<backup-target>", 1, 1, "format",
  "Test a backup target from every member", run_backup_target_test,
  .examples = "covey backup target test offsite"},
 {"backup target remove", "rm,delete", "[<remote>:]<backup-target>", 1, 1, "force",
  "Remove a backup target, but not its backups", run_backup_target_remove,
- .description = "The cluster forgets the encryption key, so a terminal is asked whether you have a copy. --force skips "
-                "that question, and also removes a target that schedules still use.",
+ .description = "The encryption key is retired, and the target gets it back if you add it again under the same name.",
  .examples = "covey backup target remove offsite"},
 {"backup list", "ls", "[<remote>:]<backup-target> [<name>]", 1, 2, "format",
  "List the backups in a target", run_backup_list,
@@ -59,8 +59,8 @@
  .examples = "covey backup files offsite web /etc"},
 {"backup pull", "", "[<remote>:]<backup-target> <backup> <path> [<file>]", 3, 4, "backup-snapshot,backup-to",
  "Download one file from a backup", run_backup_pull,
- .description = "The backup must have the format restic. By default the file is written to the current directory. The "
-                "file - is standard output.",
+ .description = "The backup must have the format restic. By default the file is written to the current directory. A "
+                "local file is replaced only if you give its name. The file - is standard output.",
  .examples = "covey backup pull offsite web /etc/hosts hosts.old\n"
              "covey backup pull offsite web /etc/hosts --to web/etc/hosts"},
 {"backup verify", "", "[<remote>:]<backup-target>", 1, 1, "backup-percent",

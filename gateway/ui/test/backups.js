@@ -124,7 +124,7 @@ await inBrowser(async (open) => {
 
   await button(page, "Add target").click();
   await expectingFailedRequests(async () => {
-    await fillDialog(page, { Name: "nas", Storage: "directory", Directory: directory });
+    await fillDialog(page, { Name: "again", Storage: "directory", Directory: directory });
     await page.locator("label", { hasText: "Encryption key" }).getByRole("alert").waitFor();
   });
   await fillDialog(page, { "Encryption key": key });

@@ -3,6 +3,7 @@
 
 #include "protection.h"
 #include "server/ha/replicas/replicas.h"
+#include "server/model/backups/encryption_keys.h"
 #include "server/model/storage/storage_keys.h"
 #include "server/services/backups/bucket.h"
 #include "server/services/backups/set.h"
@@ -48,7 +49,7 @@ static int assess_target(struct sql *sql, struct protection *out, struct arena *
     while (sql_next(rows)) {
         settings_set(&keys, arena_strdup(arena, sql_text(rows, 0)), arena_strdup(arena, sql_text(rows, 1)), arena);
     }
-    out->encryption_keys = settings_get(&keys, "encryption_key");
+    out->is_encrypted = *encryption_keys_of(settings_get(&keys, "encryption_key")) != '\0';
     if (bucket_of_settings(name, &keys, arena, &bucket, &problem) != STATUS_OK) {
         out->target_problem = arena_strdup(arena, problem.text);
     }

@@ -22,8 +22,8 @@ struct protection {
     const struct instance *instance;
     bool is_unreachable; /* its member is offline, or has been lost just now */
     struct backup_policy backups;
-    const char *target_problem;  /* why the keys of the backups' target do not work; otherwise NULL */
-    const char *encryption_keys; /* of that target, and secret; NULL if it has none */
+    const char *target_problem; /* why the keys of the backups' target do not work; otherwise NULL */
+    bool is_encrypted;          /* that target */
 
     bool shared;                  /* its root disk is in a pool that all members see */
     size_t wanted_replicas;       /* 0 if it is shared */

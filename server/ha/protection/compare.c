@@ -3,7 +3,6 @@
 
 #include "protection.h"
 #include "server/model/storage/volume_contents.h"
-#include "server/services/backups/target.h"
 #include "server/services/volumes/devices.h"
 #include <inttypes.h>
 #include <string.h>
@@ -68,14 +67,8 @@ static void compare_targets(const struct comparison *in)
     if (after->target_problem != NULL && before->target_problem == NULL) {
         WARN(in, "Its backups fail from now on. %s.", after->target_problem);
     }
-    if (after->target_problem == NULL && !str_empty(before->encryption_keys) && str_empty(after->encryption_keys)) {
+    if (after->target_problem == NULL && before->is_encrypted && !after->is_encrypted) {
         WARN(in, "Its next backups are stored unencrypted, because %s has no encryption_key.", target);
-    }
-    if (str_eq(target, before->backups.plan.target) && !str_empty(before->encryption_keys) &&
-        backup_target_drops_key(before->encryption_keys, after->encryption_keys, in->arena)) {
-        WARN(in,
-             "Its earlier backups in %s may need the encryption_key that was dropped. To change a key, set NEW,OLD.",
-             target);
     }
 }
 

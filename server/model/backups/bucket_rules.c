@@ -1,6 +1,7 @@
 /* See bucket_rules.h. */
 #include "bucket_rules.h"
 
+#include "encryption_keys.h"
 #include "proto/core/size.h"
 #include <inttypes.h>
 #include <stdio.h>
@@ -90,6 +91,17 @@ int bucket_encryption_keys_check(const char *value, struct error *err)
     return error_set(err, STATUS_INVALID_ARGUMENT,
                      "Value must be %d lower-case hexadecimal digits, as \"openssl rand -hex 32\" prints them, or "
                      "several such keys separated by commas",
+                     KEY_DIGITS);
+}
+
+int bucket_encryption_check(const char *value, struct error *err)
+{
+    if (str_eq(value, ENCRYPTION_NONE) || bucket_encryption_keys_check(value, ERROR_IGNORED) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_INVALID_ARGUMENT,
+                     "Value must be %d lower-case hexadecimal digits, as \"openssl rand -hex 32\" prints them, "
+                     "several such keys separated by commas, or \"" ENCRYPTION_NONE "\"",
                      KEY_DIGITS);
 }
 

@@ -19,6 +19,7 @@ int bucket_word_check(const char *value, struct error *err); /* an access key or
 int bucket_secret_check(const char *value, struct error *err);
 int bucket_token_check(const char *value, struct error *err);
 int bucket_encryption_keys_check(const char *value, struct error *err);
+int bucket_encryption_check(const char *value, struct error *err); /* such keys, or "none" */
 int bucket_directory_check(const char *value, struct error *err);
 int bucket_bandwidth_check(const char *value, struct error *err);
 /* The bytes per second of "10MiB", "10MB/s" or "100Mbit". 0 for "" and "0", and -1 for an invalid text. */

@@ -272,7 +272,8 @@ static const struct value_type bucket_path = {VALUE_STRING, .check = bucket_path
 static const struct value_type bucket_word = {VALUE_STRING, .check = bucket_word_check};
 static const struct value_type bucket_token = {VALUE_STRING, .check = bucket_token_check};
 static const struct value_type bucket_secret = {VALUE_STRING, .check = bucket_secret_check};
-static const struct value_type bucket_keys = {VALUE_STRING, .check = bucket_encryption_keys_check};
+static const struct value_type bucket_keys = {VALUE_STRING, .check = bucket_encryption_check};
+static const struct value_type retired_keys = {VALUE_STRING, .check = bucket_encryption_keys_check};
 
 static const struct value_type https_url = {VALUE_STRING, .check = check_https_url};
 static const struct value_type acme_challenge = {VALUE_STRING, "Value must be HTTP-01 or DNS-01",
@@ -377,7 +378,7 @@ static const struct config_key server_rows[] = {
     {"backups.concurrency", &backup_count, "1", KEY_LIVE,
      "Number of scheduled backups that each member runs at a time.", .later = true},
     {"backups.database.encrypted", &server_boolean, "true", KEY_LIVE,
-     "Refuse to send the database to a target without an `encryption_key`.", .later = true},
+     "Refuse to send the database to a target that does not encrypt.", .later = true},
     {"backups.database.keep", &backup_count, "7", KEY_LIVE, "Number of scheduled backups of the database to keep.",
      .later = true},
     {"backups.database.keep.daily", &backup_periods, "0", KEY_LIVE,
@@ -391,6 +392,10 @@ static const struct config_key server_rows[] = {
      .later = true},
     {"backups.database.target", &bucket_name, NULL, KEY_LIVE,
      "Name of the target that receives scheduled backups of the database; none are made if empty.", .later = true},
+    {"backups.retired_keys.*", &retired_keys, NULL, KEY_LIVE,
+     "Former encryption keys of the target with this name, which still decrypt its backups. covey adds each key that "
+     "is replaced or removed, and `covey backup target edit --forget-retired-keys` deletes them.",
+     .later = true, .secrecy = KEY_SECRET},
     {"backups.target.*.access_key", &bucket_word, NULL, KEY_LIVE, "Access key for the target's bucket.", .later = true},
     {"backups.target.*.addressing", &bucket_addressing, "path", KEY_LIVE,
      "Where requests name the bucket: `path` for `SERVER/BUCKET`, or `virtual-host` for `BUCKET.SERVER`.",
@@ -406,7 +411,8 @@ static const struct config_key server_rows[] = {
      "backup target add`.",
      .later = true},
     {"backups.target.*.encryption_key", &bucket_keys, NULL, KEY_LIVE,
-     "Key that encrypts the target's backups, as 64 hexadecimal digits. Former keys may follow after commas.",
+     "Key that encrypts the target's backups, as 64 hexadecimal digits, or `none` for unencrypted backups. Required. "
+     "Former keys may follow after commas.",
      .later = true, .secrecy = KEY_SECRET},
     {"backups.target.*.expire_superseded", &server_boolean, "false", KEY_LIVE,
      "Apply retention to the scheduled backups from before a rename, a move or a restore too. They then count as "

@@ -4,6 +4,7 @@
 #include "backups.h"
 #include "restic.h"
 #include "server/agent/images/download.h"
+#include "server/model/backups/encryption_keys.h"
 #include "server/model/keys/server_keys.h"
 #include "server/model/syntax.h"
 #include "target_checks.h"
@@ -122,7 +123,8 @@ static int check_complete(const char *name, const struct settings *keys, struct 
                                  name, of_s3[i]);
         }
     }
-    if (str_eq(settings_get(keys, "format"), "restic") && str_empty(settings_get(keys, "encryption_key"))) {
+    if (str_eq(settings_get(keys, "format"), "restic") &&
+        *encryption_keys_of(settings_get(keys, "encryption_key")) == '\0') {
         return error_invalid(err, "config.encryption_key",
                              "Backup target \"%.64s\" needs an encryption_key for format=restic", name);
     }
@@ -153,7 +155,8 @@ int bucket_of_settings(const char *name, const struct settings *keys, struct are
         .secret_key = setting(keys, "secret_key", arena),
         .session_token = setting(keys, "session_token", arena),
         .authorities = setting(keys, "ca_cert", arena),
-        .encryption_keys = setting(keys, "encryption_key", arena),
+        .encryption_keys = encryption_keys_of(setting(keys, "encryption_key", arena)),
+        .decryption_keys = encryption_keys_of(setting(keys, "encryption_key", arena)),
         .verify_schedule = setting(keys, "verify_schedule", arena),
         .prune_schedule = setting(keys, "prune_schedule", arena),
         .verify_percent = strtoll(setting(keys, "verify_percent", arena), NULL, 10),
@@ -162,6 +165,19 @@ int bucket_of_settings(const char *name, const struct settings *keys, struct are
         .expires_superseded =
             key_bool(&server_keys, TARGET_PREFIX "*.expire_superseded", settings_get(keys, "expire_superseded"))};
     return STATUS_OK;
+}
+
+const char *bucket_retired_keys(const char *name, struct arena *arena)
+{
+    return bucket_server_setting(arena_printf(arena, RETIRED_KEYS_PREFIX "%s", name), arena);
+}
+
+void bucket_add_keys(struct bucket *bucket, const char *keys, struct arena *arena)
+{
+    bucket->decryption_keys = encryption_keys_join(bucket->decryption_keys, keys, arena);
+    if (*bucket->encryption_keys != '\0') {
+        bucket->encryption_keys = bucket->decryption_keys;
+    }
 }
 
 int bucket_of_target(const char *name, struct arena *arena, struct bucket *out, struct error *err)
@@ -173,7 +189,11 @@ int bucket_of_target(const char *name, struct arena *arena, struct bucket *out, 
     if (keys.count == 0) {
         return error_because(err, CAUSE_NO_BACKUP_TARGET, STATUS_NOT_FOUND, "Backup target \"%.64s\" not found", name);
     }
-    return bucket_of_settings(name, &keys, arena, out, err);
+    if (bucket_of_settings(name, &keys, arena, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    bucket_add_keys(out, bucket_retired_keys(name, arena), arena);
+    return STATUS_OK;
 }
 
 int bucket_of_request(const Covey__V1__BackupUpload *upload, struct arena *arena, struct bucket *out, struct error *err)
@@ -214,7 +234,8 @@ int bucket_of_request(const Covey__V1__BackupUpload *upload, struct arena *arena
                            .secret_key = upload->secret_key,
                            .session_token = "",
                            .authorities = "",
-                           .encryption_keys = ""};
+                           .encryption_keys = "",
+                           .decryption_keys = ""};
     return STATUS_OK;
 }
 
@@ -234,6 +255,15 @@ json_t *bucket_command(const struct bucket *bucket, const char *key, struct aren
                            json_pack("{s:s, s:b, s:I}", "directory", bucket->directory, "unmarked", bucket->unmarked,
                                      "bytes_per_second", (json_int_t)bucket->bytes_per_second));
     json_object_set_new(command, "observed_target", json_string(bucket->is_unobserved ? "" : bucket->name));
+    return command;
+}
+
+json_t *bucket_read_command(const struct bucket *bucket, const struct stored *backup, struct arena *arena)
+{
+    json_t *command = bucket_command(bucket, backup->key, arena);
+    if (backup->name.encrypted) {
+        json_object_set_new(command, "encryption_keys", json_string(bucket->decryption_keys));
+    }
     return command;
 }
 
@@ -483,7 +513,7 @@ static int download_parts(const struct bucket *bucket, const struct stored *back
         if (status != STATUS_OK) {
             break;
         }
-        json_t *command = bucket_command(bucket, backup->key, arena), *answer = NULL;
+        json_t *command = bucket_read_command(bucket, backup, arena), *answer = NULL;
         json_object_update_new(command, json_pack("{s:b, s:s, s:I, s:I}", "patient", true, "append_to", path, "number",
                                                   number, "size", (json_int_t)backup->size));
         json_object_set_new(command, "batch", json_boolean(!progress->single_parts));
@@ -514,11 +544,11 @@ int bucket_download(const struct bucket *bucket, const struct stored *backup, st
 static int check_encryption(const struct bucket *bucket, const struct stored *backup, struct error *err)
 {
     /* Whoever can write to the bucket could otherwise put an unencrypted backup in the place of an encrypted one. */
-    if (backup->name.encrypted != (*bucket->encryption_keys != '\0')) {
+    if (backup->name.encrypted ? *bucket->decryption_keys == '\0' : *bucket->encryption_keys != '\0') {
         return error_set(err, STATUS_FAILED_PRECONDITION, "%s: %s", bucket->label,
                          backup->name.encrypted ? "The backup is encrypted, but the target has no encryption_key"
-                                                : "The backup is not encrypted; read it through a target that has no "
-                                                  "encryption_key");
+                                                : "The backup is not encrypted; read it through a target with "
+                                                  "encryption_key=" ENCRYPTION_NONE);
     }
     return STATUS_OK;
 }

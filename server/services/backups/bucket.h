@@ -19,7 +19,9 @@ struct bucket {        /* no text is NULL */
     bool virtual_host;     /* requests put that name in front of the server's */
     const char *directory; /* without a final slash; "" for S3 */
     const char *path;      /* "", or with a final slash */
-    const char *region, *access_key, *secret_key, *authorities, *encryption_keys;
+    const char *region, *access_key, *secret_key, *authorities;
+    const char *encryption_keys; /* the first one encrypts; "" if new objects are not encrypted */
+    const char *decryption_keys; /* the same with the retired keys, also if nothing is encrypted any more */
     const char *session_token;
     const char *verify_schedule, *prune_schedule;
     int64_t verify_percent;
@@ -36,9 +38,13 @@ struct bucket {        /* no text is NULL */
 const char *bucket_server_setting(const char *key, struct arena *arena);
 /* Reads the server's backups.target.NAME.* keys. Never blocks. */
 int bucket_of_target(const char *name, struct arena *arena, struct bucket *out, struct error *err);
-/* The same for keys that need not be stored, named without "backups.target.NAME.". */
+/* The same for keys that need not be stored, named without "backups.target.NAME.". Retired keys are left out. */
 int bucket_of_settings(const char *name, const struct settings *keys, struct arena *arena, struct bucket *out,
                        struct error *err);
+/* The retired encryption keys of a target, which need not exist any more, or "". Never blocks. */
+const char *bucket_retired_keys(const char *name, struct arena *arena);
+/* Lets these keys decrypt too. */
+void bucket_add_keys(struct bucket *bucket, const char *keys, struct arena *arena);
 /* The keys that are set for a target, in that form. Never blocks. */
 struct settings bucket_settings(const char *name, struct arena *arena);
 /* The names of all targets that have a key, in order. Never blocks. */
@@ -48,6 +54,8 @@ int bucket_of_request(const Covey__V1__BackupUpload *upload, struct arena *arena
                       struct error *err);
 /* Returns a new command for covey-download about this key or prefix. */
 json_t *bucket_command(const struct bucket *bucket, const char *key, struct arena *arena);
+/* The same for reading a backup, which may be from before the target stopped encrypting. */
+json_t *bucket_read_command(const struct bucket *bucket, const struct stored *backup, struct arena *arena);
 /* Runs such a command, and takes it. The caller releases *out; `out` may be NULL. */
 int bucket_run(const char *verb, json_t *command, json_t **out, struct error *err);
 /* Lists the backups whose keys begin with `prefix`, ordered by key, with what their marks say. */

@@ -53,7 +53,7 @@ json_t *restic_repository(const struct bucket *bucket, const char *path)
     json_t *repository = json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:I, s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "target",
                                    bucket->name, "label", bucket->label, "path", path, "location",
                                    location_of(bucket, path, &arena), "directory", bucket->directory, "encryption_keys",
-                                   bucket->encryption_keys, "bytes_per_second", (json_int_t)bucket->bytes_per_second,
+                                   bucket->decryption_keys, "bytes_per_second", (json_int_t)bucket->bytes_per_second,
                                    "access_key", bucket->access_key, "secret_key", bucket->secret_key, "session_token",
                                    bucket->session_token, "region", has_region ? bucket->region : "", "authorities",
                                    bucket->authorities, "proxy", bucket_server_setting("core.proxy_https", &arena),

@@ -7,6 +7,7 @@
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/project.h"
+#include "server/model/backups/encryption_keys.h"
 #include "server/model/keys/spelling.h"
 #include "server/services/config/retry.h"
 #include <string.h>
@@ -36,8 +37,9 @@ static Target *show_keys(const char *name, const struct settings *keys, struct a
     covey__v1__backup_target__init(out);
     for (size_t i = 0; i < keys->count; i++) {
         const struct setting *one = &keys->items[i];
-        settings_set(&shown, one->key,
-                     spelling_is_secret(target_key("*", one->key, arena)) ? TARGET_HIDDEN : one->value, arena);
+        const bool is_off = str_eq(one->key, "encryption_key") && str_eq(one->value, ENCRYPTION_NONE);
+        const bool is_secret = spelling_is_secret(target_key("*", one->key, arena)) && !is_off;
+        settings_set(&shown, one->key, is_secret ? TARGET_HIDDEN : one->value, arena);
     }
     out->name = (char *)name;
     out->config = settings_to_map(&shown, &covey__v1__backup_target__config_entry__descriptor, &out->n_config, arena);
@@ -98,7 +100,7 @@ static int show_target(const char *name, struct arena *arena, Target **out, stru
     Target *target = *out = show_keys(name, &keys, arena);
     target->etag = (char *)target_etag(&keys, arena);
     target->format = (char *)key_value(&server_keys, "backups.target.*.format", settings_get(&keys, "format"));
-    target->encrypted = settings_get(&keys, "encryption_key") != NULL;
+    target->encrypted = *encryption_keys_of(settings_get(&keys, "encryption_key")) != '\0';
     if (bucket_of_settings(name, &keys, arena, &bucket, &problem) == STATUS_OK) {
         target->location = arena_printf(arena, "%s%s/%s", bucket.url, bucket.directory, bucket.path);
         target->location[strlen(target->location) - 1] = '\0';
@@ -154,9 +156,10 @@ static void add_change(Covey__Internal__V1__SetConfigRequest *request, const cha
     request->config[request->n_config++] = entry;
 }
 
-int target_store(struct rpc_call *call, const char *name, const struct settings *before, const struct settings *after,
-                 struct error *err)
+int target_store(struct rpc_call *call, const struct target_update *update, struct error *err)
 {
+    const char *name = update->name, *forgotten = update->forgotten_keys;
+    const struct settings *before = &update->before, *after = &update->after;
     /* Without it, the second of two requests for one name would replace the key that the first has generated. */
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     struct arena *arena = rpc_arena(call);
@@ -170,12 +173,16 @@ int target_store(struct rpc_call *call, const char *name, const struct settings 
     for (size_t i = 0; i < changed.count; i++) {
         add_change(&request, target_key(name, changed.items[i].key, arena), changed.items[i].value, arena);
     }
+    if (forgotten != NULL) {
+        add_change(&request, arena_printf(arena, RETIRED_KEYS_PREFIX "%s", name), "", arena);
+        request.forgetting_target = (char *)name;
+    }
     const struct rpc_options options = {.request_id = rpc_request_id(call), .on_behalf_of = call};
     ProtobufCMessage *response = NULL;
     pthread_mutex_lock(&lock);
     const struct settings now = bucket_settings(name, arena);
     const int status =
-        settings_same(&now, before)
+        settings_same(&now, before) && (forgotten == NULL || str_eq(forgotten, bucket_retired_keys(name, arena)))
             ? call_own_dispatcher(&options, "covey.internal.v1.Control", "SetConfig", &request.base, &response, arena,
                                   err)
             : error_because(err, CAUSE_CONFLICT, STATUS_ABORTED, "Backup target \"%s\" was changed meanwhile", name);
@@ -187,14 +194,14 @@ static int delete_backup_target(struct rpc_call *call, const Covey__V1__DeleteBa
                                 Covey__V1__Empty **response, struct error *err, void *ud)
 {
     struct arena *arena = rpc_arena(call);
-    const struct settings before = bucket_settings(request->name, arena), none = {0};
+    const struct target_update removal = {.name = request->name, .before = bucket_settings(request->name, arena)};
     Target *target = NULL;
     if (show_target(request->name, arena, &target, err) != STATUS_OK) {
         return err->code == STATUS_NOT_FOUND ? config_accept_retry(call, err) : (int)err->code;
     }
     covey_assert(target != NULL);
     if (target->n_used_by == 0 || request->force) {
-        return target_store(call, request->name, &before, &none, err);
+        return target_store(call, &removal, err);
     }
     error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "Backup target \"%s\" is in use", request->name);
     const size_t objects = target->n_used_by - str_eq(target->used_by[target->n_used_by - 1], "/1.0");

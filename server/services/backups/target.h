@@ -15,16 +15,18 @@ const char *target_key(const char *name, const char *field, struct arena *arena)
 /* The keys of a target that exists, or NOT_FOUND. Never blocks. */
 int target_find(const char *name, struct arena *arena, struct settings *out, struct error *err);
 const char *target_etag(const struct settings *keys, struct arena *arena);
+struct target_update {
+    const char *name;
+    struct settings before, after;
+    const char *forgotten_keys; /* the retired encryption keys if they are to be deleted; otherwise NULL */
+};
 /* On the leader: replaces the keys, or returns ABORTED if they are no longer `before`. Blocks. */
-int target_store(struct rpc_call *call, const char *name, const struct settings *before, const struct settings *after,
-                 struct error *err);
+int target_store(struct rpc_call *call, const struct target_update *update, struct error *err);
 
 /* ---- target_change.c ---- */
 Api_BackupTargetSettings_CreateBackupTarget create_backup_target;
 Api_BackupTargetSettings_UpdateBackupTarget update_backup_target;
 Api_BackupTargetSettings_TestBackupTarget test_backup_target;
-/* Whether the value `after` of encryption_key, which may be NULL, lacks a key of `before`. Pure. */
-bool backup_target_drops_key(const char *before, const char *after, struct arena *arena);
 
 /* ---- target_probe.c: these block ---- */
 Internal_BackupTargetAgent_Probe probe_backup_target;
@@ -59,6 +61,9 @@ int target_check_key(const struct bucket *bucket, const struct stored *backup, s
                      struct error *err);
 /* Whether the object was read, and none of the target's keys opens it. */
 bool target_has_other_key(const struct bucket *bucket, const struct stored *object, struct arena *arena);
+/* Sets *out to a backup that only one of `keys` opens, and none of the bucket's own, or to NULL. */
+int target_find_unopened(const struct bucket *bucket, const char *keys, struct arena *arena, const char **out,
+                         struct error *err);
 struct target_content {
     bool is_empty;
     int64_t backups; /* other than configurations */

@@ -5,6 +5,7 @@
 #include "server/core/base/etag.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/mask.h"
+#include "server/model/backups/encryption_keys.h"
 #include "server/model/keys/server_keys.h"
 #include "server/model/keys/spelling.h"
 #include "server/services/config/retry.h"
@@ -21,6 +22,8 @@ struct draft { /* a target that is being added, changed or tested */
     const char *name;
     struct arena *arena;
     struct settings keys;
+    const char *retired_keys;   /* that decrypt too; may be NULL */
+    const char *forgotten_keys; /* see struct target_update */
     bool unmarked;
     struct bucket bucket;
     struct target_probe probe;
@@ -119,6 +122,7 @@ static int build_bucket(struct draft *draft, struct error *err)
     if (bucket_of_settings(draft->name, &draft->keys, draft->arena, &draft->bucket, err) != STATUS_OK) {
         return (int)err->code;
     }
+    bucket_add_keys(&draft->bucket, draft->retired_keys, draft->arena);
     draft->bucket.unmarked = draft->unmarked;
     draft->report->format = (char *)backup_format_name(draft->bucket.format);
     return STATUS_OK;
@@ -138,7 +142,7 @@ static int store(struct rpc_call *call, struct draft *draft, const struct settin
         bucket_run("directory-mark", bucket_command(&draft->bucket, "", draft->arena), NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return target_store(call, draft->name, before, &draft->keys, err);
+    return target_store(call, &(struct target_update){draft->name, *before, draft->keys, draft->forgotten_keys}, err);
 }
 
 /* ---- the members ---- */
@@ -253,8 +257,8 @@ static const char *key_problem(enum key_fit fit)
     static const char *const problems[] = {
         [KEY_IS_MISSING] = "The target has encrypted backups: give their encryption_key, or choose another path",
         [KEY_IS_WRONG] = "This encryption_key does not open the target's backups: give theirs, or choose another path",
-        [KEY_IS_UNUSED] = "With an encryption_key, the target's unencrypted backups could not be restored: leave it "
-                          "out, or choose another path",
+        [KEY_IS_UNUSED] = "With an encryption_key, the target's unencrypted backups could not be restored: set "
+                          "encryption_key=" ENCRYPTION_NONE ", or choose another path",
     };
     return problems[fit];
 }
@@ -265,6 +269,9 @@ static const char *choose_format(struct draft *draft, const struct target_conten
 {
     if (!content->is_empty) {
         return backup_format_name(content->format);
+    }
+    if (str_eq(settings_get(&draft->keys, "encryption_key"), ENCRYPTION_NONE)) {
+        return "archive";
     }
     const char *problem = restic_problem(draft);
     if (problem != NULL) {
@@ -278,12 +285,34 @@ static const char *choose_format(struct draft *draft, const struct target_conten
     return problem != NULL ? "archive" : "restic";
 }
 
+/* A target that is added again gets the key that it had at its removal, if the retired keys open its backups. */
+static int try_retired_keys(struct draft *draft, struct target_content *content, struct error *err)
+{
+    const char *retired = bucket_retired_keys(draft->name, draft->arena);
+    struct bucket former = draft->bucket;
+    struct target_content opened;
+    if (content->key != KEY_IS_MISSING || settings_get(&draft->keys, "encryption_key") != NULL || *retired == '\0') {
+        return STATUS_OK;
+    }
+    bucket_add_keys(&former, retired, draft->arena);
+    if (target_inspect(&former, draft->arena, &opened, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (opened.key == KEY_FITS) {
+        settings_set(&draft->keys, "encryption_key", arena_strndup(draft->arena, retired, strcspn(retired, ",")),
+                     draft->arena);
+        draft->report->needs_key = false;
+        *content = opened;
+    }
+    return STATUS_OK;
+}
+
 /* Sets the format and the encryption key. */
 static int complete_keys(struct draft *draft, const char *format, const Covey__V1__CreateBackupTargetRequest *request,
                          struct error *err)
 {
     struct target_content content;
-    if (inspect(draft, &content, err) != STATUS_OK) {
+    if (inspect(draft, &content, err) != STATUS_OK || try_retired_keys(draft, &content, err) != STATUS_OK) {
         return (int)err->code;
     }
     settings_set(&draft->keys, "format", format != NULL ? format : choose_format(draft, &content), draft->arena);
@@ -296,8 +325,9 @@ static int complete_keys(struct draft *draft, const char *format, const Covey__V
         return STATUS_OK;
     }
     if (!content.is_empty) {
-        add_note(draft, "The target's backups are not encrypted, so new ones will not be either.");
-        return build_bucket(draft, err); /* refuses restic */
+        return error_invalid(err, "config.encryption_key",
+                             "The target's backups are not encrypted: set encryption_key=" ENCRYPTION_NONE
+                             " to go on without encryption, or choose another path");
     }
     char key[2 * KEY_BYTES + 1];
     random_hex(key, KEY_BYTES);
@@ -324,7 +354,7 @@ static Report *report_stored(struct draft *draft, const Covey__V1__CreateBackupT
     if (format != NULL) {
         draft->report->format = (char *)format;
     }
-    if (key != NULL && !gives_key(request)) {
+    if (*encryption_keys_of(key) != '\0' && !gives_key(request)) {
         draft->report->encryption_key = (char *)key;
     }
     return draft->report;
@@ -384,15 +414,24 @@ static bool any_differs(const struct settings *before, const struct settings *af
     return false;
 }
 
-bool backup_target_drops_key(const char *before, const char *after, struct arena *arena)
+/* The backups at the former location count, because a new one may be empty. */
+static int forget_keys(struct draft *draft, const struct settings *before, const char *retired, struct error *err)
 {
-    for (char *rest = arena_strdup(arena, before); rest != NULL;) {
-        const char *key = strsep(&rest, ",");
-        if (after == NULL || strstr(after, key) == NULL) {
-            return true;
-        }
+    struct bucket bucket;
+    const char *backup = NULL;
+    if (*retired == '\0') {
+        return STATUS_OK;
     }
-    return false;
+    if (bucket_of_settings(draft->name, before, draft->arena, &bucket, err) != STATUS_OK ||
+        target_find_unopened(&bucket, retired, draft->arena, &backup, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (backup != NULL) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "The backup %s needs a retired key", backup);
+        return error_hint(err, "delete the backups from before the change of the key, or wait until they have expired");
+    }
+    draft->forgotten_keys = retired;
+    return STATUS_OK;
 }
 
 static int check_change(struct draft *draft, const struct settings *before, struct error *err)
@@ -407,17 +446,7 @@ static int check_change(struct draft *draft, const struct settings *before, stru
     if (has_moved && content.is_empty) {
         add_note(draft, "The new location has no backups. The earlier ones stay where they are.");
     }
-    if (refuse(draft, key_problem(content.key), false, err) != STATUS_OK) {
-        return error_hint(err, "to change a key, set NEW,OLD");
-    }
-    if ((!content.is_empty || has_moved) &&
-        backup_target_drops_key(settings_get(before, "encryption_key"), settings_get(&draft->keys, "encryption_key"),
-                                draft->arena)) {
-        error_set(err, STATUS_FAILED_PRECONDITION,
-                  "Earlier backups may need the encryption_key that this change drops");
-        return error_hint(err, "keep it as NEW,OLD, or force the change");
-    }
-    return STATUS_OK;
+    return refuse(draft, key_problem(content.key), false, err);
 }
 
 /* `err` has the refusal. The first attempt's report is not stored, so a retry gets an empty one. */
@@ -441,12 +470,15 @@ int update_backup_target(struct rpc_call *call, const Covey__V1__UpdateBackupTar
         etag_check(request->if_match, target_etag(&before, draft.arena), err) != STATUS_OK) {
         return accept_retry(call, request->name, response, err);
     }
+    const char *retired = bucket_retired_keys(request->name, draft.arena);
+    draft.retired_keys = encryption_keys_join(settings_get(&before, "encryption_key"), retired, draft.arena);
     if (request->update_mask != NULL) {
         settings_overlay(&draft.keys, &before, draft.arena);
     }
     if (apply_keys(&draft, &before, request->config, mask_has(request->update_mask, "config") ? request->n_config : 0,
                    err) != STATUS_OK ||
-        build_bucket(&draft, err) != STATUS_OK) {
+        build_bucket(&draft, err) != STATUS_OK ||
+        (request->forget_retired_keys && forget_keys(&draft, &before, retired, err) != STATUS_OK)) {
         return (int)err->code;
     }
     /* Another spelling of the same directory must not mark the mount point of a missing mount. */
@@ -475,6 +507,7 @@ int test_backup_target(struct rpc_call *call, const Covey__V1__GetBackupTargetRe
 {
     struct draft draft = draft_begin(call, request->name);
     struct target_content content = {0};
+    draft.retired_keys = bucket_retired_keys(request->name, draft.arena);
     if (target_find(request->name, draft.arena, &draft.keys, err) != STATUS_OK ||
         test_members(&draft, settings_get(&draft.keys, "format"), err) != STATUS_OK) {
         return (int)err->code;

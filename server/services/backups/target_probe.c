@@ -110,7 +110,7 @@ static void probe_reading(const struct bucket *bucket, struct arena *arena, Prob
 static json_t *trial_repository(const struct bucket *bucket, const Request *request)
 {
     struct bucket keyed = *bucket;
-    keyed.encryption_keys = request->repository_key;
+    keyed.decryption_keys = request->repository_key;
     return restic_repository(&keyed, request->repository_path);
 }
 
@@ -299,13 +299,13 @@ struct target_probe target_probe_reading(const struct bucket *bucket, const stru
 int target_check_key(const struct bucket *bucket, const struct stored *backup, struct arena *arena, enum key_fit *out,
                      struct error *err)
 {
-    const bool has_key = *bucket->encryption_keys != '\0';
+    const bool has_key = *bucket->decryption_keys != '\0';
     if (!backup->name.encrypted) {
-        *out = has_key ? KEY_IS_UNUSED : KEY_FITS;
+        *out = *bucket->encryption_keys != '\0' ? KEY_IS_UNUSED : KEY_FITS;
         return STATUS_OK;
     }
     json_t *answer = NULL;
-    if (has_key && bucket_run("s3-check-key", bucket_command(bucket, backup->key, arena), &answer, err) != STATUS_OK) {
+    if (has_key && bucket_run("s3-check-key", bucket_read_command(bucket, backup, arena), &answer, err) != STATUS_OK) {
         return (int)err->code;
     }
     *out = !has_key ? KEY_IS_MISSING : json_is_true(json_object_get(answer, "fits")) ? KEY_FITS : KEY_IS_WRONG;
@@ -317,6 +317,32 @@ bool target_has_other_key(const struct bucket *bucket, const struct stored *obje
 {
     enum key_fit fit = KEY_FITS;
     return target_check_key(bucket, object, arena, &fit, ERROR_IGNORED) == STATUS_OK && fit == KEY_IS_WRONG;
+}
+
+/* A configuration does not count, because the next backup stores it again. */
+int target_find_unopened(const struct bucket *bucket, const char *keys, struct arena *arena, const char **out,
+                         struct error *err)
+{
+    struct bucket other = *bucket;
+    struct stored *list = NULL;
+    size_t count = 0;
+    other.decryption_keys = keys;
+    *out = NULL;
+    if (bucket_list(bucket, "", arena, &list, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count && *out == NULL; i++) {
+        enum key_fit fit = KEY_FITS, other_fit = KEY_IS_WRONG;
+        if (!list[i].name.encrypted || list[i].name.kind == STORED_CONFIGURATION) {
+            continue;
+        }
+        if (target_check_key(bucket, &list[i], arena, &fit, err) != STATUS_OK ||
+            (fit != KEY_FITS && target_check_key(&other, &list[i], arena, &other_fit, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+        *out = other_fit == KEY_FITS ? list[i].key : NULL;
+    }
+    return STATUS_OK;
 }
 
 /* A configuration is also stored before a backup that then fails, so its key proves less. */

@@ -107,7 +107,8 @@ int verify_object(struct op *op, const struct bucket *bucket, const struct store
         *err = why;
         return status;
     }
-    const bool is_damaged = status == STATUS_DATA_LOSS, has_key = *bucket->encryption_keys != '\0';
+    const bool is_damaged = status == STATUS_DATA_LOSS;
+    const bool has_key = *(backup->name.encrypted ? bucket->decryption_keys : bucket->encryption_keys) != '\0';
     const bool has_other_key =
         status == STATUS_FAILED_PRECONDITION && target_has_other_key(bucket, backup, op_arena(op));
     out->is_outage = status == STATUS_UNAVAILABLE || status == STATUS_DEADLINE_EXCEEDED;

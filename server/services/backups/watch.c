@@ -560,8 +560,9 @@ static void run_round(void)
     struct arena arena;
     struct error err = ERROR_INIT;
     conditions_replace(paused.kind, true, &paused, is_paused);
-    inventory_refresh();
     arena_init(&arena);
+    watch_check_keys(&arena);
+    inventory_refresh();
     if (check_schedules(is_paused, &err) != STATUS_OK || watch_check_contents(&arena, &err) != STATUS_OK ||
         watch_check_flaws(&arena, &err) != STATUS_OK || backup_rehearsals_check_missed(&arena, &err) != STATUS_OK) {
         log_info("backups.watch", "error=\"%s\"", err.text); /* the next round tries again */

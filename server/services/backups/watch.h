@@ -38,6 +38,11 @@ int watch_load_owner(struct sql *sql, const struct stored_object *object, struct
 struct condition watch_condition_of(enum warning_kind kind, const struct backup_owner *owner, const char *target,
                                     struct arena *arena);
 
+/* ---- watch_keys.c: on the leader ---- */
+
+/* Replaces the conditions about targets that encrypt nothing, although nobody has chosen that. */
+void watch_check_keys(struct arena *arena);
+
 /* ---- watch_flaws.c: the same ---- */
 
 /* Replaces the conditions about objects whose last backup is inconsistent or incomplete. */

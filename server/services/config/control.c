@@ -3,6 +3,7 @@
 #include "server/core/base/change.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/login_lifetime.h"
+#include "backup_keys.h"
 #include "receivers.h"
 #include "server.h"
 
@@ -13,6 +14,7 @@
 #include "server/core/operations/operations.h"
 #include "server/cluster/members.h"
 #include "server/model/backups/bucket_rules.h"
+#include "server/model/backups/encryption_keys.h"
 #include "server/model/keys/login_expiry.h"
 #include "server/model/keys/server_keys.h"
 #include <stdlib.h>
@@ -103,6 +105,19 @@ static int check_receivers(struct sql *sql, const struct set *in, struct error *
     return STATUS_OK;
 }
 
+static int guard_backup_keys(struct sql *sql, const struct set *in, const json_t *before, struct error *err)
+{
+    json_auto_t *after = read_global(sql, err);
+    const struct backup_keys_change change = {before, after, in->request->forgetting_target, in->arena};
+    return after != NULL ? backup_keys_guard(sql, &change, err) : (int)err->code;
+}
+
+/* The server writes these rows itself, so a client that replaces the configuration need not know them. */
+static bool survives_replacement(const char *key)
+{
+    return server__is_marker(key) || str_prefix(key, RETIRED_KEYS_PREFIX);
+}
+
 static int set_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct set *in = ud;
@@ -120,10 +135,11 @@ static int set_write(struct sql *sql, void *ud, struct buf *result, struct error
     const char *key;
     json_t *value;
     json_object_foreach(now, key, value) {
-        if (status == STATUS_OK && in->request->replace && !server__is_marker(key) && !is_named(in->request, key)) {
+        if (status == STATUS_OK && in->request->replace && !survives_replacement(key) && !is_named(in->request, key)) {
             status = set_one(sql, now, key, "", false, err);
         }
     }
+    status = status == STATUS_OK ? guard_backup_keys(sql, in, now, err) : status;
     json_decref(now);
     status = status == STATUS_OK ? check_receivers(sql, in, err) : status;
     status = status == STATUS_OK ? login_lifetime_apply(sql, login_seconds, err) : status;

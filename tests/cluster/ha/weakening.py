@@ -11,7 +11,8 @@ BACKED_UP = ("backups.schedule=@daily", "backups.target=off")
 def add_target(member: Member, name: str = "off") -> None:
     directory = pathlib.Path(harness.CURRENT.dir, name)
     directory.mkdir()
-    member.covey("config", "set", f"backups.target.{name}.directory={directory}")
+    member.covey("config", "set", f"backups.target.{name}.directory={directory}",
+                 f"backups.target.{name}.encryption_key=none")
 
 
 def warns(member: Member, command: str, *texts: str) -> None:
@@ -75,10 +76,10 @@ def check_target(member: Member) -> None:
     directory = member.rest.get("/1.0")["config"]["backups.target.off.directory"]
     warns(member, f"config set {key}={old}")
     warns(member, f"config set {key}={new},{old}")
-    warns(member, f"config set {key}={new}", "may need the encryption_key that was dropped")
+    warns(member, f"config set {key}={new}")
     warns(member, "config unset backups.target.off.directory", "lacks backups.target.off.url or .directory")
     warns(member, f"config set backups.target.off.directory={directory}")
-    warns(member, f"config unset {key}", "stored unencrypted", "may need the encryption_key")
+    warns(member, f"config set {key}=none", "stored unencrypted")
 
 
 @test(120)
@@ -101,7 +102,8 @@ def weakened_backups_are_warned_of() -> None:
     warns(member, "project set other restricted=true", "its project lacks restricted.backups=allow")
     warns(member, "config unset a --project other backups.schedule")
     warns(member, "config set a --project other backups.schedule=@daily", "Its scheduled backups fail, because its")
-    warns(member, "config unset backups.target.off.directory", 'Instance "b": It is no longer backed up to off')
+    warns(member, "config set backups.target.off.directory= backups.target.off.encryption_key=",
+          'Instance "b": It is no longer backed up to off')
     warns(member, "delete b")
 
 

@@ -87,7 +87,7 @@ def check_newcomer(member):
 @test(240)
 def recover_spares_later_changes():
     member = start_member()
-    member.rest.patch("/1.0", {"config": directory_config(format="archive", encryption_key="")})
+    member.rest.patch("/1.0", {"config": directory_config(format="archive", encryption_key="none")})
     run(member, "init --empty web", "storage volume create default data", "storage volume attach default data web /d")
     write(member, "saved")
     run(member, "snapshot web first", "storage volume snapshot default data first", "backup create off web")

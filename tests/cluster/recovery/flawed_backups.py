@@ -43,7 +43,8 @@ def start_with_small_pool() -> Member:
 
 
 def fill_pool(server: Member) -> None:
-    """A temporary copy must leave 128 MiB free."""
+    """A temporary copy must leave 128 MiB free. Without one, only this key makes a backup inconsistent."""
+    server.covey("config", "set", "web", "backups.freeze=false")
     server.covey("exec", "web", "--", "dd", "if=/dev/zero", "of=/data/bulk", "bs=1M", "count=20")
 
 
@@ -63,9 +64,13 @@ def torn_sets_keep_the_last_consistent_one() -> None:
     for name in ("web", "data"):
         assert [(one["set"], one.get("consistency"), one["hold"]) for one in listed(server, name)] == [
             (sound, None, "last-consistent"), (torn, "none", "")], listed(server, name)
+    server.covey("config", "unset", "web", "backups.freeze")
     wait_until(lambda: [(one["entity_url"], sound in one["description"]) for one in problems(server, "backup-flawed")]
                == [(WEB, True)], SECONDS, "one condition for the set")
-    assert "the last consistent one is of" in server.covey("backup", "restore", "off", "web", "x", "--dry-run").stderr
+    assert "the last consistent one is of" in server.covey("backup", "restore", "off", torn, "x", "--dry-run").stderr
+    server.covey("storage", "create", "roomy", "dir")
+    assert f"choose it by its key, {torn}" in server.covey("backup", "restore", "off", "web", "x", "-s", "roomy").stderr
+    assert server.covey("storage", "volume", "file", "pull", "roomy", "x-data/bulk", "-", check=False).returncode != 0
 
     server.covey("config", "set", "web", "backups.freeze=false")
     wait_until(lambda: not problems(server, "backup-flawed"), SECONDS, "the end of the condition by consent")
@@ -83,7 +88,9 @@ def advice_about_a_torn_backup_quotes_the_name_of_its_volume() -> None:
     server.covey("storage", "volume", "create", "default", "x;id", "backups.target=off", "backups.schedule=0 0 29 2 *")
     server.covey("storage", "volume", "attach", "default", "x;id", "web", "odd", "/odd")
     server.covey("exec", "web", "--", "dd", "if=/dev/zero", "of=/odd/bulk", "bs=1M", "count=20")
+    server.covey("config", "set", "web", "backups.freeze=false")
     back_up(server, f"{VOLUMES}/x%3Bid", scheduled=True)
+    server.covey("config", "unset", "web", "backups.freeze")
     problem, = wait_until(lambda: problems(server, "backup-flawed"), SECONDS, "the condition")
     assert "covey backup create off default/'x;id'" in problem["fix"], problem
     remove_pool(server)
@@ -99,6 +106,7 @@ def torn_backups_on_a_member_keep_the_last_consistent_one() -> None:
         server.rest.post(backups, {"name": name, "scheduled": True})
     assert [(one["name"], one.get("consistency"), one.get("hold")) for one in server.rest.get(f"{backups}?recursion=1")
             ] == [("sound", None, "last-consistent"), ("second", "none", None)]
+    server.covey("config", "unset", "web", "backups.freeze")
     problem, = wait_until(lambda: problems(server, "backup-flawed"), SECONDS, "the condition")
     assert "on its member" in problem["description"], problem
     server.covey("exec", "web", "--", "rm", "/data/bulk")
@@ -188,6 +196,7 @@ def prune_retires_the_repositories_of_deleted_projects() -> None:
     for one in (key, other):
         member.rest.delete(query("backups", one))
     configure(member, encryption_key=NEW_KEY)
+    member.covey("backup", "target", "edit", "off", "--forget-retired-keys")
     assert "unexplained has no backups left" in member.covey("backup", "prune", "off").stderr
     assert not files_in(closed) and files_in(unexplained) == kept
     assert not files_in(pathlib.Path(member.test.dir, "backups/restic/deleted"))

@@ -7,7 +7,7 @@ from harness import Cluster, main, needs_covey, test
 from host_cluster import HostCluster
 from ovn_lab import Central
 from restic_program import use_restic
-from restic_targets import configure, directory_config, files_in, repository
+from restic_targets import configure, directory_config, files_in, lose_retired_keys, repository
 from s3_server import ENCRYPTION_KEY
 
 OVN = "--type ovn network=up bridge.mtu=1442 ipv4.nat=true ipv6.address=none"
@@ -26,7 +26,7 @@ def backup(member, command, fails=None):
 
 def add_target(member):
     """Returns its directory. The archives are not encrypted."""
-    config = directory_config(format="archive", encryption_key="")
+    config = directory_config(format="archive", encryption_key="none")
     member.rest.patch("/1.0", {"config": config})
     return pathlib.Path(config["backups.target.off.directory"])
 
@@ -76,6 +76,7 @@ def recover_gives_each_volume_its_own_name():
 def check_wrong_key(member, directory):
     wrong, before = "e" * 64, sorted(directory.glob("*/configuration/*"))
     configure(member, encryption_key=wrong)
+    lose_retired_keys(member)
     backup(member, "create off web --database", fails="2 of 2 backups have failed")
     assert sorted(directory.glob("*/configuration/*")) == before
     configure(member, format="archive")  # as if the configuration had been stored, but no backup
@@ -83,6 +84,7 @@ def check_wrong_key(member, directory):
     configure(member, format="restic")
     backup(member, "target test off", fails="does not open")
     backup(member, f"target edit off encryption_key={ENCRYPTION_KEY} --force")
+    lose_retired_keys(member)
     backup(member, "target test off")
     backup(member, "restore off", fails="to use an earlier one, give --before 2")
 
@@ -142,7 +144,7 @@ def recover_names_an_unreadable_backup():
     member = Cluster(1)[1]
     run(member, "init --empty web")
     directory = add_target(member)
-    for encryption_key in ("", ENCRYPTION_KEY):
+    for encryption_key in ("none", ENCRYPTION_KEY):
         member.rest.patch("/1.0", {"config": {"backups.target.off.encryption_key": encryption_key}})
         key = backup(member, "create off web").stdout.strip()
         os.truncate(directory / key, 100)

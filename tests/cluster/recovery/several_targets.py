@@ -48,7 +48,8 @@ def a_cluster_is_restored_from_two_targets() -> None:
     assert released["both"]["backup"]["backup_target"] == "off" and not released["apart"]["backup"], released
     assert all("The target second has" in released[name]["notes"][0]["text"] for name in ("both", "apart")), released
 
-    new.covey("config", "set", f"backups.target.third.directory={harness.CURRENT.dir}/absent")
+    new.covey("config", "set", f"backups.target.third.directory={harness.CURRENT.dir}/absent",
+              "backups.target.third.encryption_key=none")
     result = new.covey("backup", "restore-cluster", "off")
     assert "not known whether the target third has newer backups" in result.stderr, result
     assert [state_of(new, name) for name in ("both", "first", "apart", "late")] == ["new"] * 4

@@ -26,7 +26,7 @@ def start_server():
     server.extra_environment["COVEY_TEST_CLOCK_OFFSET_S"] = f"@{clock.path}"
     server.start()
     bucket = S3Server(f"{cluster.prefix}.50", tls=False)
-    server.rest.patch("/1.0", {"config": bucket.config("off", encryption_key="") |
+    server.rest.patch("/1.0", {"config": bucket.config("off", encryption_key="none") |
                                {"backups.compression_algorithm": "none"}})
     server.covey("storage", "create", "default", "dir")
     server.covey("profile", "device", "add", "default", "root", "disk", "path=/", "pool=default")
@@ -257,7 +257,7 @@ def scheduled_backups_queue():
     clock.next_hour()
     wait_until(lambda: sql(server, "SELECT count(*) FROM scheduled_runs WHERE failures > 0") == [[3]], SECONDS,
                "three failures")
-    server.rest.patch("/1.0", {"config": bucket.config("off", encryption_key="")})
+    server.rest.patch("/1.0", {"config": bucket.config("off", encryption_key="none")})
     clock.set(30)
     assert stored() == ["c1", "c1", "c2", "c2", "c3", "c3", "data", "data"]
 

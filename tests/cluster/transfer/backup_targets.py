@@ -122,20 +122,18 @@ def check_editing(member, key):
     member.covey("backup", "target", "edit", "nas", stdin=shown.replace("config:\n", "config:\n  grace_period: 9\n"))
     assert member.rest.get("/1.0/backup-targets/nas")["config"]["grace_period"] == "9"
     refused(412, "ETag", member.rest.call, "PATCH", "/1.0/backup-targets/nas", {"config": {}}, {"If-Match": "old"})
-    fails(member, "does not open", "target", "edit", "nas", f"encryption_key={OTHER_KEY}")
-    fails(member, "has encrypted backups", "target", "edit", "nas", "encryption_key=")
-    member.covey("backup", "target", "edit", "nas", f"encryption_key={OTHER_KEY},{key}")
-    fails(member, "this change drops", "target", "edit", "nas", f"encryption_key={key}")
-    member.covey("backup", "target", "edit", "nas", f"encryption_key={key}", "--force")
+    fails(member, "needs an encryption key", "target", "edit", "nas", "encryption_key=")
+    member.covey("backup", "target", "edit", "nas", f"encryption_key={OTHER_KEY}")
+    member.covey("backup", "target", "edit", "nas", f"encryption_key={key}")
+    member.covey("backup", "target", "edit", "nas", "--forget-retired-keys")
 
 
 def check_removal(member, key):
     member.covey("profile", "set", "default", "backups.target=nas")
     fails(member, "in use; used by", "target", "remove", "nas")
     member.covey("profile", "unset", "default", "backups.target")
-    assert "was not removed" in on_terminal(member, "target", "remove", "nas", typed="no\n")
-    assert member.covey("config", "get", "backups.target.nas.encryption_key").stdout.strip() == key
-    member.covey("backup", "target", "remove", "nas")
+    assert "backups.retired_keys.nas" in member.covey("backup", "target", "remove", "nas").stdout
+    assert member.covey("config", "get", "backups.retired_keys.nas").stdout.strip() == key
     assert not [name for name in member.rest.get("/1.0")["config"] if name.startswith("backups.target.")]
 
 
@@ -204,7 +202,8 @@ def check_lists(member):
     short, = (line.split()[1] for line in lines if "default/own" in line)
     fails(member, "no backup with the ID", "delete", "nas", "default/own", "--project", "team")
     assert "default/twin" in member.covey("backup", "recover", "nas", short, "twin").stdout
-    assert "is imported into project default" in member.covey("backup", "import", "nas", short).stderr
+    fails(member, "is of project team", "import", "nas", short)
+    member.covey("backup", "import", "nas", short, "--project", "default")
     assert member.rest.get("/1.0/storage-pools/default/volumes/custom/own")["name"] == "own"
     member.covey("backup", "delete", "nas", short)
     assert stored(member, "nas", "--project", "team") == []
@@ -279,6 +278,12 @@ def check_files(member, data):
     local = new_directory("local")
     member.covey("backup", "pull", "nas", "c1", "/root/data", str(local))
     fails(member, 'absent"; "covey backup list nas"', "pull", "nas", "c1", "/root/absent", str(local / "data"))
+    (local / "note").write_text("mine")
+    fails(member, "already exists", "pull", "nas", "c1", "/root/note", str(local))
+    assert (local / "note").read_text() == "mine"
+    member.covey("backup", "pull", "nas", "c1", "/root/note", str(local / "note"))
+    assert (local / "note").read_text() == "new"
+    (local / "note").unlink()
     assert os.listdir(local) == ["data"] and (local / "data").read_bytes() == data
     assert (local / "data").stat().st_mode & 0o777 == 0o640
     assert member.covey("backup", "pull", "nas", "c1", "/root/note", "-").stdout == "new"
@@ -289,16 +294,22 @@ def check_files(member, data):
 def check_owner(member, local):
     """A file goes back with its owner, whether the instance has lost it or has another one in its place."""
     member.covey("file", "push", "-", "c1/root/page", "--uid", "33", "--gid", "34", "--mode", "0640", stdin="shop")
+    member.covey("start", "c1")
+    member.covey("exec", "c1", "--", "sh", "-c", "touch /root/tool; chmod 4755 /root/tool")
     member.covey("backup", "create", "nas", "c1")
     assert "owner 33:34" in member.covey("backup", "pull", "nas", "c1", "/root/page", str(local)).stderr
     member.covey("file", "delete", "c1/root/page")
     member.covey("file", "push", "-", "c1/root/other", "--mode", "0666", stdin="a longer text")
-    for place, path in (("c1/root/", "/root/page"), ("c1/root/other", "/root/other")):
+    member.covey("exec", "c1", "--", "ln", "-s", "note", "/root/link")
+    for place, path in (("c1/root/", "/root/page"), ("c1/root/other", "/root/other"), ("c1/root/link", "/root/link")):
         member.covey("backup", "pull", "nas", "c1", "/root/page", "--to", place)
         fails(member, "absent", "pull", "nas", "c1", "/root/absent", "--to", f"c1{path}")
         reply = member.rest.request("GET", f"/1.0/instances/c1/files?path={path}")
         assert [reply.body, *(reply.headers[f"x-lxd-{name}"] for name in ("uid", "gid", "mode"))] == [
             b"shop", "33", "34", "0640"], reply.headers
+    assert member.covey("file", "pull", "c1/root/note", "-").stdout == "new"
+    member.covey("backup", "pull", "nas", "c1", "/root/tool", "--to", "c1/root/other")
+    assert member.covey("exec", "c1", "--", "stat", "-c", "%a", "/root/other").stdout == "4755\n"
 
 
 def check_verification(member, nas):

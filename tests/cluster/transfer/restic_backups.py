@@ -12,8 +12,8 @@ from harness import ROOT, Cluster, main, on_host, refused, test, wait_until
 from hostile_writer import assert_same, describe
 from moving import create_pool
 from restic_program import RESTIC, use_restic
-from restic_targets import (SECONDS, TARGET, back_up, configure, directory_config, pull, query, repository, restore,
-                            stored_bytes)
+from restic_targets import (SECONDS, TARGET, back_up, configure, directory_config, lose_retired_keys, pull, query,
+                            repository, restore, stored_bytes)
 from s3_server import ENCRYPTION_KEY
 
 MIB = 1 << 20
@@ -234,11 +234,13 @@ def check_maps(member):
 def check_new_key(member):
     old, new = back_up(member, f"{VOLUMES}/names", volume_only=True), "f" * 64
     configure(member, encryption_key=new)
+    lose_retired_keys(member)
     refused(400, "NEW,OLD", back_up, member, f"{VOLUMES}/names")
     configure(member, encryption_key=f"{new},{ENCRYPTION_KEY}")
     assert pull(member, old, "-x") == b"-xnew"
     key = back_up(member, f"{VOLUMES}/names", volume_only=True)
     configure(member, encryption_key=new)
+    lose_retired_keys(member)
     assert pull(member, key, "-x") == b"-xnew"
 
 

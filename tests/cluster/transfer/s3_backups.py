@@ -14,7 +14,7 @@ from crashes import allow_crashes, crash_at, wait_for_crash
 from clock import Clock
 from exact_copies import sql
 from harness import Cluster, RestError, certificate_body, client_certificate, main, refused, test, wait_until
-from s3_server import ACCESS_KEY, BUCKET, ENCRYPTION_KEY, SECRET_KEY, S3Server
+from s3_server import ACCESS_KEY, BUCKET, SECRET_KEY, S3Server
 
 SECONDS = 90
 LATE = "Scheduled backup is late or has failed"
@@ -83,7 +83,7 @@ def check_settings(member, server):
                           ({"bucket": "absent"}, "NoSuchBucket")):
         member.rest.patch("/1.0", {"config": server.config("bad", **changes)})
         fails(member, text, "backup", "create", "bad", "c1")
-    member.rest.patch("/1.0", {"config": server.config("plain", encryption_key="", path="plain text")})
+    member.rest.patch("/1.0", {"config": server.config("plain", encryption_key="none", path="plain text")})
     fails(member, "private keys", "backup", "create", "plain", "--database")
     assert server.objects() == []
 
@@ -102,8 +102,9 @@ def check_round_trip(cluster, server, digest):
     member.covey("storage", "volume", "delete", "default", "data2")
 
     member.rest.patch("/1.0", {"config": {"backups.target.off.encryption_key": OTHER_KEY}})
-    fails(member, "another key", "backup", "import", "off", key, "c2")
-    member.rest.patch("/1.0", {"config": {"backups.target.off.encryption_key": f"{OTHER_KEY},{ENCRYPTION_KEY}"}})
+    member.rest.patch("/1.0", {"config": server.config("other", encryption_key=OTHER_KEY)})
+    fails(member, "another key", "backup", "import", "other", key, "c2")
+    member.covey("backup", "target", "remove", "other")
     member.covey("backup", "import", "off", key, "c2", "--target", cluster[2].name)
     assert hashlib.sha256(member.rest.request("GET", "/1.0/instances/c2/files?path=/root/data").body).digest() == digest
     member.covey("delete", "c2")

@@ -11,7 +11,8 @@ from typing import Any
 import s3_relay
 from harness import Cluster, Member, RestError, main, program, refused, test, wait_until
 from restic_program import RESTIC, use_restic
-from restic_targets import SECONDS, TARGET, back_up, configure, directory_config, files_in, pull, query, repository
+from restic_targets import (SECONDS, TARGET, back_up, configure, directory_config, files_in, lose_retired_keys, pull,
+                            query, repository)
 from s3_server import ENCRYPTION_KEY, S3Server
 
 MIB = 1 << 20
@@ -193,6 +194,8 @@ def check_keys(member: Member, top: pathlib.Path, old: str) -> None:
     configure(member, encryption_key=f"{NEW_KEY},{ENCRYPTION_KEY}")
     back_up(member, VOLUME)
     configure(member, encryption_key=NEW_KEY)
+    assert verify(member)["err"] == ""
+    lose_retired_keys(member)
     expect_unchecked(verify(member), [old], "encryption_key")
     member.rest.delete(query("backups", old))
     assert verify(member)["err"] == ""
@@ -221,7 +224,7 @@ def verification_reads_archives_and_the_configuration() -> None:
 
 @test(300)
 def verification_reads_unencrypted_backups() -> None:
-    member, _ = start(directory_config(format="archive", encryption_key=""))
+    member, _ = start(directory_config(format="archive", encryption_key="none"))
     top, key = pathlib.Path(member.test.dir, "backups"), back_up(member, VOLUME)
     assert verify(member)["good"] == 2
     configuration, = top.glob("*/configuration/*")
@@ -233,7 +236,7 @@ def verification_reads_unencrypted_backups() -> None:
 @test(300)
 def zstd_and_lz4_archives_have_a_checksum() -> None:
     """Random data is stored as it is, so only a checksum reveals its damage."""
-    member, _ = start(directory_config(format="archive", encryption_key=""))
+    member, _ = start(directory_config(format="archive", encryption_key="none"))
     top = pathlib.Path(member.test.dir, "backups")
     *keys, earlier = (back_up(member, VOLUME, compression_algorithm=setting)
                       for setting in ("zstd", "zstd -9 -T0 --long", "lz4", "zstd"))

@@ -1,4 +1,4 @@
-"""A copy of a volume on `dir` pauses whoever writes to it at that moment, or says that it is inconsistent."""
+"""A copy of a volume on `dir` pauses whoever writes to it at that moment, or else fails or says that it is torn."""
 import os
 import pathlib
 import subprocess
@@ -8,8 +8,9 @@ from typing import Any
 
 import harness
 import restic_targets
-from crashes import allow_crashes, waiting_at
+from crashes import allow_crashes, crash_during, waiting_at
 from harness import Cluster, Member, busybox_image, main, needs_covey, refused, test, wait_until
+from restic_program import use_restic
 
 VOLUME = "/1.0/storage-pools/default/volumes/custom/data"
 LAST_PAGE = 1_000_000  # in units of 8 bytes
@@ -31,7 +32,7 @@ def start_server(pool_size: str = "") -> Member:
     server.covey("storage", "create", "default", "dir", f"source={source}")
     server.covey("profile", "device", "add", "default", "root", "disk", "path=/", "pool=default")
     server.covey("image", "import", busybox_image(), "--alias", "busybox")
-    server.rest.patch("/1.0", {"config": restic_targets.directory_config(format="archive", encryption_key="") |
+    server.rest.patch("/1.0", {"config": restic_targets.directory_config(format="archive", encryption_key="none") |
                                {"backups.compression_algorithm": "none"}})
     server.covey("storage", "volume", "create", "default", "data")
     return server
@@ -143,12 +144,15 @@ def inconsistent_copies_say_so() -> None:
                         lambda: server.rest.post(f"{VOLUME}/{kind}", {"name": "raced"}, wait=False)) as operation:
             server.covey("start", "late")
             server.covey("stop", "--force", "late")
-        wait_for(server, operation)
-        assert server.rest.get(f"{VOLUME}/{kind}/raced")["consistency"] == "none"
-    assert server.covey("storage", "volume", "info", "default", "data").stdout.count("inconsistent") == 2
+        if kind == "backups":
+            refused((400, 500), "no single instant", wait_for, server, operation)
+        else:
+            wait_for(server, operation)
+    assert server.rest.get(f"{VOLUME}/snapshots/raced")["consistency"] == "none"
+    assert server.covey("storage", "volume", "info", "default", "data").stdout.count("inconsistent") == 1
 
     server.covey("start", "late")
-    for value, megabytes, wanted in (("false", 1, "none"), ("", 1, ""), ("", 180, "none")):
+    for value, megabytes, wanted in (("false", 1, "none"), ("", 1, ""), ("", 180, "")):
         server.rest.patch("/1.0/instances/late", {"config": {"backups.freeze": value}})
         server.covey("exec", "late", "--", "dd", "if=/dev/zero", "of=/data/bulk", "bs=1M", f"count={megabytes}")
         warnings = server.covey("backup", "create", "off", "late").stderr
@@ -158,6 +162,55 @@ def inconsistent_copies_say_so() -> None:
     server.covey("delete", "--force", "late", "reader")
     server.stop()
     subprocess.run(["umount", "--lazy", os.path.join(harness.CURRENT.dir, "disk")], check=True)
+
+
+def check_set_in_one_pause(server: Member, copy: str) -> None:
+    """The writer of `a` puts each number into its root before the volumes get it."""
+    server.covey("backup", "create", "off", "a")
+    assert "consistency" not in newest_stored(server, "instance") and not frozen(server)
+    server.covey("backup", "restore", "off", "a", copy, "--storage", "roomy", "--start")
+    numbers = server.covey("exec", copy, "--", "cat", "/root/count", "/data/count", "/log/count").stdout.split()
+    assert int(numbers[0]) - int(numbers[2]) in (0, 1) and numbers[1] in (numbers[0], numbers[2]), numbers
+    file = pathlib.Path(harness.CURRENT.dir, "pulled")
+    server.covey("file", "pull", f"{copy}/data/b", str(file))
+    assert_whole(file.read_bytes())
+
+
+@test(400, cost="costly")
+def backups_without_space_pause_the_writers() -> None:
+    use_restic()
+    server, top = start_server("100M"), pathlib.Path(harness.CURRENT.dir)
+    server.covey("storage", "create", "roomy", "dir")
+    server.covey("storage", "volume", "create", "default", "log")
+    for name in ("a", "b"):
+        launch(server, name)
+        server.covey("exec", name, "--", "sh", "-c", WRITER, name)
+    server.covey("storage", "volume", "attach", "default", "log", "a", "/log")
+    server.covey("exec", "a", "--", "sh", "-c", "setsid sh -c 'i=1000000; while :; do i=$((i + 1)); for d in root data "
+                 "log; do echo $i 1<>/$d/count; done; usleep 2000; done' >/dev/null 2>&1 </dev/null &")
+    server.covey("storage", "volume", "export", "default", "data", str(top / "export.tar"))
+    assert_whole_archive(top / "export.tar")
+    check_set_in_one_pause(server, "archived")
+
+    def back_up() -> Any:
+        return server.rest.post("/1.0/instances/a/backups", {"target": {"name": "off"}}, wait=False)
+
+    crash_during(server, "backup:packed", back_up)
+    server.start()
+    wait_until(lambda: len(list(top.glob("backups/*/instance/default/a/*.manual"))) == 2, 120, "the resumed backup")
+    restic_targets.configure(server, path="restic", format="restic", encryption_key="e" * 64)
+    check_set_in_one_pause(server, "incremental")
+
+    before = server.rest.get(f"{restic_targets.TARGET}/backups")
+    with waiting_at(server, "writers:paused", back_up) as operation:
+        server.covey("stop", "--force", "b")
+    refused((400, 500), "backups.freeze=false", wait_for, server, operation)
+    assert [one for one in server.rest.get(f"{restic_targets.TARGET}/backups")
+            if one not in before and one["kind"] != "configuration"] == []
+    wait_until(lambda: not os.listdir(f"{server.dir}/backups"), 60, "the removal of the files")
+    server.covey("delete", "--force", "a", "b", "archived", "incremental")
+    server.stop()
+    subprocess.run(["umount", "--lazy", top / "disk"], check=True)
 
 
 @test(240)
@@ -183,8 +236,8 @@ def a_stop_does_not_wait_for_a_copy() -> None:
     with waiting_at(server, "writers:paused", back_up) as operation:
         server.covey("stop", "--timeout=30", "a")
         server.covey("delete", "--force", "c")
-    assert wait_for(server, operation)["metadata"]["consistency"] == "none"
-    assert newest_stored(server, "volume")["consistency"] == "none"
+    refused((400, 500), "no single instant", wait_for, server, operation)
+    assert "consistency" not in newest_stored(server, "volume")
     server.covey("start", "a")
     before = first_page(server, "b")
     wait_until(lambda: first_page(server, "b") != before, 60, "a write after the backup")
@@ -201,7 +254,7 @@ def a_forced_stop_does_not_wait_for_its_backup() -> None:
         return operation
 
     backup = ("/1.0/instances/a/backups", {"target": {"name": "off"}})
-    assert wait_for(server, stop_at("quiesce:paused", *backup))["metadata"]["consistency"] == "none"
+    refused((400, 500), "no single instant", wait_for, server, stop_at("quiesce:paused", *backup))
     server.covey("start", "a")
     assert "consistency" not in wait_for(server, stop_at("quiesce:guest-frozen", *backup))["metadata"]
     server.covey("start", "a")

@@ -255,7 +255,10 @@ int run_backup_target_edit(struct cli *cli, struct error *err)
         return (int)err->code;
     }
     json_object_set_new(request, "force", json_boolean(cli_switch(cli, "force")));
-    const bool merges = cli->argc > 1;
+    const bool forgets = cli_switch(cli, "forget-retired-keys"), merges = cli->argc > 1 || forgets;
+    if (forgets) {
+        json_object_set_new(request, "forget_retired_keys", json_true());
+    }
     struct conflicts conflicts = {0};
     int status = merges ? add_changes(cli, request, err) : edit_config(cli, client, request, err);
     if (status == STATUS_OK) {
@@ -299,26 +302,6 @@ int run_backup_target_test(struct cli *cli, struct error *err)
     return has_failed ? error_set(err, STATUS_FAILED_PRECONDITION, "The test of the target failed") : STATUS_OK;
 }
 
-static int confirm_removal(struct cli *cli, const json_t *target, struct error *err)
-{
-    bool is_kept = true;
-    const bool asks = json_is_true(json_object_get(target, "encrypted")) &&
-                      json_array_size(json_object_get(target, "used_by")) == 0 && cli_stdin_is_terminal(cli) &&
-                      !cli_switch(cli, "force");
-    if (asks && cli_ask_bool(cli,
-                             "The backups stay, but the cluster forgets their encryption key. Do you have a copy of "
-                             "it? (yes/no) [default=no]: ",
-                             "no", &is_kept, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return is_kept
-               ? STATUS_OK
-               : error_set(
-                     err, STATUS_CANCELLED,
-                     "The target was not removed; \"covey config get backups.target.%s.encryption_key\" prints the key",
-                     json_text(target, "name"));
-}
-
 int run_backup_target_remove(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
@@ -327,13 +310,13 @@ int run_backup_target_remove(struct cli *cli, struct error *err)
         return (int)err->code;
     }
     const char *name = json_text(target, "name");
-    int status = confirm_removal(cli, target, err);
-    if (status == STATUS_OK) {
-        status = client_call(client, SERVICE "/DeleteBackupTarget",
-                             json_pack("{s:s, s:b}", "name", name, "force", cli_switch(cli, "force")), NULL, err);
-    }
+    const int status = client_call(client, SERVICE "/DeleteBackupTarget",
+                                   json_pack("{s:s, s:b}", "name", name, "force", cli_switch(cli, "force")), NULL, err);
     if (status == STATUS_OK) {
         cli_say(cli, "Backup target %s removed; its backups were not deleted\n", name);
+    }
+    if (status == STATUS_OK && json_is_true(json_object_get(target, "encrypted"))) {
+        cli_say(cli, "Their encryption key stays in the server's key backups.retired_keys.%s\n", name);
     }
     json_decref(target);
     return status;

@@ -174,7 +174,7 @@ function TargetDialog({ target }: { target?: BackupTarget }): JSX.Element {
           {Object.entries({ format, ...(isBucket && MORE_OF_BUCKET), ...MORE }).map(field)}
           <label class="choice">
             <input type="checkbox" checked={force} onChange={(event) => setForce(event.currentTarget.checked)} />
-            Save it even if the test fails, or backups become unreadable
+            Save it even if the test fails
           </label>
         </div>
       </details>
@@ -210,9 +210,7 @@ async function testTarget(name: string): Promise<void> {
 
 export function TargetButtons({ target }: { target: BackupTarget }): JSX.Element | null {
   const { name, encrypted } = target;
-  const warning =
-    " The cluster forgets their encryption key, without which nobody can restore them. " +
-    `"covey config get backups.target.${name}.encryption_key" prints it.`;
+  const keyNote = ` The cluster keeps their encryption key in backups.retired_keys.${name}.`;
   return useWritable() ? (
     <>
       <Action run={() => testTarget(name)}>Test</Action>
@@ -220,7 +218,7 @@ export function TargetButtons({ target }: { target: BackupTarget }): JSX.Element
       <AskButton
         label="Remove"
         title={`Remove the backup target ${name}?`}
-        text={`Its backups stay where they are.${encrypted ? warning : ""}`}
+        text={`Its backups stay where they are.${encrypted ? keyNote : ""}`}
         danger
         submit={() => change("DELETE", apiUrl(segments`/backup-targets/${name}`))}
       />

@@ -22,11 +22,27 @@ def backup_cannot_be_restored(cluster):
     """tests/cluster/recovery/rehearsals.py has the success that ends this condition."""
     member = cluster[1]
     member.covey("init", "--empty", "unproven")
-    member.covey("config", "set", f"backups.target.gone.directory={member.dir}/absent")
+    member.covey("config", "set", f"backups.target.gone.directory={member.dir}/absent",
+                 "backups.target.gone.encryption_key=none")
     assert member.covey("backup", "rehearse", "gone", "unproven", check=False).returncode == 1
     yield Finding("rehearsal", "unproven", "covey backup rehearse", url="/1.0/instances/unproven")
     member.covey("delete", "unproven")
-    member.covey("config", "unset", "backups.target.gone.directory")
+    member.covey("backup", "target", "remove", "gone")
+
+
+@fault("backup-unencrypted", lab="restic")
+def earlier_version_has_stored_a_target_without_a_key(cluster):
+    member = cluster[1]
+    directory = pathlib.Path(member.test.dir, "plain")
+    directory.mkdir()
+    (directory / "covey-backup-target").touch()
+    member.covey("admin", "sql", "global",
+                 f"INSERT INTO config (key, value) VALUES ('backups.target.plain.directory', '{directory}')")
+    member.covey("config", "set", "backups.target.plain.grace_period=90")
+    problem = yield Finding("backup-unencrypted", '"plain" has no encryption_key')
+    run_fix(member, problem, ends="backup-unencrypted")
+    yield
+    member.covey("backup", "target", "remove", "plain")
 
 
 @fault("backup-damage", "backup-maintenance", lab="restic")

@@ -1,0 +1,121 @@
+/* See backup_keys.h. */
+#include "backup_keys.h"
+
+#include "proto/core/hint.h"
+#include "server/model/backups/encryption_keys.h"
+#include <string.h>
+
+#define TARGET_PREFIX "backups.target."
+
+static const char *value_of(const json_t *config, const char *key)
+{
+    const char *value = json_string_value(json_object_get(config, key));
+    return value != NULL ? value : "";
+}
+
+static const char *field_of(const json_t *config, const char *target, const char *field, struct arena *arena)
+{
+    return value_of(config, arena_printf(arena, TARGET_PREFIX "%s.%s", target, field));
+}
+
+/* A target can be defined with one key after another, and stores nothing until it is complete. */
+static bool lacks_key(const json_t *config, const char *target, struct arena *arena)
+{
+    static const char *const of_bucket[] = {"url", "bucket", "access_key", "secret_key"};
+    bool is_bucket = true;
+    for (size_t i = 0; i < sizeof of_bucket / sizeof *of_bucket; i++) {
+        is_bucket = is_bucket && *field_of(config, target, of_bucket[i], arena) != '\0';
+    }
+    return (is_bucket || *field_of(config, target, "directory", arena) != '\0') &&
+           *field_of(config, target, "encryption_key", arena) == '\0';
+}
+
+/* A target from before version 0.6 may lack the key already. It keeps working, and a condition reports it. */
+static int check_has_key(const struct backup_keys_change *change, const char *target, struct error *err)
+{
+    if (!lacks_key(change->after, target, change->arena) || lacks_key(change->before, target, change->arena)) {
+        return STATUS_OK;
+    }
+    error_invalid(err, arena_printf(change->arena, "config." TARGET_PREFIX "%s.encryption_key", target),
+                  "Backup target \"%.64s\" needs an encryption key", target);
+    return error_hint(err,
+                      "set " TARGET_PREFIX "%s.encryption_key to the output of \"openssl rand -hex 32\", or to "
+                      "\"" ENCRYPTION_NONE "\" for unencrypted backups",
+                      target);
+}
+
+static bool is_plain_restic(const json_t *config, const char *target, struct arena *arena)
+{
+    return str_eq(field_of(config, target, "format", arena), "restic") &&
+           str_eq(field_of(config, target, "encryption_key", arena), ENCRYPTION_NONE);
+}
+
+static int check_format(const struct backup_keys_change *change, const char *target, struct error *err)
+{
+    return is_plain_restic(change->after, target, change->arena)
+               ? error_invalid(err, arena_printf(change->arena, "config." TARGET_PREFIX "%s.encryption_key", target),
+                               "Backup target \"%.64s\" needs an encryption_key for format=restic", target)
+               : STATUS_OK;
+}
+
+static int retire_keys(struct sql *sql, const struct backup_keys_change *change, const char *target, struct error *err)
+{
+    struct arena *arena = change->arena;
+    const char *name = arena_printf(arena, RETIRED_KEYS_PREFIX "%s", target), *given = value_of(change->after, name);
+    const char *active = field_of(change->after, target, "encryption_key", arena);
+    const char *retired = str_eq(target, change->forgetting) ? "" : value_of(change->before, name);
+    if (*encryption_keys_without(retired, encryption_keys_join(active, given, arena), arena) != '\0') {
+        error_set(err, STATUS_FAILED_PRECONDITION, "Backups in \"%.64s\" may need the keys in %s", target, name);
+        error_field(err, "config.%s", name);
+        return error_hint(err, "\"covey backup target edit %s --forget-retired-keys\" removes them if none does",
+                          target);
+    }
+    const char *former = field_of(change->before, target, "encryption_key", arena);
+    const char *kept = encryption_keys_without(encryption_keys_join(former, given, arena), active, arena);
+    if (str_eq(kept, given)) {
+        return STATUS_OK;
+    }
+    if (*kept == '\0') {
+        return sql_exec(sql, err, "DELETE FROM config WHERE key = ?1", "s", name);
+    }
+    return sql_exec(sql, err,
+                    "INSERT INTO config (key, value) VALUES (?1, ?2) ON CONFLICT (key) DO UPDATE SET value = ?2", "ss",
+                    name, kept);
+}
+
+/* Adds the targets that have a key in `config` with another value in `other`. */
+static void add_changed_targets(json_t *targets, const json_t *config, const json_t *other)
+{
+    const char *key = NULL;
+    const json_t *value = NULL;
+    json_object_foreach((json_t *)config, key, value)
+    {
+        if (json_equal(value, json_object_get(other, key))) {
+            continue;
+        }
+        const char *dot = strrchr(key, '.');
+        if (str_prefix(key, RETIRED_KEYS_PREFIX)) {
+            json_object_set_new(targets, key + strlen(RETIRED_KEYS_PREFIX), json_true());
+        } else if (str_prefix(key, TARGET_PREFIX) && dot > key + strlen(TARGET_PREFIX)) {
+            const char *name = key + strlen(TARGET_PREFIX);
+            json_object_setn_new(targets, name, (size_t)(dot - name), json_true());
+        }
+    }
+}
+
+int backup_keys_guard(struct sql *sql, const struct backup_keys_change *change, struct error *err)
+{
+    json_auto_t *targets = json_object();
+    const char *target = NULL;
+    const json_t *unused = NULL;
+    add_changed_targets(targets, change->before, change->after);
+    add_changed_targets(targets, change->after, change->before);
+    json_object_foreach(targets, target, unused)
+    {
+        if (check_has_key(change, target, err) != STATUS_OK || check_format(change, target, err) != STATUS_OK ||
+            retire_keys(sql, change, target, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
