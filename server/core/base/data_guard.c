@@ -3,6 +3,7 @@
 
 #include "proto/core/hint.h"
 #include "quota.h"
+#include "server/model/backups/encryption_keys.h"
 #include "server/model/keys/key_table.h"
 #include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
@@ -85,6 +86,21 @@ int data_guard_member(struct sql *sql, uint64_t member, bool fails_over, struct 
     return refuse_protected(rows, LOSS_MEMBER, err);
 }
 
+static int refuse_backup_keys(struct sql *sql, const char *action, struct error *err)
+{
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT key FROM config WHERE key GLOB 'backups.target.*.encryption_key'"
+                                     " AND value <> '" ENCRYPTION_NONE "' ORDER BY key",
+                                     "");
+    if (!sql_next(row)) {
+        return sql_done(row, err);
+    }
+    error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
+                  "Cannot %s: that would discard %s, which its backups need", action, sql_text(row, 0));
+    sql_done(row, ERROR_IGNORED);
+    return error_hint(err, "first save that key and any retired ones outside this server, and remove the target");
+}
+
 int data_guard_database(struct sql *sql, const char *action, bool is_confirmed, struct error *err)
 {
     int64_t instances = 0, volumes = 0;
@@ -98,7 +114,7 @@ int data_guard_database(struct sql *sql, const char *action, bool is_confirmed, 
         return (int)err->code;
     }
     if (instances == 0 && volumes == 0) {
-        return STATUS_OK;
+        return refuse_backup_keys(sql, action, err);
     }
     error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
                   "Cannot %s: that would discard this server's instances (%" PRId64 ") and custom volumes (%" PRId64

@@ -35,8 +35,8 @@ int data_guard_instance(struct sql *sql, int64_t instance, enum data_loss loss, 
 /* Before a forced removal: refuses the member's protected instances, except for the copies that failovers have left.
  * With `fails_over`, those that have a replica or shared storage are still going to leave the member. */
 int data_guard_member(struct sql *sql, uint64_t member, bool fails_over, struct error *err);
-/* Before this server's database is discarded: refuses instances and custom volumes. With `is_confirmed`, it refuses
- * only protected instances. `action` continues "Cannot ". */
+/* Before this server's database is discarded: refuses instances, custom volumes and the keys of backup targets. With
+ * `is_confirmed`, it refuses only protected instances. `action` continues "Cannot ". */
 int data_guard_database(struct sql *sql, const char *action, bool is_confirmed, struct error *err);
 
 /* ---- the origins of copies ---- */

@@ -1,7 +1,7 @@
 """No change of the server's configuration drops an encryption key, or turns encryption off in passing."""
 import json
 
-from harness import Cluster, Member, main, needs_covey, test
+from harness import Cluster, Member, main, needs_covey, refused, test
 from restic_program import use_restic
 from restic_targets import TARGET, back_up, configure, directory_config, query
 from s3_server import ENCRYPTION_KEY
@@ -102,6 +102,17 @@ def unencrypted_backups_need_a_choice() -> None:
     member.covey("backup", "create", "plain", "default/v")
     member.covey("backup", "target", "remove", "plain")
     fails(member, "encryption_key=none", f"backup target add plain {directory} path=plain")
+
+
+@test(120)
+def a_join_does_not_discard_a_key() -> None:
+    needs_covey("LXD has no backup targets")
+    cluster = Cluster(1)
+    joiner = cluster.add()
+    joiner.rest.patch("/1.0", {"config": directory_config(format="archive")})
+    refused(400, KEY, joiner.rest.put, "/1.0/cluster", joiner.join_document(cluster[1], "password")["cluster"])
+    joiner.covey("backup", "target", "remove", "off")
+    joiner.join(cluster[1])
 
 
 main()
