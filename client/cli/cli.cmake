@@ -6,7 +6,7 @@ add_custom_target(covey_commit BYPRODUCTS "${commit_source}"
 
 file(GLOB_RECURSE cli_sources CONFIGURE_DEPENDS cli/*.c)
 list(FILTER cli_sources EXCLUDE REGEX "/main\\.c$")
-add_library(covey_cli STATIC ${cli_sources} "${commit_source}")
+add_library(covey_cli STATIC ${cli_sources} "${commit_source}" "${PROJECT_SOURCE_DIR}/server/lib/yaml/yaml_json.c")
 add_dependencies(covey_cli covey_commit)
 target_link_libraries(covey_cli PUBLIC covey_client covey_downloader covey_model PkgConfig::YAML PkgConfig::SMARTCOLS PkgConfig::SQLITE PkgConfig::CURL)
 

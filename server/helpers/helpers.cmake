@@ -1,6 +1,6 @@
 # covey_templates: the image metadata parser, as a library for its tests.
 set(templates_dir "${PROJECT_SOURCE_DIR}/server/lib/templates")
-file(GLOB templates_sources CONFIGURE_DEPENDS ${templates_dir}/*.c)
+file(GLOB templates_sources CONFIGURE_DEPENDS ${templates_dir}/*.c ${PROJECT_SOURCE_DIR}/server/lib/yaml/*.c)
 add_library(covey_templates STATIC EXCLUDE_FROM_ALL ${templates_sources})
 target_link_libraries(covey_templates PUBLIC covey_core PkgConfig::YAML PkgConfig::JANSSON)
 

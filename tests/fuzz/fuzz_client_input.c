@@ -11,9 +11,9 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/rest.h"
-#include "client/cli/core/yaml_json.h"
 #include "fake_host.h"
 #include "server/helpers/download/download.h"
+#include "server/lib/yaml/yaml_json.h"
 #include "server/model/syntax.h"
 
 #include <errno.h>

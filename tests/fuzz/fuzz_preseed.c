@@ -1,7 +1,7 @@
 /* Preseed YAML; what is read can be written and gives the same when read again. */
 #include "client/cli/admin/form/preseed_file.h"
 #include "client/cli/admin/preseed.h"
-#include "client/cli/core/yaml_json.h"
+#include "server/lib/yaml/yaml_json.h"
 #include "fuzz.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)

@@ -15,8 +15,8 @@ PICTURE = ROOT / "docs" / "design" / "architecture.md"
 NO_DATABASE_FROM = "server/agent"
 # What each tree may include from other trees, apart from proto/.
 IMPORTS = {"server": ("storage/",),
-           "client": ("server/model/", "server/lib/migration/", "server/helpers/download/download.h",
-                      "server/helpers/download/cipher.h"),
+           "client": ("server/model/", "server/lib/migration/", "server/lib/yaml/",
+                      "server/helpers/download/download.h", "server/helpers/download/cipher.h"),
            "gateway": ()}
 # The first file is in tests/lint.old.
 EXCEPTIONS = {("client/cli/core/remote.c", "client/cli/commands/commands.h")}

@@ -7,7 +7,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
-#include "client/cli/core/yaml_json.h"
+#include "server/lib/yaml/yaml_json.h"
 #include "server/model/keys/spelling.h"
 #include "proto/core/hint.h"
 #include "proto/core/proc.h"

@@ -5,7 +5,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/conflicts.h"
 #include "client/cli/core/remote.h"
-#include "client/cli/core/yaml_json.h"
+#include "server/lib/yaml/yaml_json.h"
 #include "proto/core/cert.h"
 #include "proto/core/cleanup.h"
 #include <stdlib.h>

@@ -6,7 +6,7 @@
 #include "client/cli/core/help.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
-#include "client/cli/core/yaml_json.h"
+#include "server/lib/yaml/yaml_json.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>

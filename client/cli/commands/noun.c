@@ -9,7 +9,7 @@
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
-#include "client/cli/core/yaml_json.h"
+#include "server/lib/yaml/yaml_json.h"
 #include "client/cli/core/unknown_keys.h"
 #include "proto/core/hint.h"
 

@@ -5,7 +5,7 @@
 #include "client/cli/core/commit.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
-#include "client/cli/core/yaml_json.h"
+#include "server/lib/yaml/yaml_json.h"
 #include "covey/v1/event.pb-c.h"
 #include "covey/version.h"
 #include "covey/v1/event.pb-c.h"

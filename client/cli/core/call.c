@@ -8,7 +8,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/signals.h"
 #include "client/cli/core/terminal.h"
-#include "client/cli/core/yaml_json.h"
+#include "server/lib/yaml/yaml_json.h"
 #include "covey/v1/image.pb-c.h"
 #include "server/model/keys/spelling.h"
 #include "proto/core/hint.h"

@@ -1,7 +1,7 @@
 /* Tables as lxc draws them, csv, compact (libsmartcols), JSON and YAML. Rendering is pure; printing fails only where standard output does. */
 #include "client/cli/core/output.h"
 #include "client/cli/core/terminal.h"
-#include "client/cli/core/yaml_json.h"
+#include "server/lib/yaml/yaml_json.h"
 #include "proto/core/hint.h"
 #include "proto/core/time_text.h"
 #include <libsmartcols.h>

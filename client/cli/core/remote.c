@@ -8,7 +8,7 @@
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/remote_members.h"
-#include "client/cli/core/yaml_json.h"
+#include "server/lib/yaml/yaml_json.h"
 #include "client/cli/core/rest.h"
 #include "proto/core/hint.h"
 #include "registry_remote.h"

@@ -6,7 +6,7 @@
 #include "compression.h"
 #include "image_disk.h"
 #include "restic.h"
-#include "server/lib/templates/yaml_text.h"
+#include "server/lib/yaml/yaml_json.h"
 #include "tar_part.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -23,7 +23,7 @@ enum {
 static int write_yaml(int stream, const char *path, int mode, const json_t *value, struct error *err)
 {
     struct buf text = {0};
-    int status = yaml_write(value, path, INDEX_BYTES_MAX, &text, err);
+    int status = yaml_write_file(value, path, INDEX_BYTES_MAX, &text, err);
     if (!status)
         status = helper__part_text(stream, path, mode, &text, err);
     buf_free(&text);
@@ -85,7 +85,7 @@ static int write_index(const json_t *in, int stream, struct error *err)
     }
     struct buf config = {0};
     char digest[65];
-    if (yaml_write(json_object_get(index, "config"), config_path, INDEX_BYTES_MAX, &config, err) != STATUS_OK) {
+    if (yaml_write_file(json_object_get(index, "config"), config_path, INDEX_BYTES_MAX, &config, err) != STATUS_OK) {
         buf_free(&config);
         return (int)err->code;
     }

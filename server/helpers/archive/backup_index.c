@@ -4,7 +4,7 @@
 #include "backup_format.h"
 #include "commands.h"
 #include "compression.h"
-#include "server/lib/templates/yaml_text.h"
+#include "server/lib/yaml/yaml_json.h"
 #include "vzdump.h"
 #include <errno.h>
 #include <fcntl.h>

@@ -1,7 +1,7 @@
-/* Extracts the known keys from a document that yaml_text.h has read. Numbers and booleans are parsed from their text,
+/* Extracts the known keys from a document that yaml_json.h has read. Numbers and booleans are parsed from their text,
  * because authors of images may or may not quote them. */
 #include "metadata.h"
-#include "yaml_text.h"
+#include "server/lib/yaml/yaml_json.h"
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -230,5 +230,5 @@ int metadata_read(const char *yaml, size_t len, json_t **out, struct error *err)
 
 int metadata_write(const json_t *metadata, struct buf *yaml, struct error *err)
 {
-    return yaml_write(metadata, "metadata.yaml", METADATA_BYTES_MAX, yaml, err);
+    return yaml_write_file(metadata, "metadata.yaml", METADATA_BYTES_MAX, yaml, err);
 }

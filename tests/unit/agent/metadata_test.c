@@ -50,7 +50,7 @@ static void required(void **state)
     good("architecture: \"12\"\ncreation_date: 5\n", "riscv64", 5);
     good("architecture: ppc\ncreation_date: 5\n", "ppc", 5);
     bad("architecture: 99\ncreation_date: 5\n", "Architecture isn't supported: 99");
-    bad("architecture: \"amd64\\0\"\ncreation_date: 5\n", "not UTF-8");
+    bad("architecture: \"amd64\\0\"\ncreation_date: 5\n", "line 1: text with a NUL byte");
     bad("", "Missing architecture");
 }
 

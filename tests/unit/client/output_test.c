@@ -4,7 +4,7 @@
 #include "client/cli/core/complete.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/typed_time.h"
-#include "client/cli/core/yaml_json.h"
+#include "server/lib/yaml/yaml_json.h"
 #include <setjmp.h>
 #include <locale.h>
 #include <stdlib.h>

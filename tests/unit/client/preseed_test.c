@@ -125,7 +125,12 @@ static void bounds(void **state)
         buf_puts(&text, "[");
     for (int i = 0; i < 200; i++)
         buf_puts(&text, "]");
-    bad(text.data, "more than");
+    bad(text.data, "nested deeper than 64 levels");
+    buf_free(&text);
+    buf_puts(&text, "- &a0 x\n");
+    for (int i = 1; i < 100; i++)
+        buf_printf(&text, "- &a%d [*a%d]\n", i, i - 1);
+    bad(text.data, "nested deeper than 64 levels");
     buf_free(&text);
 }
 

@@ -2,9 +2,10 @@
 #include "preseed_file.h"
 
 #include "addresses.h"
-#include "client/cli/core/yaml_json.h"
+#include "client/cli/core/cli.h"
 #include "proto/core/hint.h"
 #include "proto/core/size.h"
+#include "server/lib/yaml/yaml_json.h"
 #include "server/model/keys/server_keys.h"
 #include "server/model/keys/spelling.h"
 #include "server/model/network_rules.h"

@@ -2,7 +2,7 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/instance.h"
 #include "client/cli/core/remote.h"
-#include "client/cli/core/yaml_json.h"
+#include "server/lib/yaml/yaml_json.h"
 #include <stdlib.h>
 
 static int read_file(const char *path, struct buf *out, struct error *err)
