@@ -1,6 +1,5 @@
-/* Serves the installed manual to anyone, without the daemon: its site, or else its Markdown files. A link to a Markdown
- * file works with both, because a browser keeps the anchor during a redirect. Runs on the connection's thread. */
-#include "markdown_page.h"
+/* Serves the installed manual to anyone, without the daemon: its site, or else its Markdown files as text. A link to a
+ * Markdown file works with both. A browser keeps its anchor during a redirect. Runs on the connection's thread. */
 #include "proto/core/cleanup.h"
 #include "proto/core/manual_files.h"
 #include "request.h"
@@ -10,17 +9,12 @@
 #include <string.h>
 #include <sys/stat.h>
 
-enum {
-    LINK_BYTES_MAX = 250,         /* beyond: 404 */
-    MARKDOWN_BYTES_MAX = 2 << 20, /* such a page is converted in memory; beyond: 500 */
-};
-
-#define HTML "text/html; charset=utf-8"
+enum { LINK_BYTES_MAX = 250 }; /* beyond: 404 */
 
 /* Files of other types are not served. */
 static const struct param content_types[] = {
-    {".html", HTML},
-    {".md", HTML},
+    {".html", "text/html; charset=utf-8"},
+    {".md", "text/plain; charset=utf-8"}, /* some browsers would download text/markdown */
     {".js", "text/javascript; charset=utf-8"},
     {".css", "text/css; charset=utf-8"},
     {".json", "application/json"},
@@ -61,18 +55,6 @@ static const char *file_etag(struct request *r, const struct stat *file)
                         (unsigned long)file->st_ctim.tv_nsec);
 }
 
-static void answer_markdown(struct request *r, const char *path, const char *link, const char *etag)
-{
-    AUTO(buf_free) struct buf text = {0};
-    struct error err = ERROR_INIT;
-    if (file_read(path, MARKDOWN_BYTES_MAX, &text, &err) != STATUS_OK) {
-        log_warn("gateway.manual", "error=\"%s\"", err.text);
-        answer_error(r, 500, "The manual's page cannot be read");
-    } else if (browser_begin_file(r, HTML, etag)) {
-        markdown_page_write(link, text.len > 0 ? text.data : "", &r->out);
-    }
-}
-
 static void answer_file(struct request *r, const char *directory, const char *link)
 {
     const char *path = arena_printf(&r->arena, "%s/%s", directory, link);
@@ -82,8 +64,6 @@ static void answer_file(struct request *r, const char *directory, const char *li
         answer_error(r, 500, arena_printf(&r->arena, "The manual's page cannot be opened: %s", strerror(errno)));
     } else if (fd < 0 || fstat(fd, &file) != 0 || !S_ISREG(file.st_mode)) {
         answer_missing(r);
-    } else if (str_eq(strrchr(link, '.'), ".md")) {
-        answer_markdown(r, path, link, file_etag(r, &file));
     } else if (browser_begin_file(r, content_type(link), file_etag(r, &file)) && file.st_size > 0) {
         r->file = fd;
         r->file_bytes = (size_t)file.st_size;

@@ -1,6 +1,5 @@
 """The manual at the gateway, as a site and as Markdown; gateway/ui/test/manual*.js have the steps in the browser."""
 import pathlib
-import re
 import shutil
 import signal
 import subprocess
@@ -11,7 +10,7 @@ from browser import run_script
 from harness import ROOT, Cluster, main, needs_covey, program, test
 
 sys.path.append(f"{ROOT}/docs/tools")
-from check_links import anchors, product_links  # noqa: E402
+from check_links import product_links  # noqa: E402
 
 
 def install_site(member):
@@ -78,7 +77,7 @@ def manual_site():
 
 @test(300)
 def manual_markdown():
-    """Without the site, links lead to their sections in the Markdown. That needs neither a login nor a quorum."""
+    """Without the site, links lead to the Markdown as text. That needs neither a login nor a quorum."""
     needs_covey("covey's own manual")
     cluster = Cluster(3)
     run_script(cluster, "manual_markdown.js")
@@ -88,9 +87,9 @@ def manual_markdown():
     client = cluster[1].tls(keep_alive=True)
     check_caching(client, "guide/storage.md")
     for page in {page for _, page, _ in product_links()}:
-        found = re.findall(r'<b id="([^"]*)">', get(client, page).body.decode())
-        assert set(found) == anchors(pathlib.Path(ROOT, "docs", page)), page
-    assert "covey list [&#60;remote&#62;:]" in get(client, "reference/cli.md").body.decode()
+        reply = get(client, page)
+        assert reply.headers["Content-Type"] == "text/plain; charset=utf-8", page
+        assert reply.body == pathlib.Path(ROOT, "docs", page).read_bytes(), page
     assert get(client, "guide/web-ui.png").headers["Content-Type"] == "image/png"
     assert get(client, "guide/../guide/storage.md").code == 404
 

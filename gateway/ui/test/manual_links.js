@@ -1,4 +1,4 @@
-/** Shared by the tests of the manual's two forms. */
+/** Follows the UI's links to the manual's site. */
 import assert from "node:assert/strict";
 
 import { follow, until } from "./support.js";
