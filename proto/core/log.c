@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <time.h>
 #include <unistd.h>
 
 static const char *const level_names[] = {"DEBUG", "INFO", "WARN", "ERROR"};
@@ -24,6 +25,7 @@ void log_hook(void (*fn)(enum log_level level, const char *event, const char *te
 void log_init(const char *program, enum log_level min)
 {
     snprintf(program_name, sizeof(program_name), "%s", program);
+    tzset(); /* or the first line would read /etc/localtime, perhaps after a helper has entered an instance's files */
     const char *wanted = getenv("COVEY_LOG");
     for (int i = 0; wanted && i < 4; i++)
         if (strcasecmp(wanted, level_names[i]) == 0)

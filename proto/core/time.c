@@ -69,21 +69,6 @@ void time_deadline(struct timespec *out, int64_t ms)
     }
 }
 
-static bool is_leap(int64_t year) { return (year % 4 == 0 && year % 100 != 0) || year % 400 == 0; }
-
-/* Days from 1970-01-01 to the first of January of a year >= 1. */
-static int64_t days_before_year(int64_t year)
-{
-    int64_t y = year - 1;
-    return y * 365 + y / 4 - y / 100 + y / 400 - 719162;
-}
-
-static int month_days(int64_t year, int month)
-{
-    static const int days[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
-    return days[month] + (month == 1 && is_leap(year));
-}
-
 static char *put_digits(char *out, int64_t value, int count)
 {
     for (int i = count - 1; i >= 0; i--, value /= 10)
@@ -100,32 +85,10 @@ void time_rfc3339_parts(int64_t seconds, int32_t nanos, char *out, size_t size)
         seconds = seconds_min; /* such a time cannot be written; the text for "unknown" is valid everywhere */
         nanos = 0;
     }
-    int64_t days = seconds / 86400, rest = seconds % 86400;
-    if (rest < 0) {
-        rest += 86400;
-        days--;
-    }
-    int64_t year = 1970 + days * 400 / 146097; /* right to within one */
-    if (year < 1)
-        year = 1;
-    while (days_before_year(year) > days)
-        year--;
-    while (days_before_year(year + 1) <= days)
-        year++;
-    int day = (int)(days - days_before_year(year)), month = 0;
-    for (; day >= month_days(year, month); month++)
-        day -= month_days(year, month);
-    char *p = put_digits(out, year, 4);
-    *p++ = '-';
-    p = put_digits(p, month + 1, 2);
-    *p++ = '-';
-    p = put_digits(p, day + 1, 2);
-    *p++ = 'T';
-    p = put_digits(p, rest / 3600, 2);
-    *p++ = ':';
-    p = put_digits(p, rest / 60 % 60, 2);
-    *p++ = ':';
-    p = put_digits(p, rest % 60, 2);
+    struct tm utc;
+    gmtime_r(&(time_t){seconds}, &utc);
+    char *p = put_digits(out, utc.tm_year + 1900, 4); /* strftime() does not pad the year */
+    p += strftime(p, size - 4, "-%m-%dT%H:%M:%S", &utc);
     if (nanos) {
         *p++ = '.';
         p = put_digits(p, nanos, 9);
@@ -185,12 +148,13 @@ static int parse_zone(const char *p, int *offset)
     return 0;
 }
 
+/* strptime() would accept spaces, missing digits and other forms of the zone. */
 int time_parse_rfc3339_parts(const char *text, int64_t *seconds, int32_t *nanos)
 {
     const char *p = text;
     int year, month, day, hour, minute, second, offset;
     if (!p || (year = get_digits(&p, 4, 1, 9999)) < 0 || !skip(&p, '-', '-') || (month = get_digits(&p, 2, 1, 12)) < 0 || !skip(&p, '-', '-') ||
-        (day = get_digits(&p, 2, 1, month_days(year, month - 1))) < 0 || !skip(&p, 'T', 't') || (hour = get_digits(&p, 2, 0, 23)) < 0 ||
+        (day = get_digits(&p, 2, 1, 31)) < 0 || !skip(&p, 'T', 't') || (hour = get_digits(&p, 2, 0, 23)) < 0 ||
         !skip(&p, ':', ':') || (minute = get_digits(&p, 2, 0, 59)) < 0 || !skip(&p, ':', ':') || (second = get_digits(&p, 2, 0, 60)) < 0)
         return -1;
     int32_t fraction = 0;
@@ -203,11 +167,9 @@ int time_parse_rfc3339_parts(const char *text, int64_t *seconds, int32_t *nanos)
     }
     if (parse_zone(p, &offset) < 0)
         return -1;
-    int64_t days = days_before_year(year) + day - 1;
-    for (int i = 0; i < month - 1; i++)
-        days += month_days(year, i);
-    int64_t value = days * 86400 + hour * 3600 + minute * 60 + second - offset;
-    if (value < seconds_min || value > seconds_max)
+    struct tm date = {.tm_year = year - 1900, .tm_mon = month - 1, .tm_mday = day};
+    int64_t value = timegm(&date) + hour * 3600 + minute * 60 + second - offset;
+    if (date.tm_mday != day || value < seconds_min || value > seconds_max) /* timegm() turns 30 February into March */
         return -1;
     *seconds = value;
     *nanos = fraction;
