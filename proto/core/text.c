@@ -40,35 +40,6 @@ int hex_decode(const char *hex, uint8_t *out, size_t len)
     return 0;
 }
 
-static const char base64_digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
-static void base64_write(const uint8_t *in, size_t len, char *out)
-{
-    for (; len >= 3; in += 3, len -= 3) {
-        uint32_t v = (uint32_t)in[0] << 16 | (uint32_t)in[1] << 8 | in[2];
-        *out++ = base64_digits[v >> 18];
-        *out++ = base64_digits[v >> 12 & 63];
-        *out++ = base64_digits[v >> 6 & 63];
-        *out++ = base64_digits[v & 63];
-    }
-    if (len) {
-        uint32_t v = (uint32_t)in[0] << 16 | (len == 2 ? (uint32_t)in[1] << 8 : 0);
-        *out++ = base64_digits[v >> 18];
-        *out++ = base64_digits[v >> 12 & 63];
-        *out++ = len == 2 ? base64_digits[v >> 6 & 63] : '=';
-        *out++ = '=';
-    }
-}
-
-char *base64_encode(const void *data, size_t len)
-{
-    struct buf buf = {0};
-    buf_base64(&buf, data, len);
-    return buf_take(&buf);
-}
-
-void buf_base64(struct buf *buf, const void *data, size_t len) { base64_write(data, len, buf_grow(buf, (len + 2) / 3 * 4)); }
-
 static int base64_value(char c)
 {
     if (c >= 'A' && c <= 'Z')
@@ -80,7 +51,8 @@ static int base64_value(char c)
     return c == '+' ? 62 : c == '/' ? 63 : -1;
 }
 
-/* Padding is required and must end the text: four digits a group, as in RFC 4648. */
+/* Padding is required and must end the text: four digits a group, as in RFC 4648. OpenSSL's decoder accepts misplaced
+ * padding, and the static guest agent, which decodes templates, cannot link it. base64.c has the encoder. */
 uint8_t *base64_decode(const char *text, size_t *len)
 {
     uint8_t *out = xmalloc(strlen(text) / 4 * 3 + 4);
