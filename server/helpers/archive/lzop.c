@@ -6,7 +6,7 @@
 #include <string.h>
 #include <zlib.h>
 
-/* ---- LZO1X ---- */
+/* ---- LZO1X. liblzo2 is under the GPL, so covey-archive could not link it and stay under Apache 2.0. ---- */
 
 enum {
     AFTER_LONG_LITERALS = 4, /* the state after four or more literals */
