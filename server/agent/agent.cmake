@@ -4,7 +4,7 @@ file(GLOB_RECURSE host_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/*.c
 add_library(covey_host STATIC ${host_sources} ${PROJECT_SOURCE_DIR}/server/helpers/common/own_groups.c
   ${PROJECT_SOURCE_DIR}/server/helpers/common/socket_states.c ${PROJECT_SOURCE_DIR}/server/helpers/common/file_locks.c)
 target_link_libraries(covey_host PUBLIC covey_model covey_rpc covey_core PkgConfig::JANSSON PkgConfig::BTRFSUTIL PkgConfig::SSL
-  ${WSLAY_LIBRARY})
+  PkgConfig::MNL ${WSLAY_LIBRARY})
 
 file(GLOB host_tests CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/tests/unit/agent/*_test.c")
 foreach(test ${host_tests})

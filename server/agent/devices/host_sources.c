@@ -70,25 +70,24 @@ static void add_interface(struct host_fact_list *list, const struct nlmsghdr *me
     add_name(list, name, traits, arena);
     struct netlink_attributes others = netlink__nested(netlink__find(attributes, IFLA_PROP_LIST));
     for (const struct nlattr *one; (one = netlink__next(&others)) != NULL;) {
-        if (netlink__type(one) == IFLA_ALT_IFNAME) {
-            add_name(list, arena_strndup(arena, netlink__data(one), netlink__bytes(one)), traits, arena);
+        if (mnl_attr_get_type(one) == IFLA_ALT_IFNAME) {
+            add_name(list, arena_strndup(arena, mnl_attr_get_payload(one), mnl_attr_get_payload_len(one)), traits,
+                     arena);
         }
     }
 }
 
 static int dump_links(struct buf *answers, struct error *err)
 {
-    struct buf request = {0};
+    struct netlink_space space = {0};
     int fd = -1;
     if (netlink__open(NETLINK_ROUTE, 0, &fd, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const size_t start =
-        netlink__begin_message(&request, RTM_GETLINK, NLM_F_DUMP, &(struct ifinfomsg){0}, sizeof(struct ifinfomsg));
-    netlink__put(&request, IFLA_EXT_MASK, &(const uint32_t){RTEXT_FILTER_SKIP_STATS}, sizeof(uint32_t));
-    netlink__end_message(&request, start);
-    const int status = netlink__query(fd, &request, answers, err);
-    buf_free(&request);
+    struct nlmsghdr *request =
+        netlink__begin(&space, RTM_GETLINK, NLM_F_DUMP, &(struct ifinfomsg){0}, sizeof(struct ifinfomsg));
+    mnl_attr_put_u32(request, IFLA_EXT_MASK, RTEXT_FILTER_SKIP_STATS);
+    const int status = netlink__query(fd, request, answers, err);
     close(fd);
     return status;
 }
@@ -144,8 +143,8 @@ static enum relevance rate_event(const struct nlmsghdr *event)
     if (event->nlmsg_type == RTM_NEWROUTE || event->nlmsg_type == RTM_DELROUTE) {
         const struct rtmsg *route = NLMSG_DATA(event);
         const struct nlattr *to = netlink__find(netlink__attributes(event, sizeof *route), RTA_DST);
-        const bool is_link_local = route->rtm_family == AF_INET6 && to != NULL && netlink__bytes(to) >= 2 &&
-                                   memcmp(netlink__data(to), "\xfe\x80", 2) == 0;
+        const bool is_link_local = route->rtm_family == AF_INET6 && to != NULL && mnl_attr_get_payload_len(to) >= 2 &&
+                                   memcmp(mnl_attr_get_payload(to), "\xfe\x80", 2) == 0;
         if (route->rtm_type != RTN_UNICAST || is_link_local) {
             return IRRELEVANT;
         }

@@ -68,34 +68,33 @@ struct connection {
 };
 typedef void (*connection_visitor)(int fd, const struct connection *connection, void *ud);
 
-static size_t begin_message(struct buf *out, int family, int type, int flags)
+static struct nlmsghdr *begin_message(struct netlink_space *space, int family, int type, int flags)
 {
     const struct nfgenmsg header = {.nfgen_family = (uint8_t)family};
-    return netlink__begin_message(out, NFNL_SUBSYS_CTNETLINK << 8 | type, flags, &header, sizeof header);
+    return netlink__begin(space, NFNL_SUBSYS_CTNETLINK << 8 | type, flags, &header, sizeof header);
 }
 
 /* The kernel then leaves out the connections that another IPv4 address answers. */
-static void put_filter(struct buf *request, const struct subnet *backend)
+static void put_filter(struct nlmsghdr *request, const struct subnet *backend)
 {
-    const uint32_t filter = FILTER_BY_SOURCE;
-    const size_t tuple = netlink__begin_nest(request, CTA_TUPLE_REPLY);
-    const size_t addresses = netlink__begin_nest(request, CTA_TUPLE_IP);
-    netlink__put(request, CTA_IP_V4_SRC, backend->address, 4);
-    netlink__end_nest(request, addresses);
-    netlink__end_nest(request, tuple);
-    const size_t nest = netlink__begin_nest(request, CTA_FILTER);
-    netlink__put(request, CTA_FILTER_REPLY_FLAGS, &filter, sizeof filter);
-    netlink__end_nest(request, nest);
+    struct nlattr *tuple = mnl_attr_nest_start(request, CTA_TUPLE_REPLY);
+    struct nlattr *addresses = mnl_attr_nest_start(request, CTA_TUPLE_IP);
+    mnl_attr_put(request, CTA_IP_V4_SRC, 4, backend->address);
+    mnl_attr_nest_end(request, addresses);
+    mnl_attr_nest_end(request, tuple);
+    struct nlattr *nest = mnl_attr_nest_start(request, CTA_FILTER);
+    mnl_attr_put_u32(request, CTA_FILTER_REPLY_FLAGS, FILTER_BY_SOURCE);
+    mnl_attr_nest_end(request, nest);
 }
 
 static bool read_nested(struct netlink_attributes list, int outer, int middle, int inner, void *out, size_t bytes)
 {
     const struct nlattr *found =
         netlink__find(netlink__nested(netlink__find(netlink__nested(netlink__find(list, outer)), middle)), inner);
-    if (found == NULL || netlink__bytes(found) != bytes) {
+    if (found == NULL || mnl_attr_get_payload_len(found) != bytes) {
         return false;
     }
-    memcpy(out, netlink__data(found), bytes);
+    memcpy(out, mnl_attr_get_payload(found), bytes);
     return true;
 }
 
@@ -130,15 +129,14 @@ static struct connection read_connection(const struct nlmsghdr *message, const s
 static int visit_family(int fd, const struct conntrack_route *routes, size_t count, connection_visitor visit, void *ud,
                         struct error *err)
 {
-    struct buf request = {0};
+    struct netlink_space space = {0};
     struct buf answers = {0};
-    const size_t message = begin_message(&request, routes->listen.family, IPCTNL_MSG_CT_GET, NLM_F_DUMP);
+    struct nlmsghdr *request = begin_message(&space, routes->listen.family, IPCTNL_MSG_CT_GET, NLM_F_DUMP);
     if (routes->backend.family == AF_INET &&
         memcmp(routes->backend.address, routes[count - 1].backend.address, 4) == 0) {
-        put_filter(&request, &routes->backend);
+        put_filter(request, &routes->backend);
     }
-    netlink__end_message(&request, message);
-    const int status = netlink__query(fd, &request, &answers, err);
+    const int status = netlink__query(fd, request, &answers, err);
     for (const struct nlmsghdr *at = NULL; (at = netlink__next_message(&answers, at)) != NULL;) {
         const struct connection connection = read_connection(at, routes, count);
         if (connection.route != NULL) {
@@ -146,7 +144,6 @@ static int visit_family(int fd, const struct conntrack_route *routes, size_t cou
         }
     }
     buf_free(&answers);
-    buf_free(&request);
     return status;
 }
 
@@ -197,12 +194,10 @@ int64_t conntrack_find_wait(struct conntrack_routes *routes)
 
 static void delete_connection(int fd, const struct connection *connection)
 {
-    struct buf request = {0};
-    const size_t message = begin_message(&request, connection->route->listen.family, IPCTNL_MSG_CT_DELETE, 0);
-    netlink__put_copy(&request, netlink__find(connection->attributes, CTA_TUPLE_ORIG));
-    netlink__end_message(&request, message);
-    netlink__send(fd, &request, ERROR_IGNORED); /* The entry may have expired meanwhile. */
-    buf_free(&request);
+    struct netlink_space space = {0};
+    struct nlmsghdr *request = begin_message(&space, connection->route->listen.family, IPCTNL_MSG_CT_DELETE, 0);
+    netlink__put_copy(request, sizeof space, netlink__find(connection->attributes, CTA_TUPLE_ORIG));
+    netlink__send(fd, request, request->nlmsg_len, ERROR_IGNORED); /* The entry may have expired meanwhile. */
 }
 
 static void forget_connection(int fd, const struct connection *connection, void *ud)

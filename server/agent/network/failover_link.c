@@ -113,12 +113,12 @@ static bool read_neighbor(const struct nlmsghdr *message, const struct neighbor_
     const struct netlink_attributes list = netlink__attributes(message, sizeof *header);
     const struct nlattr *found = netlink__find(list, NDA_LLADDR), *address = netlink__find(list, NDA_DST);
     const size_t bytes = bytes_of(&link->own);
-    if (found == NULL || address == NULL || netlink__bytes(found) != MAC_BYTES || netlink__bytes(address) != bytes ||
-        memcmp(netlink__data(found), hwaddr, MAC_BYTES) != 0) {
+    if (found == NULL || address == NULL || mnl_attr_get_payload_len(found) != MAC_BYTES ||
+        mnl_attr_get_payload_len(address) != bytes || memcmp(mnl_attr_get_payload(found), hwaddr, MAC_BYTES) != 0) {
         return false;
     }
     *out = (struct subnet){.family = link->own.family, .prefix = (unsigned)(8 * bytes)};
-    memcpy(out->address, netlink__data(address), bytes);
+    memcpy(out->address, mnl_attr_get_payload(address), bytes);
     return true;
 }
 
@@ -126,12 +126,13 @@ bool failover_link_find_neighbor(const struct failover_link *link, const uint8_t
                                  bool (*is_excluded)(const char *address), struct subnet *out)
 {
     const struct ndmsg header = {.ndm_family = (uint8_t)link->end.own.family};
-    struct buf request = {0}, answers = {0};
+    struct netlink_space space = {0};
+    struct buf answers = {0};
     bool found = false;
     int fd = -1;
-    netlink__end_message(&request, netlink__begin_message(&request, RTM_GETNEIGH, NLM_F_DUMP, &header, sizeof header));
+    const struct nlmsghdr *request = netlink__begin(&space, RTM_GETNEIGH, NLM_F_DUMP, &header, sizeof header);
     if (netlink__open(NETLINK_ROUTE, 0, &fd, ERROR_IGNORED) == STATUS_OK) {
-        netlink__query(fd, &request, &answers, ERROR_IGNORED); /* A part of the table is better than none. */
+        netlink__query(fd, request, &answers, ERROR_IGNORED); /* A part of the table is better than none. */
         close(fd);
     }
     for (const struct nlmsghdr *message = netlink__next_message(&answers, NULL); message != NULL;
@@ -147,7 +148,6 @@ bool failover_link_find_neighbor(const struct failover_link *link, const uint8_t
             found = true;
         }
     }
-    buf_free(&request);
     buf_free(&answers);
     return found;
 }
@@ -160,23 +160,20 @@ int failover_link_set_address(int index, const struct subnet *address, bool pres
                                      .ifa_prefixlen = (uint8_t)(8 * bytes_of(address)),
                                      .ifa_index = (unsigned)index};
     const struct ifa_cacheinfo deprecated = {.ifa_prefered = 0, .ifa_valid = UINT32_MAX};
-    const uint32_t flags = IFA_F_NODAD | IFA_F_NOPREFIXROUTE;
-    struct buf request = {0};
+    struct netlink_space space = {0};
     int fd = -1;
     if (netlink__open(NETLINK_ROUTE, 0, &fd, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const size_t start = netlink__begin_message(&request, present ? RTM_NEWADDR : RTM_DELADDR,
-                                                present ? NLM_F_CREATE | NLM_F_REPLACE : 0, &header, sizeof header);
-    netlink__put(&request, IFA_LOCAL, address->address, bytes_of(address));
-    netlink__put(&request, IFA_ADDRESS, address->address, bytes_of(address)); /* makes a deletion compare the prefix */
+    struct nlmsghdr *request = netlink__begin(&space, present ? RTM_NEWADDR : RTM_DELADDR,
+                                              present ? NLM_F_CREATE | NLM_F_REPLACE : 0, &header, sizeof header);
+    mnl_attr_put(request, IFA_LOCAL, bytes_of(address), address->address);
+    mnl_attr_put(request, IFA_ADDRESS, bytes_of(address), address->address); /* so a deletion compares the prefix */
     if (present && address->family == AF_INET6) {
-        netlink__put(&request, IFA_CACHEINFO, &deprecated, sizeof deprecated);
-        netlink__put(&request, IFA_FLAGS, &flags, sizeof flags);
+        mnl_attr_put(request, IFA_CACHEINFO, sizeof deprecated, &deprecated);
+        mnl_attr_put_u32(request, IFA_FLAGS, IFA_F_NODAD | IFA_F_NOPREFIXROUTE);
     }
-    netlink__end_message(&request, start);
-    const int status = netlink__send(fd, &request, present ? err : ERROR_IGNORED);
-    buf_free(&request);
+    const int status = netlink__send(fd, request, request->nlmsg_len, present ? err : ERROR_IGNORED);
     close(fd);
     return present ? status : STATUS_OK; /* A deletion fails only if the address or its interface is gone. */
 }

@@ -50,8 +50,8 @@ static void add_address(struct host_links *links, const struct nlmsghdr *message
     const struct ifaddrmsg *address = NLMSG_DATA(message);
     const struct nlattr *value = host_links_local_address(message);
     char key[ADDRESS_KEY_BYTES];
-    if (value != NULL && netlink__bytes(value) <= 16) {
-        address_key(address->ifa_index, netlink__data(value), netlink__bytes(value), key);
+    if (value != NULL && mnl_attr_get_payload_len(value) <= 16) {
+        address_key(address->ifa_index, mnl_attr_get_payload(value), mnl_attr_get_payload_len(value), key);
         json_object_set_new(links->addresses, key, json_true());
     }
 }
@@ -67,18 +67,16 @@ static size_t header_bytes(int type)
 static int dump(int type, struct buf *answers, struct error *err)
 {
     const struct ifinfomsg any = {0};
-    struct buf request = {0};
+    struct netlink_space space = {0};
     int fd = -1;
     if (netlink__open(NETLINK_ROUTE, 0, &fd, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const size_t start = netlink__begin_message(&request, type, NLM_F_DUMP, &any, header_bytes(type));
+    struct nlmsghdr *request = netlink__begin(&space, type, NLM_F_DUMP, &any, header_bytes(type));
     if (type == RTM_GETLINK) {
-        netlink__put(&request, IFLA_EXT_MASK, &(const uint32_t){RTEXT_FILTER_SKIP_STATS}, sizeof(uint32_t));
+        mnl_attr_put_u32(request, IFLA_EXT_MASK, RTEXT_FILTER_SKIP_STATS);
     }
-    netlink__end_message(&request, start);
-    const int status = netlink__query(fd, &request, answers, err);
-    buf_free(&request);
+    const int status = netlink__query(fd, request, answers, err);
     close(fd);
     return status;
 }
@@ -110,9 +108,9 @@ json_t *host_links_altnames(const char *name)
         struct netlink_attributes list =
             netlink__nested(netlink__find(netlink__attributes(one, sizeof *link), IFLA_PROP_LIST));
         for (const struct nlattr *item; link->ifi_index == index && (item = netlink__next(&list)) != NULL;) {
-            if (netlink__type(item) == IFLA_ALT_IFNAME) {
-                const char *text = netlink__data(item);
-                json_array_append_new(names, json_stringn(text, strnlen(text, netlink__bytes(item))));
+            if (mnl_attr_get_type(item) == IFLA_ALT_IFNAME) {
+                const char *text = mnl_attr_get_payload(item);
+                json_array_append_new(names, json_stringn(text, strnlen(text, mnl_attr_get_payload_len(item))));
             }
         }
     }
@@ -152,8 +150,8 @@ unsigned host_links_find_owner(const struct subnet *address)
         status = dump(RTM_GETADDR, &answers, ERROR_IGNORED);
         for (const struct nlmsghdr *one = NULL; (one = netlink__next_message(&answers, one)) != NULL;) {
             const struct nlattr *value = host_links_local_address(one);
-            if (value != NULL && netlink__bytes(value) == bytes &&
-                memcmp(netlink__data(value), address->address, bytes) == 0) {
+            if (value != NULL && mnl_attr_get_payload_len(value) == bytes &&
+                memcmp(mnl_attr_get_payload(value), address->address, bytes) == 0) {
                 index = ((const struct ifaddrmsg *)NLMSG_DATA(one))->ifa_index;
             }
         }

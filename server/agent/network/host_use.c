@@ -106,10 +106,11 @@ static void add_address(struct survey *survey, const struct nlmsghdr *message)
     const size_t bytes = address_bytes(head->ifa_family);
     struct subnet address = {.family = head->ifa_family, .prefix = (unsigned)bytes * 8};
     char text[SUBNET_TEXT_MAX];
-    if ((address.family != AF_INET && address.family != AF_INET6) || value == NULL || netlink__bytes(value) != bytes) {
+    if ((address.family != AF_INET && address.family != AF_INET6) || value == NULL ||
+        mnl_attr_get_payload_len(value) != bytes) {
         return;
     }
-    memcpy(address.address, netlink__data(value), bytes);
+    memcpy(address.address, mnl_attr_get_payload(value), bytes);
     subnet_text(&address, false, text);
     for (size_t i = 0; i < survey->member_count; i++) {
         if (survey->members[i].is_own && subnet_contains(&survey->members[i].address, &address)) {
@@ -147,8 +148,8 @@ static void add_route(struct survey *survey, const struct nlmsghdr *message)
         return;
     }
     struct rtnexthop hop;
-    for (size_t at = 0; at + sizeof hop <= netlink__bytes(hops); at += RTNH_ALIGN(hop.rtnh_len)) {
-        memcpy(&hop, (const char *)netlink__data(hops) + at, sizeof hop);
+    for (size_t at = 0; at + sizeof hop <= mnl_attr_get_payload_len(hops); at += RTNH_ALIGN(hop.rtnh_len)) {
+        memcpy(&hop, (const char *)mnl_attr_get_payload(hops) + at, sizeof hop);
         if (hop.rtnh_len < sizeof hop) {
             return;
         }
@@ -182,15 +183,13 @@ static void note_default_routes(const struct survey *survey)
 static unsigned find_way(int fd, const struct subnet *address)
 {
     const struct rtmsg head = {.rtm_family = (uint8_t)address->family, .rtm_dst_len = (uint8_t)address->prefix};
-    struct buf request = {0};
+    struct netlink_space space = {0};
     struct buf answers = {0};
-    const size_t start = netlink__begin_message(&request, RTM_GETROUTE, 0, &head, sizeof head);
-    netlink__put(&request, RTA_DST, address->address, address_bytes(address->family));
-    netlink__end_message(&request, start);
-    const bool answered = netlink__query(fd, &request, &answers, ERROR_IGNORED) == STATUS_OK;
+    struct nlmsghdr *request = netlink__begin(&space, RTM_GETROUTE, 0, &head, sizeof head);
+    mnl_attr_put(request, RTA_DST, address_bytes(address->family), address->address);
+    const bool answered = netlink__query(fd, request, &answers, ERROR_IGNORED) == STATUS_OK;
     const struct nlmsghdr *route = answered ? netlink__next_message(&answers, NULL) : NULL;
     const unsigned link = route != NULL ? netlink__u32(netlink__attributes(route, sizeof head), RTA_OIF) : 0;
-    buf_free(&request);
     buf_free(&answers);
     return link;
 }

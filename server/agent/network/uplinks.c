@@ -78,13 +78,14 @@ static int add_addressed(struct uplinks *out, struct arena *arena, struct error 
 static int add_default_routes(struct uplinks *out, struct arena *arena, struct error *err)
 {
     const struct rtmsg any = {0};
-    struct buf request = {0}, answers = {0};
+    struct netlink_space space = {0};
+    struct buf answers = {0};
     int fd = -1;
     if (netlink__open(NETLINK_ROUTE, 0, &fd, err) != STATUS_OK) {
         return (int)err->code;
     }
-    netlink__end_message(&request, netlink__begin_message(&request, RTM_GETROUTE, NLM_F_DUMP, &any, sizeof any));
-    const int status = netlink__query(fd, &request, &answers, err);
+    const struct nlmsghdr *request = netlink__begin(&space, RTM_GETROUTE, NLM_F_DUMP, &any, sizeof any);
+    const int status = netlink__query(fd, request, &answers, err);
     for (const struct nlmsghdr *one = NULL; (one = netlink__next_message(&answers, one)) != NULL;) {
         const struct rtmsg *route = NLMSG_DATA(one);
         char name[IF_NAMESIZE];
@@ -93,7 +94,6 @@ static int add_default_routes(struct uplinks *out, struct arena *arena, struct e
             add_uplink(out, name, arena)->has_default_route = true;
         }
     }
-    buf_free(&request);
     buf_free(&answers);
     close(fd);
     return status;

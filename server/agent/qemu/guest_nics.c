@@ -87,14 +87,13 @@ json_t *guest_nics__count(const struct host *host, const char *key)
 static void read_neighbors(struct buf *answers)
 {
     const struct ndmsg header = {.ndm_family = AF_UNSPEC};
-    struct buf request = {0};
+    struct netlink_space space = {0};
     int fd = -1;
-    netlink__end_message(&request, netlink__begin_message(&request, RTM_GETNEIGH, NLM_F_DUMP, &header, sizeof header));
+    const struct nlmsghdr *request = netlink__begin(&space, RTM_GETNEIGH, NLM_F_DUMP, &header, sizeof header);
     if (netlink__open(NETLINK_ROUTE, 0, &fd, ERROR_IGNORED) == STATUS_OK) {
-        netlink__query(fd, &request, answers, ERROR_IGNORED);
+        netlink__query(fd, request, answers, ERROR_IGNORED);
         close(fd);
     }
-    buf_free(&request);
 }
 
 static json_t *describe_address(const char *text)
@@ -110,9 +109,9 @@ static json_t *describe_neighbor(const struct nlmsghdr *message, const struct et
     const struct netlink_attributes list = netlink__attributes(message, sizeof *neighbor);
     const struct nlattr *link = netlink__find(list, NDA_LLADDR), *address = netlink__find(list, NDA_DST);
     char text[INET6_ADDRSTRLEN];
-    if (link == NULL || address == NULL || netlink__bytes(link) != sizeof *hwaddr ||
-        memcmp(netlink__data(link), hwaddr, sizeof *hwaddr) != 0 ||
-        inet_ntop(neighbor->ndm_family, netlink__data(address), text, sizeof text) == NULL) {
+    if (link == NULL || address == NULL || mnl_attr_get_payload_len(link) != sizeof *hwaddr ||
+        memcmp(mnl_attr_get_payload(link), hwaddr, sizeof *hwaddr) != 0 ||
+        inet_ntop(neighbor->ndm_family, mnl_attr_get_payload(address), text, sizeof text) == NULL) {
         return NULL;
     }
     return describe_address(text);

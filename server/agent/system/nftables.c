@@ -23,7 +23,11 @@
 #define ANONYMOUS_SET_NAME "__set%d" /* the kernel inserts a free number */
 #define BIT(type) (UINT32_C(1) << (type))
 
-enum { ELEMENT_LIST_BYTES = 32 << 10 }; /* a list of elements is split here, well below the limit of an attribute */
+enum {
+    ELEMENT_LIST_BYTES = 32 << 10, /* a list of elements is split here, well below the limit of an attribute */
+    CHECKED_BYTES_MAX = 60 << 10,  /* of a message, up to its last name or copied attribute */
+    MESSAGE_BYTES_MAX = 64 << 10,  /* leaves space for the attributes of fixed size */
+};
 
 static struct {
     pthread_mutex_t lock; /* protects the rest, and is held during each operation */
@@ -60,36 +64,53 @@ static struct batch batch_for(struct nft_table table)
     return batch;
 }
 
-/* The first attribute of every kind of object is its table. */
-static size_t begin_object(const struct batch *batch, struct buf *out, int type, int flags)
+/* Reserves space in the batch, which must not grow until end_message(). */
+static struct nlmsghdr *begin_message(struct buf *out, int type, int flags, struct nfgenmsg header)
 {
-    const struct nfgenmsg header = {.nfgen_family = batch->family};
-    const size_t start = netlink__begin_message(out, NFNL_SUBSYS_NFTABLES << 8 | type, flags, &header, sizeof header);
-    netlink__put_text(out, NFTA_TABLE_NAME, batch->table);
-    return start;
+    return netlink__begin(buf_grow(out, MESSAGE_BYTES_MAX), type, flags, &header, sizeof header);
+}
+
+static void end_message(struct buf *out, const struct nlmsghdr *message)
+{
+    out->len -= MESSAGE_BYTES_MAX - message->nlmsg_len;
+}
+
+static void put_name(struct nlmsghdr *message, int type, const char *name)
+{
+    const bool fits = mnl_attr_put_strz_check(message, CHECKED_BYTES_MAX, (uint16_t)type, name);
+    covey_assert(fits);
+}
+
+/* The first attribute of every kind of object is its table. */
+static struct nlmsghdr *begin_object(const struct batch *batch, struct buf *out, int type, int flags)
+{
+    struct nlmsghdr *message =
+        begin_message(out, NFNL_SUBSYS_NFTABLES << 8 | type, flags, (struct nfgenmsg){.nfgen_family = batch->family});
+    put_name(message, NFTA_TABLE_NAME, batch->table);
+    return message;
 }
 
 /* Adds a message that only names its object. `name` is NULL for the table itself. */
 static void add_command(struct batch *batch, int type, int attribute, const char *name)
 {
-    const size_t start = begin_object(batch, &batch->messages, type, 0);
+    struct nlmsghdr *message = begin_object(batch, &batch->messages, type, 0);
     if (name != NULL) {
-        netlink__put_text(&batch->messages, attribute, name);
+        put_name(message, attribute, name);
     }
-    netlink__end_message(&batch->messages, start);
+    end_message(&batch->messages, message);
 }
 
 static void add_boundary(struct batch *batch, int type)
 {
     const struct nfgenmsg header = {.res_id = htons(NFNL_SUBSYS_NFTABLES)};
-    netlink__end_message(&batch->messages, netlink__begin_message(&batch->messages, type, 0, &header, sizeof header));
+    end_message(&batch->messages, begin_message(&batch->messages, type, 0, header));
 }
 
 /* Frees the messages. */
 static int send_batch(int fd, struct batch *batch, struct error *err)
 {
     add_boundary(batch, NFNL_MSG_BATCH_END);
-    const int status = netlink__send(fd, &batch->messages, err);
+    const int status = netlink__send(fd, batch->messages.data, batch->messages.len, err);
     buf_free(&batch->messages);
     return status;
 }
@@ -98,14 +119,13 @@ static int send_batch(int fd, struct batch *batch, struct error *err)
 static int dump(int fd, const struct batch *batch, int type, const char *name, struct buf *answers, struct error *err)
 {
     static_assert((int)NFTA_RULE_CHAIN == (int)NFTA_SET_ELEM_LIST_SET, "one attribute selects both");
-    struct buf request = {0};
-    const size_t start = begin_object(batch, &request, type, NLM_F_DUMP);
+    struct buf space = {0};
+    struct nlmsghdr *request = begin_object(batch, &space, type, NLM_F_DUMP);
     if (name != NULL) {
-        netlink__put_text(&request, NFTA_RULE_CHAIN, name);
+        put_name(request, NFTA_RULE_CHAIN, name);
     }
-    netlink__end_message(&request, start);
-    const int status = netlink__query(fd, &request, answers, err);
-    buf_free(&request);
+    const int status = netlink__query(fd, request, answers, err);
+    buf_free(&space);
     return status;
 }
 
@@ -115,11 +135,11 @@ static struct netlink_attributes attributes_of(const struct nlmsghdr *message)
 }
 
 /* `types` has a bit for each attribute to copy. The others, such as handles, describe only the original. */
-static void copy_attributes(struct buf *out, struct netlink_attributes list, uint32_t types)
+static void copy_attributes(struct nlmsghdr *out, struct netlink_attributes list, uint32_t types)
 {
     for (const struct nlattr *one; (one = netlink__next(&list)) != NULL;) {
-        if (netlink__type(one) < 32 && (types & BIT(netlink__type(one))) != 0) {
-            netlink__put_copy(out, one);
+        if (mnl_attr_get_type(one) < 32 && (types & BIT(mnl_attr_get_type(one))) != 0) {
+            netlink__put_copy(out, CHECKED_BYTES_MAX, one);
         }
     }
 }
@@ -128,20 +148,21 @@ static void copy_attributes(struct buf *out, struct netlink_attributes list, uin
 
 static int copy_chain(struct batch *batch, struct netlink_attributes chain, struct error *err)
 {
-    const size_t start = begin_object(batch, &batch->messages, NFT_MSG_NEWCHAIN, NLM_F_CREATE);
-    copy_attributes(&batch->messages, chain,
+    struct nlmsghdr *out = begin_object(batch, &batch->messages, NFT_MSG_NEWCHAIN, NLM_F_CREATE);
+    copy_attributes(out, chain,
                     BIT(NFTA_CHAIN_NAME) | BIT(NFTA_CHAIN_HOOK) | BIT(NFTA_CHAIN_POLICY) | BIT(NFTA_CHAIN_TYPE));
-    netlink__end_message(&batch->messages, start);
+    end_message(&batch->messages, out);
     add_command(batch, NFT_MSG_DELRULE, NFTA_RULE_CHAIN, netlink__text(chain, NFTA_CHAIN_NAME));
     return STATUS_OK;
 }
 
 /* An anonymous set gets another name on the host, so the transaction refers to it by an ID. */
-static void put_set_reference(struct batch *batch, const char *name, int name_type, int id_type)
+static void put_set_reference(const struct batch *batch, struct nlmsghdr *out, const char *name, int name_type,
+                              int id_type)
 {
     const json_t *id = json_object_get(batch->set_ids, name);
-    netlink__put_text(&batch->messages, name_type, id != NULL ? ANONYMOUS_SET_NAME : name);
-    netlink__put_be32(&batch->messages, id_type, (uint32_t)json_integer_value(id));
+    put_name(out, name_type, id != NULL ? ANONYMOUS_SET_NAME : name);
+    mnl_attr_put_u32(out, (uint16_t)id_type, htonl((uint32_t)json_integer_value(id)));
 }
 
 static bool ends_interval(const struct nlattr *element)
@@ -157,26 +178,25 @@ static int compare_elements(const void *first, const void *second)
     const struct nlattr *key_a = netlink__find(netlink__nested(a), NFTA_SET_ELEM_KEY);
     const struct nlattr *key_b = netlink__find(netlink__nested(b), NFTA_SET_ELEM_KEY);
     covey_assert(key_a != NULL && key_b != NULL && key_a->nla_len == key_b->nla_len);
-    const int order = memcmp(netlink__data(key_a), netlink__data(key_b), netlink__bytes(key_a));
+    const int order = memcmp(mnl_attr_get_payload(key_a), mnl_attr_get_payload(key_b), mnl_attr_get_payload_len(key_a));
     return order != 0 ? order : (int)ends_interval(b) - (int)ends_interval(a);
 }
 
 static void add_elements(struct batch *batch, const char *set, bool intervals, const struct nlattr **elements,
                          size_t count)
 {
-    struct buf *out = &batch->messages;
     if (intervals && count > 0) {
         qsort((void *)elements, count, sizeof(void *), compare_elements);
     }
     for (size_t i = 0; i < count;) {
-        const size_t start = begin_object(batch, out, NFT_MSG_NEWSETELEM, NLM_F_CREATE);
-        put_set_reference(batch, set, NFTA_SET_ELEM_LIST_SET, NFTA_SET_ELEM_LIST_SET_ID);
-        const size_t list = netlink__begin_nest(out, NFTA_SET_ELEM_LIST_ELEMENTS);
-        while (i < count && (out->len - list < ELEMENT_LIST_BYTES || ends_interval(elements[i]))) {
-            netlink__put_copy(out, elements[i++]);
+        struct nlmsghdr *out = begin_object(batch, &batch->messages, NFT_MSG_NEWSETELEM, NLM_F_CREATE);
+        put_set_reference(batch, out, set, NFTA_SET_ELEM_LIST_SET, NFTA_SET_ELEM_LIST_SET_ID);
+        struct nlattr *list = mnl_attr_nest_start(out, NFTA_SET_ELEM_LIST_ELEMENTS);
+        while (i < count && (out->nlmsg_len < ELEMENT_LIST_BYTES || ends_interval(elements[i]))) {
+            netlink__put_copy(out, CHECKED_BYTES_MAX, elements[i++]);
         }
-        netlink__end_nest(out, list);
-        netlink__end_message(out, start);
+        mnl_attr_nest_end(out, list);
+        end_message(&batch->messages, out);
     }
 }
 
@@ -205,45 +225,43 @@ static int copy_set(struct batch *batch, struct netlink_attributes set, struct e
     if ((flags & NFT_SET_ANONYMOUS) != 0) {
         json_object_set_new(batch->set_ids, name, json_integer((json_int_t)json_object_size(batch->set_ids) + 1));
     }
-    const size_t start = begin_object(batch, &batch->messages, NFT_MSG_NEWSET, NLM_F_CREATE);
-    put_set_reference(batch, name, NFTA_SET_NAME, NFTA_SET_ID);
-    copy_attributes(&batch->messages, set,
+    struct nlmsghdr *out = begin_object(batch, &batch->messages, NFT_MSG_NEWSET, NLM_F_CREATE);
+    put_set_reference(batch, out, name, NFTA_SET_NAME, NFTA_SET_ID);
+    copy_attributes(out, set,
                     BIT(NFTA_SET_FLAGS) | BIT(NFTA_SET_KEY_TYPE) | BIT(NFTA_SET_KEY_LEN) | BIT(NFTA_SET_DATA_TYPE) |
                         BIT(NFTA_SET_DATA_LEN) | BIT(NFTA_SET_POLICY) | BIT(NFTA_SET_DESC) | BIT(NFTA_SET_USERDATA));
-    netlink__end_message(&batch->messages, start);
+    end_message(&batch->messages, out);
     return copy_elements(batch, name, (flags & NFT_SET_INTERVAL) != 0, err);
 }
 
-static void copy_expression(struct batch *batch, const struct nlattr *expression)
+static void copy_expression(const struct batch *batch, struct nlmsghdr *out, const struct nlattr *expression)
 {
-    struct buf *out = &batch->messages;
     if (!str_eq(netlink__text(netlink__nested(expression), NFTA_EXPR_NAME), "lookup")) {
-        netlink__put_copy(out, expression);
+        netlink__put_copy(out, CHECKED_BYTES_MAX, expression);
         return;
     }
     const struct netlink_attributes lookup =
         netlink__nested(netlink__find(netlink__nested(expression), NFTA_EXPR_DATA));
-    const size_t element = netlink__begin_nest(out, NFTA_LIST_ELEM);
-    netlink__put_text(out, NFTA_EXPR_NAME, "lookup");
-    const size_t data = netlink__begin_nest(out, NFTA_EXPR_DATA);
-    put_set_reference(batch, netlink__text(lookup, NFTA_LOOKUP_SET), NFTA_LOOKUP_SET, NFTA_LOOKUP_SET_ID);
+    struct nlattr *element = mnl_attr_nest_start(out, NFTA_LIST_ELEM);
+    put_name(out, NFTA_EXPR_NAME, "lookup");
+    struct nlattr *data = mnl_attr_nest_start(out, NFTA_EXPR_DATA);
+    put_set_reference(batch, out, netlink__text(lookup, NFTA_LOOKUP_SET), NFTA_LOOKUP_SET, NFTA_LOOKUP_SET_ID);
     copy_attributes(out, lookup, ~(BIT(NFTA_LOOKUP_SET) | BIT(NFTA_LOOKUP_SET_ID)));
-    netlink__end_nest(out, data);
-    netlink__end_nest(out, element);
+    mnl_attr_nest_end(out, data);
+    mnl_attr_nest_end(out, element);
 }
 
 static int copy_rule(struct batch *batch, struct netlink_attributes rule, struct error *err)
 {
-    struct buf *out = &batch->messages;
     struct netlink_attributes expressions = netlink__nested(netlink__find(rule, NFTA_RULE_EXPRESSIONS));
-    const size_t start = begin_object(batch, out, NFT_MSG_NEWRULE, NLM_F_CREATE | NLM_F_APPEND);
+    struct nlmsghdr *out = begin_object(batch, &batch->messages, NFT_MSG_NEWRULE, NLM_F_CREATE | NLM_F_APPEND);
     copy_attributes(out, rule, BIT(NFTA_RULE_CHAIN) | BIT(NFTA_RULE_USERDATA));
-    const size_t list = netlink__begin_nest(out, NFTA_RULE_EXPRESSIONS);
+    struct nlattr *list = mnl_attr_nest_start(out, NFTA_RULE_EXPRESSIONS);
     for (const struct nlattr *one; (one = netlink__next(&expressions)) != NULL;) {
-        copy_expression(batch, one);
+        copy_expression(batch, out, one);
     }
-    netlink__end_nest(out, list);
-    netlink__end_message(out, start);
+    mnl_attr_nest_end(out, list);
+    end_message(&batch->messages, out);
     return STATUS_OK;
 }
 
@@ -347,36 +365,34 @@ static int open_host(struct error *err)
 /* Each transaction raises the generation by one. `own` transactions since the last call are expected. */
 static void observe_generation(uint32_t own)
 {
-    struct buf request = {0};
+    struct netlink_space space = {0};
     struct buf answers = {0};
     const struct nfgenmsg header = {0};
-    netlink__end_message(&request, netlink__begin_message(&request, NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETGEN, 0,
-                                                          &header, sizeof header));
+    const struct nlmsghdr *request =
+        netlink__begin(&space, NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETGEN, 0, &header, sizeof header);
     const bool known = open_host(ERROR_IGNORED) == STATUS_OK &&
-                       netlink__query(nft.host, &request, &answers, ERROR_IGNORED) == STATUS_OK && answers.len > 0;
+                       netlink__query(nft.host, request, &answers, ERROR_IGNORED) == STATUS_OK && answers.len > 0;
     const uint32_t generation =
         known ? ntohl(netlink__u32(attributes_of(netlink__next_message(&answers, NULL)), NFTA_GEN_ID)) : 0;
     if (!known || generation != nft.generation + own) {
         nft.outside_changes++;
     }
     nft.generation = generation;
-    buf_free(&request);
     buf_free(&answers);
 }
 
 static void add_element_removal(struct batch *batch, const struct nft_branch *branch)
 {
-    struct buf *out = &batch->messages;
-    const size_t start = begin_object(batch, out, NFT_MSG_DELSETELEM, 0);
-    netlink__put_text(out, NFTA_SET_ELEM_LIST_SET, branch->map);
-    const size_t list = netlink__begin_nest(out, NFTA_SET_ELEM_LIST_ELEMENTS);
-    const size_t element = netlink__begin_nest(out, NFTA_LIST_ELEM);
-    const size_t key = netlink__begin_nest(out, NFTA_SET_ELEM_KEY);
-    netlink__put(out, NFTA_DATA_VALUE, branch->key, branch->key_bytes);
-    netlink__end_nest(out, key);
-    netlink__end_nest(out, element);
-    netlink__end_nest(out, list);
-    netlink__end_message(out, start);
+    struct nlmsghdr *out = begin_object(batch, &batch->messages, NFT_MSG_DELSETELEM, 0);
+    put_name(out, NFTA_SET_ELEM_LIST_SET, branch->map);
+    struct nlattr *list = mnl_attr_nest_start(out, NFTA_SET_ELEM_LIST_ELEMENTS);
+    struct nlattr *element = mnl_attr_nest_start(out, NFTA_LIST_ELEM);
+    struct nlattr *key = mnl_attr_nest_start(out, NFTA_SET_ELEM_KEY);
+    mnl_attr_put(out, NFTA_DATA_VALUE, branch->key_bytes, branch->key);
+    mnl_attr_nest_end(out, key);
+    mnl_attr_nest_end(out, element);
+    mnl_attr_nest_end(out, list);
+    end_message(&batch->messages, out);
 }
 
 /* A chain can be deleted only when nothing jumps to it any more. */
@@ -483,8 +499,8 @@ static uint64_t counted_packets(struct netlink_attributes expression)
         netlink__find(netlink__nested(netlink__find(expression, NFTA_EXPR_DATA)), NFTA_COUNTER_PACKETS);
     uint64_t number = 0;
     if (str_eq(netlink__text(expression, NFTA_EXPR_NAME), "counter") && packets != NULL &&
-        netlink__bytes(packets) == sizeof number) {
-        memcpy(&number, netlink__data(packets), sizeof number);
+        mnl_attr_get_payload_len(packets) == sizeof number) {
+        memcpy(&number, mnl_attr_get_payload(packets), sizeof number);
     }
     return be64toh(number);
 }
@@ -510,11 +526,11 @@ static struct nft_element read_element(struct netlink_attributes list)
     const struct nlattr *expiration = netlink__find(list, NFTA_SET_ELEM_EXPIRATION);
     struct nft_element element = {0};
     uint64_t expires_ms = 0;
-    if (key != NULL && netlink__bytes(key) <= sizeof element.key) {
-        memcpy(element.key, netlink__data(key), netlink__bytes(key));
+    if (key != NULL && mnl_attr_get_payload_len(key) <= sizeof element.key) {
+        memcpy(element.key, mnl_attr_get_payload(key), mnl_attr_get_payload_len(key));
     }
-    if (expiration != NULL && netlink__bytes(expiration) == sizeof expires_ms) {
-        memcpy(&expires_ms, netlink__data(expiration), sizeof expires_ms);
+    if (expiration != NULL && mnl_attr_get_payload_len(expiration) == sizeof expires_ms) {
+        memcpy(&expires_ms, mnl_attr_get_payload(expiration), sizeof expires_ms);
     }
     element.expires_ms = (int64_t)be64toh(expires_ms);
     return element;

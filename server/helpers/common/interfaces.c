@@ -1,4 +1,4 @@
-/* See interfaces.h. */
+/* See interfaces.h. The static guest agent contains this file, and Debian has no static libmnl. */
 #include "interfaces.h"
 
 #include <arpa/inet.h>

@@ -39,7 +39,7 @@
 enum { MESSAGE_BYTES = 1024, IPV4_BITS = 32, RESTART_PAUSE_MS = 5000, MTU_MIN = 576 };
 enum { ARG_MODE = 1, ARG_PID, ARG_INTERFACE, ARG_REST, ARG_RESOLVER, ARG_GATEWAY };
 
-/* ---- netlink ---- */
+/* ---- netlink, without libmnl: each start of an application would wait for that library to load ---- */
 
 union message {
     struct nlmsghdr head;
