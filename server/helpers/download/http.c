@@ -11,6 +11,7 @@
 #include <openssl/pem.h>
 #include <openssl/x509.h>
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -263,11 +264,19 @@ static void set_options(struct transfer *in, const char *url)
 /* Viewers read errors in operations and warnings, so the credentials and the query are left out. */
 static char *url_for_errors(const char *url)
 {
-    const char *scheme_end = strstr(url, "://");
-    const char *authority = scheme_end != NULL ? scheme_end + strlen("://") : url;
-    const char *at = memrchr(authority, '@', strcspn(authority, "/?"));
-    const char *host = at != NULL ? at + 1 : authority;
-    return xasprintf("%.*s%.*s", (int)(authority - url), url, (int)strcspn(host, "?"), host);
+    static const CURLUPart hidden[] = {CURLUPART_USER, CURLUPART_PASSWORD, CURLUPART_QUERY, CURLUPART_FRAGMENT};
+    CURLU *parts = curl_url();
+    char *text = NULL;
+    if (curl_url_set(parts, CURLUPART_URL, url, CURLU_ALLOW_SPACE) == CURLUE_OK) {
+        for (size_t i = 0; i < countof(hidden); i++) {
+            curl_url_set(parts, hidden[i], NULL, 0);
+        }
+        curl_url_get(parts, CURLUPART_URL, &text, 0);
+    }
+    char *shown = xstrdup(text != NULL ? text : "Invalid URL");
+    curl_free(text);
+    curl_url_cleanup(parts);
+    return shown;
 }
 
 static void complete_answer(const struct transfer *in, CURLcode code)

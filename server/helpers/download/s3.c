@@ -81,10 +81,6 @@ static char *make_url(const json_t *in, const char *object, const char *query)
         buf_puts(&url, "/");
         url_escape(&url, segment);
     }
-    const char *scheme_end = strstr(url.data, "://");
-    if (scheme_end != NULL && strchr(scheme_end + strlen("://"), '/') == NULL) {
-        buf_puts(&url, "/"); /* the bucket is in the host name, and a signature needs a path */
-    }
     buf_printf(&url, "%s%s", str_empty(query) ? "" : "?", query != NULL ? query : "");
     free(copy);
     return buf_take(&url);

@@ -1,6 +1,7 @@
 /* See signature.h. */
 #include "signature.h"
 
+#include <curl/curl.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 #include <openssl/sha.h>
@@ -21,17 +22,14 @@ static const char *content_md5(const struct buf *body, struct arena *arena)
     return copy;
 }
 
-/* Leaves out the default port, as other clients do. */
-static const char *host_of(const char *url, const char **path, struct arena *arena)
+/* Returns "" for a part that the URL lacks. The default port is left out, as other clients do. */
+static const char *url_part(CURLU *url, CURLUPart part, struct arena *arena)
 {
-    const char *scheme_end = strstr(url, "://"), *begin = scheme_end != NULL ? scheme_end + strlen("://") : url;
-    *path = begin + strcspn(begin, "/?");
-    char *host = arena_strndup(arena, begin, (size_t)(*path - begin)), *port = strrchr(host, ':');
-    if (port != NULL && str_eq(port, str_prefix(url, "https:") ? ":443" : ":80")) {
-        *port = '\0';
-    }
-    const char *login_end = strrchr(host, '@');
-    return login_end != NULL ? login_end + 1 : host;
+    char *text = NULL;
+    const char *copy =
+        curl_url_get(url, part, &text, CURLU_NO_DEFAULT_PORT) == CURLUE_OK ? arena_strdup(arena, text) : "";
+    curl_free(text);
+    return copy;
 }
 
 static const char *authorization(const struct signature_request *request, const char *stamp, const char *names,
@@ -61,24 +59,27 @@ const char *const *signature_headers(const struct signature_request *request, st
 {
     const struct buf *body = request->body;
     char digest[2 * SHA256_DIGEST_LENGTH + 1], stamp[32];
-    const char *path = "";
+    CURLU *url = curl_url();
+    (void)curl_url_set(url, CURLUPART_URL, request->url, 0); /* The request reports an invalid URL. */
+    const char *host = url_part(url, CURLUPART_HOST, arena), *port = url_part(url, CURLUPART_PORT, arena);
+    const char *path = url_part(url, CURLUPART_PATH, arena), *query = url_part(url, CURLUPART_QUERY, arena);
+    curl_url_cleanup(url);
     struct tm utc;
     strftime(stamp, sizeof stamp, "%Y%m%dT%H%M%SZ", gmtime_r(&request->now, &utc));
     sha256_hex(body != NULL && body->len > 0 ? body->data : "", body != NULL ? body->len : 0, digest);
     const char *const sorted[][2] = {
         {"content-md5", body != NULL && str_eq(request->method, "PUT") ? content_md5(body, arena) : NULL},
         {"content-type", body != NULL ? "application/octet-stream" : NULL},
-        {"host", host_of(request->url, &path, arena)},
+        {"host", *port != '\0' ? arena_printf(arena, "%s:%s", host, port) : host},
         {"x-amz-content-sha256", digest},
         {"x-amz-date", stamp},
         {"x-amz-security-token", request->session_token},
     };
     const size_t known = sizeof sorted / sizeof *sorted;
-    const char **headers = arena_alloc(arena, (known + 2) * sizeof *headers), *query = strchr(path, '?');
+    const char **headers = arena_alloc(arena, (known + 2) * sizeof *headers);
     struct buf canonical = {0}, names = {0};
     size_t count = 0;
-    buf_printf(&canonical, "%s\n%.*s\n%s\n", request->method, (int)strcspn(path, "?"), path,
-               query != NULL ? query + 1 : "");
+    buf_printf(&canonical, "%s\n%s\n%s\n", request->method, path, query);
     for (size_t i = 0; i < known; i++) {
         if (!str_empty(sorted[i][1])) {
             buf_printf(&canonical, "%s:%s\n", sorted[i][0], sorted[i][1]);

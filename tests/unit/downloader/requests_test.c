@@ -35,15 +35,20 @@ static void retry_after_is_never_undercut(void **state)
 static void signs_like_amazon(void **state)
 {
     struct arena arena;
-    const struct signature_request request = {.method = "GET",
-                                              .url = "https://examplebucket.s3.amazonaws.com:443/?max-keys=2&prefix=J",
-                                              .region = "us-east-1",
-                                              .access_key = "example",
-                                              .secret_key = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY",
-                                              .now = 1369353600};
+    struct signature_request request = {.method = "GET",
+                                        .url = "https://examplebucket.s3.amazonaws.com:443/?max-keys=2&prefix=J",
+                                        .region = "us-east-1",
+                                        .access_key = "example",
+                                        .secret_key = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY",
+                                        .now = 1369353600};
     arena_init(&arena);
-    assert_non_null(strstr(signature_headers(&request, &arena)[3],
-                           "Signature=34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7"));
+    const char *authorization = signature_headers(&request, &arena)[3];
+    assert_non_null(
+        strstr(authorization, "Signature=34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7"));
+    request.url = "https://user:password@examplebucket.s3.amazonaws.com?max-keys=2&prefix=J";
+    assert_string_equal(signature_headers(&request, &arena)[3], authorization);
+    request.url = "http://[::1]:9000/bucket/a%2Bb";
+    assert_string_equal(signature_headers(&request, &arena)[0], "host: [::1]:9000");
     arena_clear(&arena);
 }
 
