@@ -57,8 +57,8 @@ static bool exceeds_mtu(const struct network *network, const struct lan_parent *
     return mtu != NULL && parent->mtu > 0 && strtol(mtu, NULL, 10) > parent->mtu;
 }
 
-/* A VLAN of a bridge that does not filter them is an interface such as br0.20. OVN's uplinks use that, and so did the
- * NICs of version 0.4; such networks stay as they are. `expected` says that the network is new, or has been a LAN. */
+/* A VLAN of a bridge that does not filter them is an interface such as br0.20. A network that uses one is no LAN,
+ * unless it is `expected` to be: it has been a LAN, or its parent has just been set. An uplink of OVN never is. */
 static struct lan_parent read_parent(const struct network *network, bool expected)
 {
     struct lan_parent parent = {0};
@@ -96,10 +96,10 @@ static bool is_same_parent(const struct lan_parent *a, const struct lan_parent *
                                                      a->filters_vlans == b->filters_vlans));
 }
 
-static bool has_same_segment(const struct network *a, const struct network *b)
+/* Every key of a new network has changed. */
+static bool has_changed(const struct network *now, const struct network *before, const char *key)
 {
-    return str_eq(network__get(a, "vlan"), network__get(b, "vlan")) &&
-           str_eq(network__get(a, "mtu"), network__get(b, "mtu"));
+    return before == NULL || !str_eq(network__get(now, key), network__get(before, key));
 }
 
 static void forget_results(const struct network *network, struct lan *lan)
@@ -117,12 +117,14 @@ static bool has_lost_port(const struct lan *lan)
            !sysfs_exists("", "/sys/class/net/%s/brif/%s", lan->parent.name, lan->port.name);
 }
 
-/* Version 0.4 accepted any value, but could use such a network only as an uplink of OVN. */
-static int check_new_mtu(const struct network *now, const struct network *before, const struct lan_parent *parent,
-                         struct error *err)
+static int validate_change(const struct network *now, const struct network *before, const struct lan_parent *parent,
+                           struct error *err)
 {
-    const bool is_new = before == NULL || !str_eq(network__get(now, "mtu"), network__get(before, "mtu")) ||
-                        !str_eq(network__get(now, "parent"), network__get(before, "parent"));
+    if (!parent->is_lan && network__get(now, "vlan.tagged") != NULL) {
+        return error_invalid(err, "config.vlan.tagged", "Config key \"vlan.tagged\" needs a bridge as the parent");
+    }
+    /* An MTU that is too large already must not prevent other changes. */
+    const bool is_new = has_changed(now, before, "mtu") || has_changed(now, before, "parent");
     if (!is_new || !parent->is_lan || is_for_ovn(now) || !exceeds_mtu(now, parent)) {
         return STATUS_OK;
     }
@@ -131,42 +133,71 @@ static int check_new_mtu(const struct network *now, const struct network *before
     return error_hint(err, "raise the MTU of the bridge and its ports in the host's network configuration first");
 }
 
-int lan__apply(struct network *now, const struct network *before, struct error *err)
+static bool is_marked(const struct network *network)
 {
-    AUTO(free_memory) char *mark = xasprintf("%s/" MARK_FILE, now->dir);
-    if (now->driver_state == NULL) {
-        now->driver_state = xcalloc(1, sizeof(struct lan));
+    AUTO(free_memory) char *mark = xasprintf("%s/" MARK_FILE, network->dir);
+    return access(mark, F_OK) == 0;
+}
+
+static void update_mark(const struct network *network, bool is_lan)
+{
+    AUTO(free_memory) char *mark = xasprintf("%s/" MARK_FILE, network->dir);
+    if (!is_lan) {
+        unlink(mark);
+    } else if (!is_marked(network)) {
+        file_write_atomic(mark, "", 0, 0600, ERROR_IGNORED); /* A full disk must not stop the network. */
     }
+}
+
+/* The probes start again if they would now reach another segment. */
+static int adopt_parent(struct network *now, const struct network *before, const struct lan_parent *parent,
+                        struct error *err)
+{
     struct lan *lan = now->driver_state;
-    const bool marked = access(mark, F_OK) == 0;
-    const bool requested = before != now;
-    const bool changed = before == NULL || !has_same_segment(now, before);
-    const bool expected = marked || lan->parent.is_lan || before == NULL ||
-                          !str_eq(network__get(now, "parent"), network__get(before, "parent"));
-    const struct lan_parent parent = read_parent(now, expected);
-    const char *tagged = network__get(now, "vlan.tagged");
-    if (requested && !parent.is_lan && tagged != NULL) {
-        return error_invalid(err, "config.vlan.tagged", "Config key \"vlan.tagged\" needs a bridge as the parent");
-    }
-    if (check_new_mtu(now, before, &parent, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (changed || !is_same_parent(&parent, &lan->parent) || has_lost_port(lan)) {
+    if (has_changed(now, before, "vlan") || has_changed(now, before, "mtu") || !is_same_parent(parent, &lan->parent) ||
+        has_lost_port(lan)) {
         if (lan_port_delete(&lan->port, err) != STATUS_OK) {
             return (int)err->code;
         }
         forget_results(now, lan);
     }
-    /* The ports of running instances have left a bridge that was created again. */
-    now->new_link = now->new_link || (!requested && lan->parent.is_lan && parent.index != lan->parent.index);
-    lan->parent = parent;
-    lan->recorded = requested ? lan__find(now) != NULL : lan->recorded;
-    if (parent.is_lan && !marked) {
-        file_write_atomic(mark, "", 0, 0600, ERROR_IGNORED); /* A full disk must not stop the network. */
-    } else if (!parent.is_lan && marked) {
-        unlink(mark);
+    lan->parent = *parent;
+    update_mark(now, parent->is_lan);
+    return STATUS_OK;
+}
+
+/* A user has created or changed the network. */
+static int apply_change(struct network *now, const struct network *before, const struct lan_parent *parent,
+                        struct error *err)
+{
+    if (validate_change(now, before, parent, err) != STATUS_OK || adopt_parent(now, before, parent, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    state_of(now)->recorded = lan__find(now) != NULL;
+    return STATUS_OK;
+}
+
+/* The configuration is the same, but the host may have changed. */
+static int restore(struct network *network, const struct lan_parent *parent, struct error *err)
+{
+    const struct lan_parent former = state_of(network)->parent;
+    if (adopt_parent(network, network, parent, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (former.is_lan && former.index != parent->index) {
+        network->new_link = true; /* The ports of running instances have left a bridge that was created again. */
     }
     return STATUS_OK;
+}
+
+int lan__apply(struct network *now, const struct network *before, struct error *err)
+{
+    if (now->driver_state == NULL) {
+        now->driver_state = xcalloc(1, sizeof(struct lan));
+    }
+    const bool was_lan = state_of(now)->parent.is_lan || is_marked(now);
+    const struct lan_parent parent = read_parent(now, was_lan || has_changed(now, before, "parent"));
+    return before == now ? restore(now, &parent, err) : apply_change(now, before, &parent, err);
 }
 
 int lan__remove(struct network *network, struct error *err)
