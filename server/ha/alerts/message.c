@@ -468,7 +468,8 @@ static const char *encode_header(const char *line, const char *separator, struct
     return take_text(&words, arena);
 }
 
-/* Quoted-printable passes every server, whatever the characters and the length of the lines. */
+/* Quoted-printable passes every server, whatever the characters and the length of the lines. libcurl encodes only
+ * the parts of a multipart message. */
 static void append_quoted_printable(struct buf *out, const char *text)
 {
     size_t column = 0;

@@ -647,7 +647,8 @@ static int read_envelope(struct reading *in, struct error *err)
 
 /* ---- the document ---- */
 
-/* Editors change the encoding without the declaration, so the bytes decide. Skips the byte order mark. */
+/* Editors change the encoding without the declaration, so the bytes decide. libxml2 would refuse Latin-1 that is
+ * declared as UTF-8, and UTF-8 that is declared as UTF-16. Skips the byte order mark. */
 static const char *detect_encoding(const char **text, size_t *length)
 {
     static const struct {

@@ -1,6 +1,9 @@
 /* The WebSocket client. It connects with TLS to a server that is identified by its certificate, upgrades the HTTP
  * connection, and starts a reading thread. The lock protects the connection, and is not held while waiting for the
- * socket. */
+ * socket.
+ *
+ * The daemon does not link libcurl, which would load Kerberos, LDAP and two dozen other libraries into it. Debian 12's
+ * has no WebSockets either, so it could replace only the connecting. */
 #include "stream.h"
 
 #include "proto/core/cert.h"
