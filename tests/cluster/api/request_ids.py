@@ -52,7 +52,7 @@ def check_backup_target(member):
     name, creation = {"name": "off"}, str(uuid.uuid4())
     request = name | {"config": {"directory": directory, "format": "archive"}}
     reports = [api.call("CreateBackupTarget", request, request_id=creation) for _ in range(2)]
-    key = api.call("GetServer").config["backups.target.off.encryption_key"]
+    key = api.call("GetServer", {"reveal": "*"}).config["backups.target.off.encryption_key"]
     assert [(report.format, report.encryption_key) for report in reports] == [("archive", key)] * 2, reports
     assert api.failure("CreateBackupTarget", request, request_id=UNUSED_ID).code == "ALREADY_EXISTS"
     request = name | {"config": {"verify_schedule": "@never"}, "if_match": api.call("GetBackupTarget", name).etag}
