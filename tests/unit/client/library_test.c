@@ -31,6 +31,21 @@ static void calls(void **state)
     assert_int_equal(covey_call(client, "Profiles/GetProfile", "{\"update_mask\":\"name\"}", &reply, NULL, &err), COVEY_INVALID_ARGUMENT);
 }
 
+/* The preceding release would ignore the field. */
+static void refuses_a_new_field_for_an_older_server(void **state)
+{
+    static const char method[] = "BackupTargetSettings/UpdateBackupTarget";
+    static const char request[] = "{\"name\":\"off\",\"forget_retired_keys\":true}";
+    struct covey_error err;
+    fake_set("UpdateBackupTarget", 0, "{}");
+    fake_set("GetServer", 0, "{\"auth\":\"trusted\",\"environment\":{\"covey_version\":\"0.5.0\"}}");
+    assert_int_equal(covey_call(client, method, request, NULL, NULL, &err), COVEY_FAILED_PRECONDITION);
+    assert_non_null(strstr(err.text, "covey 0.5.0, which would ignore forget_retired_keys"));
+    assert_int_equal(covey_call(client, method, "{\"name\":\"off\"}", NULL, NULL, &err), 0);
+    fake_set("GetServer", 0, "{\"auth\":\"trusted\",\"environment\":{\"covey_version\":\"0.6.0\"}}");
+    assert_int_equal(covey_call(client, method, request, NULL, NULL, &err), 0);
+}
+
 static void messages(void **state)
 {
     struct covey_error err;
@@ -179,6 +194,7 @@ static int stop(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(calls), cmocka_unit_test(messages), cmocka_unit_test(waits), cmocka_unit_test(runs),
-                                       cmocka_unit_test(events_and_streams), cmocka_unit_test(connections)};
+                                       cmocka_unit_test(events_and_streams), cmocka_unit_test(connections),
+                                       cmocka_unit_test(refuses_a_new_field_for_an_older_server)};
     return cmocka_run_group_tests(tests, start, stop);
 }
