@@ -2,9 +2,11 @@
  * directory and exits with QEMU. The guest agent mounts the share. */
 #include "back_ends.h"
 #include "hardware_parts.h"
+#include "proto/core/hint.h"
 #include "proto/core/program.h"
 #include "server/agent/system/host_context.h"
 #include "server/helpers/machine/config_share.h"
+#include "server/model/keys/key_table.h"
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -40,17 +42,36 @@ void shares__describe_config(struct device_view *view)
     }
 }
 
-/* The mount options are for the guest. */
+/* The mount options are for the guest, and `shift` is for the server. */
 static struct device without_mount_options(const struct device *device, struct arena *arena)
 {
     struct device_option *options = arena_alloc(arena, device->option_count * sizeof *options);
     struct device copy = {device->name, options, 0};
     for (size_t i = 0; i < device->option_count; i++) {
-        if (!str_eq(device->options[i].key, "raw.mount.options")) {
+        if (!words_contain("raw.mount.options shift", device->options[i].key)) {
             options[copy.option_count++] = device->options[i];
         }
     }
     return copy;
+}
+
+/* As for a container, the guest's users are unprivileged users of the host, unless an administrator has set `shift`. */
+static int choose_users(const struct device_view *view, const struct device *device, json_t *part, struct error *err)
+{
+    const json_t *now = devices__now(view, device->name, share_part.name);
+    const bool is_confined = json_object_get(part, "volume") != NULL || json_object_get(part, "beneath") != NULL;
+    const bool shifts = devices__flag(device, "shift", false);
+    if (shifts && is_confined) {
+        return error_set(err, STATUS_PERMISSION_DENIED,
+                         "Failed to start device \"%s\": Disks of this project must not shift IDs", device->name);
+    }
+    /* A share that an earlier version has started has neither field. The guest must not lose it while it runs. */
+    if (!is_confined && str_eq(part_text(now, "source"), part_text(part, "source")) &&
+        json_object_get(now, "users") == NULL && json_object_get(now, "host_ids") == NULL) {
+        return STATUS_OK;
+    }
+    json_object_set_new(part, shifts ? "host_ids" : "users", shifts ? json_true() : id_ranges_json(view->ids));
+    return STATUS_OK;
 }
 
 int shares__describe(struct device_view *view, const struct device *device, struct error *err)
@@ -78,9 +99,8 @@ int shares__describe(struct device_view *view, const struct device *device, stru
     hardware__label(device->name, tag, sizeof tag);
     json_object_update_new(part, json_pack("{s:s, s:s, s:s+, s:s}", "kind", share_part.name, "tag", tag, "path", "/",
                                            part_text(part, "path"), "options", options != NULL ? options : ""));
-    /* Only an administrator can let the guest's root create files that belong to the host's root. */
-    if (json_object_get(part, "volume") != NULL || json_object_get(part, "beneath") != NULL) {
-        json_object_set_new(part, "users", id_ranges_json(view->ids));
+    if (choose_users(view, device, part, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return hardware__choose_port(view, part, false, err);
 }
@@ -129,6 +149,10 @@ static void explain_failure(const struct part_owner *owner, const json_t *part, 
     if (file_read(path, LOG_BYTES_MAX, &log, ERROR_IGNORED) == STATUS_OK && log.len > 1) {
         char cause[PROGRAM_CAUSE_BYTES];
         error_prefix(err, "virtiofsd (%s)", program_cause(log.data, cause));
+    }
+    if (log.len > 1 && json_object_get(part, "users") != NULL && json_object_get(part, "volume") == NULL &&
+        json_object_get(part, "beneath") == NULL && parts__kind(part) == &share_part) {
+        error_hint(err, "if only its owner may enter the directory, set shift=true on the device");
     }
     buf_free(&log);
     free(path);

@@ -161,8 +161,8 @@ static int check_machine_device(const struct device *device, const char *type, s
     if (str_eq(device_get(device, "io.bus"), "sata") && check_sata_disk(device, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return refuse_options(device, "shift propagation recursive initial.copy",
-                          "Option \"%s\" is only supported by containers", err);
+    return refuse_options(device, "propagation recursive initial.copy", "Option \"%s\" is only supported by containers",
+                          err);
 }
 
 int device_check_type(const struct device *device, enum instance_type type, struct error *err)

@@ -132,8 +132,16 @@ def check_growth(guest):
 
 
 def check_shares(guest, directory):
-    assert guest.run("cat /srv/host/file; echo back >/srv/host/reply") == "shared"
-    assert read(f"{directory}/reply") == b"back\n"
+    assert guest.run("cat /srv/host/file; touch /srv/host/reply || echo ' refused'") == "shared refused"
+    os.chmod(directory, 0o777)
+    guest.run("echo back >/srv/host/reply")
+    assert read(f"{directory}/reply") == b"back\n" and os.stat(f"{directory}/reply").st_uid > 65535
+    guest.device("add", "trusted", "disk", f"source={directory}", "path=/srv/trusted", "shift=true")
+    assert guest.run("touch /srv/trusted/own; mknod /srv/trusted/null c 1 3 || echo refused") == "refused"
+    assert os.stat(f"{directory}/own").st_uid == 0
+    with_trusted = servers(guest.member)
+    guest.device("remove", "trusted")
+    wait_until(lambda: len(servers(guest.member)) < len(with_trusted), SECONDS, "the end of virtiofsd")
     guest.device("add", "view", "disk", f"source={directory}", "path=/srv/view", "readonly=true")
     assert guest.run("cat /srv/view/reply; mount -o remount,rw /srv/view; touch /srv/view/new || echo refused") == \
         "back\nrefused"

@@ -87,7 +87,7 @@ static void raise_file_limit(void)
 }
 
 /* The mount enforces "readonly", which older versions of virtiofsd cannot. With "users", the server runs in a user
- * namespace with that map. */
+ * namespace with that map. In no case can it create device nodes, which would give access to the host's devices. */
 static void become_virtiofsd(const json_t *in, int listener, struct error *err)
 {
     const json_t *ids = json_object_get(in, "users");
@@ -112,7 +112,7 @@ static void become_virtiofsd(const json_t *in, int listener, struct error *err)
     /* The virtiofsd of QEMU 7 and its successor have no common option for the log level. */
     setenv("RUST_LOG", "error", 1);
     execl(helper__text(in, "program"), "virtiofsd", option, "--rlimit-nofile=0", "-o", "source=" SHARE_PATH, "-o",
-          "xattr", (char *)NULL);
+          "xattr", "-o", "modcaps=-mknod", (char *)NULL);
     error_errno(err, errno, "Failed to run %s", helper__text(in, "program"));
 }
 
