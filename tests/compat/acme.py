@@ -131,6 +131,16 @@ def leader_dies_during_order(cluster, authority):
     return before["fingerprint"]
 
 
+def record_arguments():
+    """Returns the file with all arguments of lego, which every local user can read while it runs."""
+    wrapper = pathlib.Path(harness.CURRENT.dir, "wrappers", "lego")
+    wrapper.parent.mkdir()
+    wrapper.write_text(f'#!/bin/sh\necho "$@" >>{wrapper}.arguments\nexec {shutil.which("lego")} "$@"\n')
+    wrapper.chmod(0o755)
+    os.environ["PATH"] = f"{wrapper.parent}:{os.environ['PATH']}"
+    return wrapper.with_suffix(".arguments")
+
+
 @test(600, cost="slow")
 def acme_certificate():
     needs_covey("LXD 5.0 has no ACME")
@@ -138,6 +148,7 @@ def acme_certificate():
     clock = pathlib.Path(harness.CURRENT.dir, "clock")
     clock.write_bytes(struct.pack("q", 0))
     os.environ["COVEY_TEST_CLOCK_OFFSET_S"] = f"@{clock}"
+    arguments = record_arguments()
     cluster = Cluster(3)
     base = client_certificate(OWN_NAME)
     if cluster.single:
@@ -166,6 +177,7 @@ def acme_certificate():
         authority.resolve_all_to(cluster[3].host)
         configure(cluster[2], settings | {"acme.http.port": f"{cluster[3].host}:80"})
         first = wait_new(cluster[2], "")
+        assert "--eab" in arguments.read_text() and settings["acme.eab.hmac"] not in arguments.read_text()
         assert first["domains"] == [DOMAIN, SECOND] and first["last_error"] == "", first
         for name, fingerprint in (DOMAIN, first["fingerprint"]), (SECOND, first["fingerprint"]), ("other.net", own):
             wait_presented(cluster, name, fingerprint)

@@ -26,9 +26,10 @@ struct web_answer {
     char type[256];                                         /* Content-Type */
     char image_hash[80], image_url[DOWNLOAD_URL_BYTES_MAX]; /* LXD-Image-Hash, LXD-Image-URL */
     char etag[256];
-    char challenge[DOWNLOAD_URL_BYTES_MAX]; /* WWW-Authenticate */
-    char range[96], digest[80], region[64]; /* Content-Range, Docker-Content-Digest, x-amz-bucket-region */
-    char location[DOWNLOAD_URL_BYTES_MAX];  /* where redirections have led, or "" */
+    char challenge[DOWNLOAD_URL_BYTES_MAX];           /* WWW-Authenticate */
+    char range[96], digest[80], region[64];           /* Content-Range, Docker-Content-Digest, x-amz-bucket-region */
+    char location[DOWNLOAD_URL_BYTES_MAX];            /* where redirections have led, or "" */
+    char nonce[512], created[DOWNLOAD_URL_BYTES_MAX]; /* Replay-Nonce, Location */
     int64_t retry_after_s;
     bool transient; /* the request has failed, but may succeed later */
 };
@@ -70,8 +71,9 @@ struct web_upload {
 int web_post_files(const char *url, const struct web_upload *files, size_t count, const char *const *headers,
                    json_t **out, struct error *err);
 /* Sends one request to an API, over HTTP or HTTPS, without redirects. `in` has "method", "url", "authorization",
- * "timeout_ms" and optionally the encoded "form". Without "proxies" it uses none. Any response is a success, and sets
- * "status", "body" (base64) and "retry_after_s" in `out`. A timeout gives DEADLINE_EXCEEDED. */
+ * "timeout_ms" and optionally the encoded "form", which is a signed message if "is_jose". Without "proxies" it uses
+ * none. Any response is a success, and sets "status", "body" (base64), "retry_after_s", "nonce" and "location" in
+ * `out`. A timeout gives DEADLINE_EXCEEDED. */
 int web_request(const json_t *in, json_t *out, struct error *err);
 struct web_signed {
     const char *method, *url;

@@ -184,6 +184,8 @@ static size_t on_header(char *data, size_t size, size_t count, void *ud)
     if (strncasecmp(in->answer->challenge, "Bearer ", strlen("Bearer ")) != 0) { /* a server may offer several */
         keep_header(line, "WWW-Authenticate", in->answer->challenge, sizeof in->answer->challenge);
     }
+    keep_header(line, "Replay-Nonce", in->answer->nonce, sizeof in->answer->nonce);
+    keep_header(line, "Location", in->answer->created, sizeof in->answer->created);
     keep_header(line, "LXD-Image-Hash", in->answer->image_hash, sizeof in->answer->image_hash);
     keep_header(line, "LXD-Image-URL", in->answer->image_url, sizeof in->answer->image_url);
     return size * count;
@@ -468,6 +470,9 @@ int web_request(const json_t *in, json_t *out, struct error *err)
     char *authorization = xasprintf("Authorization: %s", text_of(in, "authorization"));
     struct curl_slist *headers = curl_slist_append(curl_slist_append(NULL, authorization), "Accept: application/json");
     CURL *curl = transfer.curl;
+    if (json_is_true(json_object_get(in, "is_jose"))) {
+        headers = curl_slist_append(headers, "Content-Type: application/jose+json");
+    }
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
     curl_easy_setopt(curl, CURLOPT_FOLLOWLOCATION, 0L);
     curl_easy_setopt(curl, CURLOPT_SHARE, NULL); /* libcurl would repeat the request if an old connection broke */
@@ -485,6 +490,8 @@ int web_request(const json_t *in, json_t *out, struct error *err)
         json_object_set_new(out, "status", json_integer(answer.status));
         json_object_set_new(out, "body", json_string(encoded));
         json_object_set_new(out, "retry_after_s", json_integer(answer.retry_after_s));
+        json_object_set_new(out, "nonce", json_string(answer.nonce)); /* skips a text that is not UTF-8 */
+        json_object_set_new(out, "location", json_string(answer.created));
         free(encoded);
     }
     curl_easy_cleanup(curl);

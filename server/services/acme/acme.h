@@ -37,6 +37,14 @@ int64_t acme__next_order_s(const struct acme_row *row, const struct acme_setting
 int acme__create_key(const char **key_pem, struct arena *arena, struct error *err);
 int acme__import_key(const char *pem, const char **key_pem, struct arena *arena, struct error *err);
 int acme__thumbprint(const char *key_pem, const char **thumbprint, struct arena *arena, struct error *err);
+/* The signed request to `url` for a new account with the settings' external account binding. */
+int acme__sign_registration(const struct acme_settings *settings, const char *key_pem, const char *url,
+                            const char *nonce, const char **message, struct arena *arena, struct error *err);
+
+/* ---- binding.c ---- */
+/* Registers the row's key with the settings' external account binding, and sets the row's account. */
+int acme__register_bound(const struct acme_settings *settings, struct acme_row *row, struct arena *arena,
+                         struct error *err);
 
 /* ---- lego.c ---- */
 int acme__check_lego(const struct acme_settings *settings, struct error *err);

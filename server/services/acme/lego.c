@@ -119,11 +119,7 @@ static const char *const *build_arguments(const struct lego_run *run)
     add_pair(&words, "--server", settings->ca_url);
     add_pair(&words, "--email", settings->email);
     if (*settings->eab_kid != '\0') {
-        words_add(&words, "--eab");
-    }
-    if (*run->row->account == '\0') { /* local users can read the arguments, so the key is passed only to register */
-        add_pair(&words, run->is_v5 ? "--eab.kid" : "--kid", settings->eab_kid);
-        add_pair(&words, run->is_v5 ? "--eab.hmac" : "--hmac", settings->eab_hmac);
+        words_add(&words, "--eab"); /* the account exists, so lego does not need the key */
     }
     if (!run->is_v5) {
         words_add(&words, "run");

@@ -21,7 +21,8 @@ static int obtain_certificate(const struct acme_settings *settings, struct acme_
                               struct error *err)
 {
     const char *thumbprint = NULL;
-    if (*row->account == '\0' && acme__register(settings, row, arena, err) != STATUS_OK) {
+    auto const register_account = *settings->eab_kid != '\0' ? acme__register_bound : acme__register;
+    if (*row->account == '\0' && register_account(settings, row, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (settings->uses_dns) {
