@@ -14,6 +14,7 @@ import re
 import shlex
 import shutil
 import signal
+import struct
 import subprocess
 import sys
 import time
@@ -216,6 +217,23 @@ def copy_library_in_use(member):
     covey(member, "backup restore t mapped/media back --storage default")
     for name in ("copied", "back"):
         assert "@never" not in covey(member, f"storage volume show default {name}")
+
+
+def acls(cluster, nas):
+    """The kernel's server shows a POSIX ACL as an NFSv4 ACL."""
+    first = cluster[1]
+    shared = nas.root / "open/team/shared"
+    shared.parent.mkdir()
+    shared.touch()
+    entries = (1, 6, -1), (2, 6, 4242), (4, 4, -1), (16, 6, -1), (32, 4, -1)  # user:4242:rw-
+    os.setxattr(shared, "system.posix_acl_access",
+                struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries))
+    create_pool(first)
+    covey(first, "storage volume create nas team nfs.directory=team")
+    for member in cluster:
+        fails(first, "NFSv4 ACL", f"storage volume copy nas/team default/team --destination-target {member.name}")
+    shared.unlink()
+    covey(first, "storage volume copy nas/team nas/copy")
 
 
 def library(cluster, nas):
@@ -523,7 +541,7 @@ def walk(cluster, nas, seed="1"):
     nfs_walk.run(int(seed), WALK_STEPS, cluster, nas)
 
 
-STEPS = (caches, walk, manual, refusals, volumes, library, sizes, restart_under_load, hang, new_address, failover)
+STEPS = (caches, walk, manual, refusals, volumes, acls, library, sizes, restart_under_load, hang, new_address, failover)
 
 
 def check(server, members, *steps):

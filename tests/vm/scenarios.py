@@ -154,7 +154,7 @@ def ci_nfs_on_a_single_server():
 
 @scenario(HOUR, needs="kernel-lvm-nfs")
 def nfs_of_the_kernel():
-    on_nfs("kernel", 2, "volumes", "restart_under_load", "hang", "new_address", "caches")
+    on_nfs("kernel", 2, "volumes", "acls", "restart_under_load", "hang", "new_address", "caches")
 
 
 @scenario(HOUR, needs="kernel-lvm-nfs")

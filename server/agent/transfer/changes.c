@@ -4,6 +4,7 @@
 #include "proto/rpc/bytes.h"
 #include "server/agent/storage/deltas.h"
 #include "server/agent/storage/idmaps.h"
+#include "server/agent/storage/nfs_acls.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/limits.h"
@@ -209,6 +210,9 @@ int changes__send(void *ud, const char *path, struct error *err)
     struct worker sender;
     struct error why = ERROR_INIT;
     json_t *answer = NULL;
+    if (source->call != NULL && nfs_acls__check_copy(path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     json_t *arguments = json_pack(
         "{s:s, s:I, s:i, s:o, s:b, s:b, s:b, s:b}", "volume", path, "size", (json_int_t)source->host->map.size, "scope",
         (int)source->scope, "manifest", descriptor_path(source->manifest), "last", (int)source->last, "in_use",

@@ -12,6 +12,7 @@
 #include "server/agent/instance/instance.h"
 #include "server/agent/instance/logs.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/nfs_acls.h"
 #include "server/agent/storage/deltas.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/owners.h"
@@ -147,10 +148,23 @@ static int send_path(void *ud, const char *path, struct error *err)
     return send_volume(to->host, path, to->call, err);
 }
 
+/* Examines the volume itself, because a temporary copy of it has no ACLs. */
+static int check_acls(struct host *host, const Covey__Internal__V1__VolumeSpec *spec, struct error *err)
+{
+    struct opened_volume volume = {0};
+    if (spec == NULL || spec->pool == NULL || !str_eq(spec->pool->driver, "nfs") || spec->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM)
+        return STATUS_OK;
+    int rc = volume__open_existing(host, spec, VOLUME_FILES, &volume, err);
+    rc = rc ? rc : nfs_acls__check_copy(volume.path, err);
+    volume__close(&volume);
+    return rc;
+}
+
 int transfer__fetch_volume(struct host *host, const Covey__Internal__V1__VolumeSpec *spec, struct rpc_call *call, struct error *err)
 {
     struct sending to = {host, call};
-    int rc = volumes__read_stable(host, spec, send_path, &to, err);
+    int rc = check_acls(host, spec, err);
+    rc = rc ? rc : volumes__read_stable(host, spec, send_path, &to, err);
     malloc_trim(0);
     return rc;
 }

@@ -5,6 +5,7 @@
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/disk.h"
+#include "server/agent/storage/nfs_acls.h"
 #include "server/agent/storage/nfs_volumes.h"
 #include "server/agent/storage/volume_descriptions.h"
 #include "server/agent/storage/volume_ids.h"
@@ -76,6 +77,11 @@ static int copy_pair(struct volume_pair *pair, struct error *err)
 {
     const struct opened_volume *source = &pair->source;
     if (writers__check_local(source->spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (source->spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM &&
+        pair->target.spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM &&
+        nfs_acls__check_copy(source->path, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool leaves_pool = !str_eq(source->pool.folder, pair->target.pool.folder);
