@@ -1,10 +1,12 @@
 /* The metadata that restic does not save or restore: the flags of chattr, and in a user namespace the attributes that
  * only the host's root can set. If a volume has any, the snapshot has the file /backup/flags/PREFIX, with a line
  * "FLAGS PATH" or "x NAME VALUE PATH" for each. Names and paths are escaped as in URLs, and values are in base64.
- * Version 0.3 ignores the lines of attributes. */
+ * restic also misses two rare cases: "t SECONDS NANOSECONDS PATH" is a time that it would restore wrongly, and
+ * "l FIRST PATH" is another name of a symbolic link or FIFO. Earlier versions ignore unknown lines. */
 #include "restic.h"
 
 #include "entries.h"
+#include "proto/core/cleanup.h"
 #include "proto/core/url.h"
 #include "server/helpers/common/confine.h"
 #include "server/model/storage/file_attributes.h"
@@ -25,10 +27,15 @@
 enum { OPEN_FLAGS = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_NOATIME | O_CLOEXEC };
 
 #define ATTRIBUTE_LINE "x "
+#define TIME_LINE "t "
+#define LINK_LINE "l "
+
+static constexpr int64_t RESTORED_SECONDS_MAX = INT64_MAX / 1000000000 - 1; /* restic counts nanoseconds in 64 bits */
 
 struct walk {
     struct buf path;   /* of the current file, escaped */
     FILE *list;        /* receives the lines, */
+    json_t *firsts;    /* with `list`: the first path of each special file with several names, by inode */
     json_t *wanted;    /* unless this has the flags to set, by path */
     bool privileged;   /* may set FILE_FLAGS_LOCKS and the attributes */
     bool removes;      /* the attributes of the lines are removed instead */
@@ -73,9 +80,37 @@ static int list_attributes(const struct walk *walk, struct file_reference file, 
                : error_errno(err, errno, "Failed to read the attributes of \"%.200s\"", walk->path.data);
 }
 
+static void list_time(const struct walk *walk, const struct stat *st)
+{
+    if (st->st_mtim.tv_sec > RESTORED_SECONDS_MAX || st->st_mtim.tv_sec < -RESTORED_SECONDS_MAX) {
+        (void)fprintf(walk->list, TIME_LINE "%lld %ld %s\n", (long long)st->st_mtim.tv_sec, st->st_mtim.tv_nsec,
+                      walk->path.data); /* a failure stays in the FILE */
+    }
+}
+
+static void list_link(const struct walk *walk, const struct stat *st)
+{
+    char inode[2 * sizeof "18446744073709551615"];
+    if (st->st_nlink < 2 || !(S_ISLNK(st->st_mode) || S_ISFIFO(st->st_mode))) {
+        return;
+    }
+    snprintf(inode, sizeof inode, "%ju:%ju", (uintmax_t)st->st_dev, (uintmax_t)st->st_ino);
+    const char *first = helper__text(walk->firsts, inode);
+    if (*first == '\0') {
+        json_object_set_new(walk->firsts, inode, json_string(walk->path.data));
+    } else {
+        (void)fprintf(walk->list, LINK_LINE "%s %s\n", first, walk->path.data); /* a failure stays in the FILE */
+    }
+}
+
 /* Only regular files and directories have flags. */
 static int walk_special(const struct walk *walk, int parent, const char *name, struct error *err)
 {
+    struct stat st;
+    if (walk->list != NULL && fstatat(parent, name, &st, AT_SYMLINK_NOFOLLOW) == 0) {
+        list_time(walk, &st);
+        list_link(walk, &st);
+    }
     char path[sizeof "/proc/self/fd/2147483647/" + NAME_MAX];
     snprintf(path, sizeof path, "/proc/self/fd/%d/%s", parent, name);
     return walk->list != NULL ? list_attributes(walk, (struct file_reference){-1, path}, err) : STATUS_OK;
@@ -117,6 +152,10 @@ static int walk_entry(struct walk *walk, int parent, const struct dirent *entry,
 static int list_file(const struct walk *walk, int fd, struct error *err)
 {
     const unsigned flags = file_flags_get_all(fd) & (FILE_FLAGS_KEPT | FS_NOCOMP_FL);
+    struct stat st;
+    if (fstat(fd, &st) == 0) {
+        list_time(walk, &st);
+    }
     if (flags != 0) {
         (void)fprintf(walk->list, "%u %s\n", flags, walk->path.data); /* a failure stays in the FILE */
     }
@@ -186,7 +225,9 @@ static int write_list(const char *volume, const char *file, bool *found, struct 
     if (walk.list == NULL) {
         return error_errno(err, errno, "Failed to create %s", file);
     }
+    walk.firsts = json_object();
     int status = walk_volume(&walk, volume, err);
+    json_decref(walk.firsts);
     const bool has_failed = ferror(walk.list) != 0;
     *found = ftello(walk.list) > 0;
     if ((fclose(walk.list) != 0 || has_failed || (!*found && unlink(file) < 0)) && status == STATUS_OK) {
@@ -249,10 +290,81 @@ static void read_attribute(struct walk *walk, const char *fields)
     arena_clear(&arena);
 }
 
+/* A name in an open directory of the volume, to which no symbolic link has led. */
+struct place {
+    int parent;
+    const char *name;
+};
+
+static bool open_place(const char *escaped, size_t length, struct place *out, struct arena *arena)
+{
+    const char *path = url_decode(arena, escaped, length), *slash = path != NULL ? strrchr(path, '/') : NULL;
+    if (path == NULL || !helper__in_rootfs(path) || (slash != NULL && str_eq(slash, "/.."))) {
+        errno = EINVAL;
+        return false;
+    }
+    out->name = slash != NULL ? slash + 1 : path;
+    out->parent =
+        helper__open_within(AT_FDCWD, slash != NULL ? arena_strndup(arena, path, (size_t)(slash - path)) : ".",
+                            O_RDONLY | O_DIRECTORY, 0, RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
+    return out->parent >= 0;
+}
+
+/* `fields` is "SECONDS NANOSECONDS PATH". */
+static bool apply_time(const char *fields, struct place *file, struct arena *arena)
+{
+    struct timespec times[2] = {{.tv_nsec = UTIME_OMIT}};
+    char *rest = NULL;
+    times[1].tv_sec = strtoll(fields, &rest, 10);
+    times[1].tv_nsec = strtol(rest, &rest, 10);
+    rest += *rest == ' ';
+    return open_place(rest, strlen(rest), file, arena) &&
+           utimensat(file->parent, file->name, times, AT_SYMLINK_NOFOLLOW) == 0;
+}
+
+/* `fields` is "FIRST PATH". The volume may have been in use, so the two names may have got different types. */
+static bool apply_link(const char *fields, struct place *first, struct place *other, struct arena *arena)
+{
+    const size_t length = strcspn(fields, " ");
+    const char *path = fields + length + (fields[length] == ' ');
+    struct stat one, two, directory;
+    if (!open_place(fields, length, first, arena) || !open_place(path, strlen(path), other, arena) ||
+        fstatat(first->parent, first->name, &one, AT_SYMLINK_NOFOLLOW) < 0 ||
+        fstatat(other->parent, other->name, &two, AT_SYMLINK_NOFOLLOW) < 0 || fstat(other->parent, &directory) < 0) {
+        return false;
+    }
+    if (one.st_ino == two.st_ino || one.st_mode != two.st_mode || !(S_ISLNK(one.st_mode) || S_ISFIFO(one.st_mode))) {
+        return true;
+    }
+    return unlinkat(other->parent, other->name, 0) == 0 &&
+           linkat(first->parent, first->name, other->parent, other->name, 0) == 0 &&
+           futimens(other->parent, (struct timespec[]){directory.st_atim, directory.st_mtim}) == 0;
+}
+
+/* The volume may lack the file, if that is a socket, or was deleted during the backup. */
+static void read_correction(struct walk *walk, const char *line)
+{
+    struct place first = {.parent = -1}, other = {.parent = -1};
+    struct arena arena;
+    arena_init(&arena);
+    const bool applied = str_prefix(line, TIME_LINE) ? apply_time(line + strlen(TIME_LINE), &first, &arena)
+                                                     : apply_link(line + strlen(LINK_LINE), &first, &other, &arena);
+    if (!applied && !helper__has_vanished(errno)) {
+        error_errno(&walk->line, errno, "Failed to restore the time or the link of \"%.200s\"", strrchr(line, ' ') + 1);
+    }
+    close_descriptor(&first.parent);
+    close_descriptor(&other.parent);
+    arena_clear(&arena);
+}
+
 static void read_line(void *ud, const char *line)
 {
     struct walk *walk = ud;
-    if (!str_prefix(line, ATTRIBUTE_LINE)) {
+    if (str_prefix(line, TIME_LINE) || str_prefix(line, LINK_LINE)) {
+        if (!walk->removes && walk->line.code == STATUS_OK) {
+            read_correction(walk, line);
+        }
+    } else if (!str_prefix(line, ATTRIBUTE_LINE)) {
         char *path = NULL;
         const long flags = strtol(line, &path, 10);
         json_object_set_new(walk->wanted, path + (*path == ' '), json_integer(flags));

@@ -28,14 +28,6 @@ def start_member(driver="btrfs"):
     return cluster, cluster[1]
 
 
-def assert_restored(wanted, top):
-    """restic separates the names of a symbolic link or a FIFO that has several."""
-    def comparable(files):
-        return {name: [*facts[:6], facts[6] if stat.S_ISREG(int(facts[0], 8)) else "", facts[7]]
-                for name, facts in files.items()}
-    assert_same(comparable(wanted), comparable(describe(top)))
-
-
 def volume_path(member, table, condition, directory):
     (volume,), = sql(member, f"SELECT volume FROM {table} WHERE {condition}")
     return on_host(f"{member.dir}/storage-pools/own/{directory}/{volume}/rootfs")
@@ -88,8 +80,8 @@ def check_states(cluster, member, snapshots, exports):
         member.covey("import", export(member, key), "exported")
     for name in ("copy", "exported")[:1 + exports]:
         for snapshot, (root, data) in states.items():
-            assert_restored(root, f"{root_of(member, name, snapshot)}/root/files")
-            assert_restored(data, f"{files_of(member, name, snapshot)}/files")
+            assert_same(root, describe(f"{root_of(member, name, snapshot)}/root/files"))
+            assert_same(data, describe(f"{files_of(member, name, snapshot)}/files"))
         assert os.stat(f"{root_of(member, name)}/root/files/release").st_blocks * 512 < HOLE_BYTES
     member.covey("config", "device", "remove", "copy", "data")
     member.covey("start", "copy")
@@ -140,6 +132,25 @@ def restic_backups_restore_exactly():
     cluster, member = start_member()
     check_listing(member, check_states(cluster, member, snapshots=1, exports=False))
     check_restic_alone(member)
+
+
+@test(120)
+def restic_restores_rare_files():
+    use_restic()
+    member = Cluster(1, config=directory_config())[1]
+    volumes = "/1.0/storage-pools/default/volumes/custom"
+    member.covey("storage", "volume", "create", "default", "data")
+    top = on_host(f"{member.dir}/storage-pools/default/custom/default_data")
+    os.mkdir(f"{top}/inner")
+    os.mkfifo(f"{top}/pipe")
+    os.symlink("nowhere", f"{top}/link")
+    os.mknod(f"{top}/late file")
+    for name in "pipe", "link":
+        os.link(f"{top}/{name}", f"{top}/inner/{name}", follow_symlinks=False)
+    for name in "late file", "inner", "link":
+        os.utime(f"{top}/{name}", (0, 11_000_000_000), follow_symlinks=False)  # in 2318
+    restore(member, back_up(member, f"{volumes}/data"), "copy")
+    assert_same(describe(top), describe(on_host(f"{member.dir}/storage-pools/default/custom/default_copy")))
 
 
 @test(900, cost="long")
@@ -267,13 +278,13 @@ def restic_restores_a_new_cluster():
     member.covey("delete", "c1/deleted")
     member.covey("backup", "recover", "off", "c1", "--in-place", seconds=SECONDS)
     member.covey("stop", "--force", "c1")
-    assert_restored(deleted[0], f"{root_of(member, 'c1', 'deleted')}/root/files")
+    assert_same(deleted[0], describe(f"{root_of(member, 'c1', 'deleted')}/root/files"))
     fresh = cluster.add().bootstrap(directory_config())
     fresh.covey("storage", "create", "own", "dir")
     fresh.covey("backup", "restore", "off", seconds=SECONDS)
     for one in (member, fresh):
-        assert_restored(wanted[0], f"{root_of(one, 'c1')}/root/files")
-        assert_restored(wanted[1], f"{files_of(one, 'data')}/files")
+        assert_same(wanted[0], describe(f"{root_of(one, 'c1')}/root/files"))
+        assert_same(wanted[1], describe(f"{files_of(one, 'data')}/files"))
     assert os.path.getsize(export(fresh, database)) > 0
 
 
