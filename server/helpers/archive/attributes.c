@@ -160,6 +160,22 @@ void helper__flags_defer(struct deferred_flags *list, struct archive_entry *entr
     }
 }
 
+int helper__check_flags(int fd, unsigned wanted, const char *path, struct error *err)
+{
+    const unsigned lost = wanted & FILE_FLAGS_REQUIRED & ~file_flags_get(fd);
+    if (lost == 0) {
+        return STATUS_OK;
+    }
+    const char letter = (lost & FS_IMMUTABLE_FL) != 0 ? 'i'
+                        : (lost & FS_APPEND_FL) != 0  ? 'a'
+                        : (lost & FS_SYNC_FL) != 0    ? 'S'
+                                                      : 'D';
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "The destination's file system cannot store the flag +%c of \"%.200s\"; choose another pool, or "
+                     "remove the flag with \"chattr -%c\"",
+                     letter, path, letter);
+}
+
 static int set_flags(struct deferred_flags *list, const struct flagged_file *file, struct error *err)
 {
     struct stat st;
@@ -167,9 +183,12 @@ static int set_flags(struct deferred_flags *list, const struct flagged_file *fil
         return STATUS_OK; /* the entry was left out, or a later one has replaced it */
     }
     const int fd = helper__open_within(AT_FDCWD, file->path, O_RDONLY, 0, RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
-    const int status = fd >= 0 && (broker__set_flags(fd, file->flags) || (list->may_omit && errno == EPERM))
-                           ? STATUS_OK
-                           : error_errno(err, errno, "Failed to set the chattr flags of \"%.200s\"", file->path);
+    int status = fd >= 0 && (broker__set_flags(fd, file->flags) || (list->may_omit && errno == EPERM))
+                     ? STATUS_OK
+                     : error_errno(err, errno, "Failed to set the chattr flags of \"%.200s\"", file->path);
+    if (status == STATUS_OK && list->is_exact) {
+        status = helper__check_flags(fd, file->flags, file->path, err);
+    }
     if (fd >= 0) {
         list->omitted |= (file->flags & ~file_flags_get(fd)) != 0 ? OMITTED_FLAGS : 0;
         close(fd);

@@ -35,7 +35,8 @@ void helper__adopt_lists(struct archive_entry *entry, const struct id_ranges *ow
 void helper__add_acl(struct archive_entry *entry, bool is_default, const void *acl, size_t size,
                      const struct id_ranges *owners);
 /* Adds a directory of the volume, which is this process's root, to an open archive. */
-int helper__pack_folder(struct archive *out, const char *folder, struct confined_result *result, struct error *err);
+int helper__pack_folder(struct archive *out, const char *folder, bool refuses_acls, struct confined_result *result,
+                        struct error *err);
 /* Writes a volume to the stream as a part of a backup. `size`: see id_ranges.h. */
 int helper__pack_place(const char *volume, int64_t size, const struct backup_place *place, int stream,
                        struct confined_result *result, struct error *err);

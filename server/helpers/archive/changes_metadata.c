@@ -164,10 +164,13 @@ int metadata__apply(struct metadata_target target, const struct file_metadata *w
     if (!apply_mode_and_times(file, &st, other_owner, wanted)) {
         return update_failed(&target, err);
     }
-    if (file.fd >= 0 && now.flags != wanted->flags && !broker__set_flags(file.fd, wanted->flags)) {
+    if (file.fd < 0 || now.flags == wanted->flags) {
+        return STATUS_OK;
+    }
+    if (!broker__set_flags(file.fd, wanted->flags)) {
         return error_errno(err, errno, "Failed to set the chattr flags of \"%.200s\"", target.path);
     }
-    return STATUS_OK;
+    return helper__check_flags(file.fd, wanted->flags, target.path, err);
 }
 
 void metadata__put(FILE *out, const struct file_metadata *metadata)

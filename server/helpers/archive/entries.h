@@ -39,9 +39,12 @@ int helper__set_split_attributes(struct archive_entry *split, const char *path, 
 struct deferred_flags {
     bool locks;       /* also set FILE_FLAGS_LOCKS */
     bool may_omit;    /* as `omitted` above */
+    bool is_exact;    /* the volume comes from this cluster; see helper__check_flags() */
     unsigned omitted; /* the result */
     struct flagged_file *first;
 };
+/* Fails if the open file lacks one of FILE_FLAGS_REQUIRED in `wanted`, because its file system has no such flag. */
+int helper__check_flags(int fd, unsigned wanted, const char *path, struct error *err);
 void helper__flags_defer(struct deferred_flags *list, struct archive_entry *entry);
 /* Sets the flags if the volume is `complete`, and frees the list. */
 int helper__flags_finish(struct deferred_flags *list, bool complete, struct error *err);

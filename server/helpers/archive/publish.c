@@ -159,6 +159,7 @@ static int write_descriptions(const json_t *in, struct archive *out, struct erro
 static int write_image(void *ud, struct confined_result *result, struct error *err)
 {
     const struct publish *in = ud;
+    const bool is_squashfs = str_eq(helper__text(json_object_get(in->in, "compression"), "filter"), "squashfs");
     struct stat st;
     int status = helper__enter_root(&in->volume, err);
     if (status != STATUS_OK) {
@@ -180,10 +181,11 @@ static int write_image(void *ud, struct confined_result *result, struct error *e
         status = write_descriptions(in->in, out, err);
     }
     if (status == STATUS_OK && lstat("templates", &st) == 0 && S_ISDIR(st.st_mode)) {
-        status = helper__pack_folder(out, "templates", result, err);
+        status = helper__pack_folder(out, "templates", false, result, err);
     }
     if (status == STATUS_OK) {
-        status = in->disk >= 0 ? image_disk__pack(out, in->disk, err) : helper__pack_folder(out, "rootfs", result, err);
+        status = in->disk >= 0 ? image_disk__pack(out, in->disk, err)
+                               : helper__pack_folder(out, "rootfs", is_squashfs, result, err);
     }
     if (archive_write_close(out) != ARCHIVE_OK && status == STATUS_OK) {
         status = error_set(err, STATUS_UNAVAILABLE, "Failed to write the image: %s", archive_error_string(out));

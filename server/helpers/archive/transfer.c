@@ -26,6 +26,7 @@ enum {
     BLOCK_BYTES = 256 << 10,
     LARGE_BYTES = 1 << 20, /* a file that is worth a call for itself */
 };
+#define JOURNAL "./var/log/journal"
 #define SOCKET_MARK "covey.socket"  /* archives know no sockets: they travel as named pipes with this attribute, which no file can have */
 
 struct transfer {
@@ -134,7 +135,9 @@ static int pack_entry(void *ud, struct archive_entry *entry, int file, struct er
     result->omitted |= helper__filter_attributes(entry, true, true);
     if (!transfer->place)
         helper__subvolume_mark(entry);
-    const bool has_acl = archive_entry_acl_types(entry) != 0;
+    /* systemd sets the ACLs of its journal at each boot of an image's instances. */
+    const bool is_image_journal = transfer->place && transfer->place->stable && (str_eq(path, JOURNAL) || str_prefix(path, JOURNAL "/"));
+    const bool has_acl = archive_entry_acl_types(entry) != 0 && !is_image_journal;
     if (transfer->place && !helper__place_entry(entry, transfer->place))
         return STATUS_OK;
     if (has_acl && transfer->place && transfer->place->refuses_acls)
@@ -213,9 +216,9 @@ static int pack_work(void *ud, struct confined_result *result, struct error *err
     return status;
 }
 
-int helper__pack_folder(struct archive *out, const char *folder, struct confined_result *result, struct error *err)
+int helper__pack_folder(struct archive *out, const char *folder, bool refuses_acls, struct confined_result *result, struct error *err)
 {
-    const struct backup_place place = {.prefix = folder, .folder = folder, .stable = true};
+    const struct backup_place place = {.prefix = folder, .folder = folder, .stable = true, .refuses_acls = refuses_acls};
     const struct transfer transfer = {.place = &place};
     if (chdir("/") < 0 || chdir(folder) < 0)
         return error_errno(err, errno, "Failed to read the directory \"%s\" of the volume", folder);
@@ -346,7 +349,8 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
     struct transfer *transfer = ud;
     struct subvolumes closed = {0};
     /* The host still has to rearrange the files of a machine's backup. */
-    struct deferred_flags flags = {.locks = transfer->privileged && !(transfer->place && transfer->place->machine), .may_omit = transfer->place != NULL};
+    struct deferred_flags flags = {.locks = transfer->privileged && !(transfer->place && transfer->place->machine), .may_omit = transfer->place != NULL,
+                                   .is_exact = transfer->place == NULL};
     int64_t unchecked = 0;
     int status = helper__enter_root(&transfer->in, err);
     struct incoming_volume arriving = {0};

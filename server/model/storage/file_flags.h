@@ -11,6 +11,8 @@ enum {
     /* Only the host's root can change these two. They prevent all changes of a file, so a copy gets them last. */
     FILE_FLAGS_LOCKS = FS_IMMUTABLE_FL | FS_APPEND_FL,
     FILE_FLAGS_KEPT = FS_SYNC_FL | FS_DIRSYNC_FL | FS_NODUMP_FL | FS_NOATIME_FL | FILE_FLAGS_LOCKS,
+    /* These protect a file's data, so a move must not lose them. The flags d and A only save work. */
+    FILE_FLAGS_REQUIRED = FS_SYNC_FL | FS_DIRSYNC_FL | FILE_FLAGS_LOCKS,
 };
 
 /* Returns 0 if the file system has no flags. */

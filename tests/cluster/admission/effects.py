@@ -131,5 +131,13 @@ def flags_are_not_ignored() -> None:
     fails(member, "cannot store the ACL", "export", "c1", os.path.join(member.test.dir, "c1.squashfs"),
           "--compression", "squashfs")
 
+    publish = ("publish", "c1", "--compression", "squashfs")
+    member.covey("exec", "c1", "--", "mkdir", "-p", "/var/log/journal")
+    member.covey("snapshot", "c1", "outside")
+    member.covey("exec", "c1", "--", "mv", "/secret", "/var/log/journal")
+    member.covey("stop", "c1", "--force")
+    fails(member, "cannot store the ACL", "publish", "c1/outside", *publish[2:])
+    member.covey(*publish)
+
 
 main()

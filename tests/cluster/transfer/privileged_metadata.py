@@ -9,8 +9,11 @@ import harness
 import restic_targets
 from exact_copies import State, Subject, check_copies, check_moves, check_replicas
 from harness import Cluster, Member, main, needs_covey, test, volumes_in, wait_until
+from hidden_files import in_mounts_of
+from host_cluster import HostCluster
 from hostile_writer import describe, flags_of
 from moving import create_pool
+from replicated import fails
 from restic_program import use_restic
 
 LOCKS = 0x30  # i and a of chattr
@@ -104,6 +107,25 @@ def privileged_metadata_travels_on_dir() -> None:
 def privileged_metadata_travels_on_btrfs() -> None:
     with locked_subject("btrfs", 2) as subject:
         check_transfers(subject)
+
+
+@test(120)
+def move_keeps_flags_or_fails() -> None:
+    """tmpfs has the flags d and A, but not S."""
+    needs_covey("LXD's moves lose them")
+    member = HostCluster(1)[1]
+    plain = f"{member.test.dir}/plain"
+    os.mkdir(plain)
+    in_mounts_of(member, "mount", "-t", "tmpfs", "-o", "size=8m,mode=755", "none", plain)
+    member.covey("storage", "create", "plain", "dir", f"source={plain}")
+    member.covey("storage", "volume", "create", "default", "data")
+    member.covey("storage", "volume", "file", "push", "-", "default", "data/queue", stdin="mail")
+    top = f"{member.dir}/storage-pools/default/custom/default_data"
+    chattr(top, "+S", "queue")
+    move = ("storage", "volume", "move", "default/data", "plain/data")
+    fails(member, "cannot store the flag +S", *move)
+    chattr(top, "-S", "queue")
+    member.covey(*move)
 
 
 def check_restricted_import(member: Member, file: str) -> None:
