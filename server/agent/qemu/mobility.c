@@ -11,6 +11,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 enum {
     RELEASE_MS_MAX = 20 * 1000, /* for a running guest to release the device */
@@ -47,8 +48,14 @@ static const char *host_disk_obstacle(const InstanceSpec *spec, const struct dev
     if (!is_drive) {
         return "is a shared directory";
     }
-    if (use == MOBILITY_SAVE || machine_source_is_cd(source) || devices__flag(device, "readonly", false)) {
+    if (machine_source_is_cd(source) || devices__flag(device, "readonly", false)) {
         return NULL;
+    }
+    if (use == MOBILITY_SAVE) { /* only a file has the time of its last change */
+        struct stat st;
+        return stat(source, &st) == 0 && S_ISBLK(st.st_mode)
+                   ? "is a writable block device of the host, whose changes could not be noticed"
+                   : NULL;
     }
     return use == MOBILITY_MOVE ? "is a writable file or block device of the host"
                                 : "is a writable disk that the snapshot would not contain";

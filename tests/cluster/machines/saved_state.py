@@ -1,5 +1,6 @@
 """Machines keep a CPU that all members have, and continue from saved state."""
 import glob
+import pathlib
 import signal
 import tarfile
 
@@ -224,6 +225,32 @@ def state_needs_its_volumes(one, two):
     fails(one, 'volume of device "data" was changed or replaced', "start", "v3")
     one.covey("delete", "v3")
     one.covey(*volume, "restore", "default", "data", "empty")
+
+
+@test(300, cost="costly")
+def saved_state_needs_the_disks_of_the_host():
+    one = Cluster(1)[1]
+    machines.allow_emulation(one)
+    one.covey("init", "--empty", "v1", "--vm", "-d", "root,size=16MiB", "-c", "limits.memory=128MiB",
+              "-c", "security.csm=true", "-c", "security.secureboot=false", stdin="")
+    disks = {name: pathlib.Path(one.test.dir, name) for name in ("data", "fixed")}
+    for name, path in disks.items():
+        path.write_bytes(bytes(MIB))
+        one.covey("config", "device", "add", "v1", name, "disk", f"source={path}", f"readonly={name == 'fixed'}")
+
+    def start_and_save():
+        one.covey("start", "v1")
+        one.covey("pause", "v1")
+        one.covey("stop", "v1", "--stateful")
+    start_and_save()
+    disks["fixed"].write_bytes(b"x" * MIB)
+    fails(one, 'source of device "fixed" was changed', "start", "v1")
+    disks["fixed"].write_bytes(bytes(MIB))
+    start_and_save()
+    disks["data"].write_bytes(b"x" * MIB)
+    fails(one, 'source of device "data" was changed', "start", "v1")
+    one.covey("start", "v1", "--stateless")
+    one.covey("stop", "v1", "--force")
 
 
 @test(900, cost="costly")
