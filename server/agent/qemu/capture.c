@@ -8,6 +8,7 @@
 #include "server/agent/system/step.h"
 #include "server/helpers/machine/guest_commands.h"
 #include "server/model/keys/key_table.h"
+#include "server/model/machines/machine_system.h"
 #include "state_stream.h"
 #include <errno.h>
 #include <stdlib.h>
@@ -48,9 +49,17 @@ static bool may_freeze(const struct host *host, const char *key)
     return absent;
 }
 
+/* A freeze of Windows announces a full backup, which breaks the chain of the guest's own backups. */
+static bool wants_freeze(const InstanceSpec *spec)
+{
+    const char *value = config__get(spec, "agent.freeze");
+    return str_empty(value) ? !machine_system_is_windows(config__get(spec, "image.os"))
+                            : key_bool(&instance_keys, "agent.freeze", value);
+}
+
 static int configure(struct host *host, const char *key, const InstanceSpec *spec, struct error *err)
 {
-    const bool wanted = key_bool(&instance_keys, "agent.freeze", config__get(spec, "agent.freeze"));
+    const bool wanted = wants_freeze(spec);
     if (wanted == may_freeze(host, key)) {
         return STATUS_OK;
     }

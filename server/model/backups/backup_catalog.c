@@ -344,6 +344,27 @@ static bool needs_rehearsed(struct stored *const *history, size_t count)
     return false;
 }
 
+static void find_losses(struct stored *const *history, size_t count, struct hold_causes *causes)
+{
+    const struct stored *empty = NULL, *refilled = NULL;
+    for (size_t i = 0; i < count; i++) {
+        if (refilled != NULL && history[i]->facts.emptied && !history[i]->facts.is_spool) {
+            empty = history[i];
+        }
+        if (!has_contents(history[i])) {
+            continue;
+        }
+        if (empty != NULL && causes->empty == NULL && causes->last_loss == NULL) {
+            causes->last_loss = empty;
+        } else if (empty != NULL) {
+            causes->first_loss = empty;
+        }
+        causes->refilled = empty != NULL ? refilled : causes->refilled;
+        refilled = refilled != NULL ? refilled : history[i];
+        empty = NULL;
+    }
+}
+
 struct hold_causes catalog__hold_causes(struct stored *const *history, size_t count)
 {
     struct hold_causes causes = {0};
@@ -357,13 +378,19 @@ struct hold_causes catalog__hold_causes(struct stored *const *history, size_t co
     if (measured < count && history[measured]->facts.empty && !history[0]->facts.is_spool) {
         causes.empty = history[measured];
     }
+    if (count > 0 && !history[0]->facts.is_spool) {
+        find_losses(history, count, &causes);
+    }
     return causes;
 }
 
 /* An unmeasured backup before the empty one may have the last contents, but it replaces none that is known to have
  * some. If there is no such backup, the first unmeasured one is the most likely to precede the loss. */
-static void hold_contents(struct stored *const *history, size_t count, const struct stored *empty)
+static struct stored *hold_contents(struct stored *const *history, size_t count, const struct stored *empty)
 {
+    if (empty == NULL) {
+        return NULL;
+    }
     for (; history[0] != empty; count--) {
         history++;
     }
@@ -375,9 +402,7 @@ static void hold_contents(struct stored *const *history, size_t count, const str
             filled = possible;
         }
     }
-    if (filled != NULL) {
-        filled->is_last_contents = empty->facts.emptied;
-    }
+    return filled;
 }
 
 static void decide_history(struct stored *const *history, size_t count)
@@ -405,8 +430,11 @@ static void decide_history(struct stored *const *history, size_t count)
         hold_last(history, count, catalog__has_passed, HOLD_LAST_REHEARSED) == NULL) {
         hold_last(history, count, has_ever_passed, HOLD_LAST_REHEARSED);
     }
-    if (causes.empty != NULL) {
-        hold_contents(history, count, causes.empty);
+    hold_contents(history, count, causes.first_loss);
+    hold_contents(history, count, causes.last_loss);
+    struct stored *filled = hold_contents(history, count, causes.empty);
+    if (filled != NULL) {
+        filled->is_last_contents = causes.empty->facts.emptied;
     }
 }
 

@@ -29,7 +29,7 @@ struct backup_facts {
     int64_t other_volumes;   /* of an instance: how many attached ones were not */
     bool empty;              /* the root or volume had no contents */
     bool emptied;            /* it is empty, and an earlier backup has found contents */
-    bool is_spool;           /* it is empty or unmeasured, and protection.keep_last_contents was off */
+    bool is_spool;           /* protection.keep_last_contents was off */
     bool holds_rehearsed;    /* the instance's rehearsals were scheduled or failing */
     const char *consistency; /* see consistency.h; may be NULL */
     const char *omitted;     /* see omissions.h; may be NULL */

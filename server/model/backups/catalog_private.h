@@ -21,6 +21,10 @@ bool catalog__is_verified(const struct stored *backup);
 struct hold_causes {
     const struct stored *unread; /* the last unreadable one, unless a later one has passed a verification; or NULL */
     const struct stored *empty;  /* the last measured one, if it is empty and the contents are to be kept; or NULL */
+    /* Empty ones that backups with contents have followed, or NULL. A few new files must not displace the lost data.
+     * Only the first loss and the latest one count, so a volume that is often empty does not fill the target. */
+    const struct stored *first_loss, *last_loss;
+    const struct stored *refilled; /* with such a loss: the last one with contents, which shows that it is over */
 };
 struct hold_causes catalog__hold_causes(struct stored *const *history, size_t count);
 

@@ -30,8 +30,9 @@ static void expire_unless_needed(const struct catalog_rule *rule, const struct h
                                  struct stored *backup)
 {
     const bool stays_with_set = backup->name.kind == STORED_VOLUME && has_living_set(rule, backup);
-    backup->is_expired =
-        backup->hold == HOLD_NONE && !stays_with_set && backup != causes->unread && backup != causes->empty;
+    const bool is_cause = backup == causes->unread || backup == causes->empty || backup == causes->first_loss ||
+                          backup == causes->last_loss || backup == causes->refilled;
+    backup->is_expired = backup->hold == HOLD_NONE && !stays_with_set && !is_cause;
 }
 
 static struct retained retained_of(const struct catalog_rule *rule, const struct stored *backup)

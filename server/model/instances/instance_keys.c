@@ -332,7 +332,7 @@ static const struct value_type syscall_lines = {VALUE_LINES, .check = check_sysc
 static const struct config_key rows[] = {
     {"agent.freeze", &boolean, "true", KEY_LIVE,
      "Let the guest agent flush and freeze the file systems for snapshots, backups, copies and replica updates. "
-     "Otherwise they are crash-consistent.",
+     "Otherwise they are crash-consistent. If `image.os` names Windows, the key must be set explicitly.",
      MACHINES},
     {"agent.nic_config", &boolean, "false", KEY_NEXT_START, "Let the guest agent apply the `name` and `mtu` of NICs.",
      MACHINES},
@@ -507,7 +507,7 @@ static const struct config_key rows[] = {
      "Affinity: place instances with the same value on the same member."},
     {"placement.together.strict", &boolean, "false", KEY_LIVE, "Refuse a placement that violates the affinity."},
     {"protection.keep_last_contents", &boolean, "true", KEY_LIVE,
-     "While the root disk is entirely empty, keep its last backup and replica state with contents."},
+     "When the root disk has become entirely empty, keep its last backup and replica state with contents."},
     {"raw.apparmor", &any_lines, NULL, KEY_NEXT_START,
      "Additional rules for the AppArmor profile. Hosts without AppArmor refuse deny rules."},
     {"raw.idmap", &idmap_lines, NULL, KEY_NEXT_START,

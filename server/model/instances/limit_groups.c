@@ -14,7 +14,7 @@ static const struct {
     [LIMITS_CPU_TIME] = {"limits.cpu.allowance", "limits.cpu.priority"},
     [LIMITS_DISK] = {"limits.disk.priority", NULL},
     [LIMITS_HUGE_PAGES] = {"limits.hugepages", "limits.hugepages."},
-    [LIMITS_FREEZE] = {"agent.freeze", NULL},
+    [LIMITS_FREEZE] = {"agent.freeze", "image.os"},
 };
 
 enum limit_group limit_group_of(const char *key)

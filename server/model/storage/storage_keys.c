@@ -335,7 +335,8 @@ static const struct config_key volume_rows[] = {
      "its owners. Only an administrator of the server can set it.",
      .only = "nfs", .fixed = true},
     {"protection.keep_last_contents", &volume_boolean, "true", KEY_LIVE,
-     "While the volume is entirely empty, keep its last backup and replica state with contents. Turn this off for a "
+     "When the volume has become entirely empty, keep its last backup and replica state with contents. Turn this off "
+     "for a "
      "spool."},
     {"dependent", &volume_boolean, NULL, KEY_IGNORED,
      "Accepted but ignored: the option `dependent` of the disk counts."},

@@ -140,7 +140,7 @@ static int note_contents(struct backup_part *part, struct error *err)
     part->facts.empty = part->row.contents == CONTENTS_EMPTY;
     part->facts.emptied = part->facts.empty && past.had_contents;
     part->facts.unmeasured = part->row.contents == CONTENTS_UNKNOWN;
-    part->facts.is_spool = part->row.contents != CONTENTS_PRESENT && !retention_keeps_contents(&part->owner);
+    part->facts.is_spool = !retention_keeps_contents(&part->owner);
     if (part->row.contents != CONTENTS_PRESENT || past.had_contents) {
         return STATUS_OK;
     }

@@ -130,8 +130,11 @@ def check_failing_hook_and_key(member):
     assert re.search(r"hook .*crash-consistent", member.covey("info", "v1").stdout)
     member.covey("config", "set", "v1", "agent.freeze=false")
     assert take_snapshot(member, "v1", "off") == "crash" and not freeze_problems(member)
-    assert shell(member, "v1", f"wc -l </root/hooks; rm {HOOKS}/*") == "2"
     member.covey("config", "unset", "v1", "agent.freeze")
+    member.covey("config", "set", "v1", "image.os=Windows")
+    assert take_snapshot(member, "v1", "windows") == "crash" and not freeze_problems(member)
+    assert shell(member, "v1", f"wc -l </root/hooks; rm {HOOKS}/*") == "2"
+    member.covey("config", "unset", "v1", "image.os")
 
 
 def check_dead_daemon(member, script):

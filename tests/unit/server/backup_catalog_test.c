@@ -553,9 +553,28 @@ static void the_last_contents_stay_with_their_set(void **state)
     assert_string_equal(catalog_explain_hold(entry(key_of(STORED_INSTANCE, "web", WEB, 1)), &target.arena),
                         "Kept with the last backup of volume local/data before the empty ones.");
     nightly_set(4, (struct backup_facts){0}, 1);
-    assert_string_equal(days("web"), "4");
+    assert_string_equal(days("web"), "1 4");
+    assert_string_equal(days("data"), "1 3 4");
+    assert_false(entry(key_of(STORED_VOLUME, "data", DATA, 1))->is_last_contents);
     nightly_set(5, (struct backup_facts){.empty = true, .emptied = true, .is_spool = true}, 1);
     assert_string_equal(days("data"), "5");
+}
+
+static void new_files_do_not_displace_lost_contents(void **state)
+{
+    const struct backup_facts emptied = {.empty = true, .emptied = true};
+    for (int64_t day = 0; day < 8; day++) {
+        prune(web(day, day % 2 == 1 ? emptied : (struct backup_facts){0}), (struct retention){1});
+    }
+    assert_string_equal(days("web"), "0 1 6 7");
+    prune(plain(8), (struct retention){1});
+    prune(plain(9), (struct retention){1});
+    assert_string_equal(days("web"), "0 1 6 7 9");
+    remove_key(key_of(STORED_INSTANCE, "web", WEB, 0));
+    prune(plain(10), (struct retention){1});
+    assert_string_equal(days("web"), "6 7 10");
+    prune(web(11, (struct backup_facts){.is_spool = true}), (struct retention){1});
+    assert_string_equal(days("web"), "11");
 }
 
 /* A backup of version 0.3 does not say whether it is empty. */
@@ -616,7 +635,7 @@ static void unmeasured_backups_do_not_end_the_hold_on_contents(void **state)
     assert_true(entry(filled)->is_last_contents);
     prune(plain(5), (struct retention){1});
     prune(web(6, unmeasured), (struct retention){1});
-    assert_string_equal(days("web"), "6");
+    assert_string_equal(days("web"), "0 3 4 5 6");
 }
 
 /* ---- whole clusters ---- */
@@ -859,6 +878,7 @@ int main(void)
                                        TEST(a_cluster_that_still_writes_keeps_its_backups),
                                        TEST(the_last_rehearsed_set_stays_until_a_success),
                                        TEST(the_last_contents_stay_with_their_set),
+                                       TEST(new_files_do_not_displace_lost_contents),
                                        TEST(unknown_contents_stay_without_a_condition),
                                        TEST(an_unreadable_set_displaces_no_verified_one),
                                        TEST(an_unreadable_backup_fills_no_place),

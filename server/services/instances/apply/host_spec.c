@@ -13,7 +13,7 @@ static bool is_id_map_key(const char *key)
 
 static bool is_host_key(const char *key)
 {
-    static const char *const others[] = {"linux.kernel_modules", "raw.apparmor", "raw.lxc", "agent.freeze"};
+    static const char *const others[] = {"linux.kernel_modules", "raw.apparmor", "raw.lxc", "agent.freeze", "image.os"};
     for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
         if (str_eq(key, others[i])) {
             return true;

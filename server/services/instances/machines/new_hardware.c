@@ -6,10 +6,9 @@
 #include "server/model/machines/machine_files.h"
 #include "server/model/machines/machine_hardware.h"
 #include "server/model/machines/machine_identity.h"
+#include "server/model/machines/machine_system.h"
 #include <string.h>
 #include <strings.h>
-
-#define WINDOWS "windows"
 
 /* Backups and migrations do not name their sender. Only LXD and Incus set volatile.vsock_id, and only covey the CPU. */
 static const char *choose_drive_ids(const struct settings *original)
@@ -63,8 +62,7 @@ static void prepare_windows(struct spec *own, const struct spec *expanded, struc
 
 bool machine_runs_windows(const struct settings *config)
 {
-    const char *system = settings_get(config, "image.os");
-    return system != NULL && strncasecmp(system, WINDOWS, strlen(WINDOWS)) == 0;
+    return machine_system_is_windows(settings_get(config, "image.os"));
 }
 
 /* LXD and Incus give every machine Hyper-V's features without a key, and Incus gives Windows a local clock. A machine
