@@ -89,6 +89,7 @@ struct review {
     struct object *objects; /* sorted */
     struct schedule_result *failed;
     size_t object_count, failed_count;
+    int64_t updating_projects; /* that have their own interval for image updates */
 };
 
 /* A member of 0 equals every member. */
@@ -143,13 +144,22 @@ static int read_review(struct sql *sql, void *ud, struct error *err)
     if (sql_done(rows, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return review->failed_count > 0 ? read_objects(sql, review, err) : STATUS_OK;
+    if (review->failed_count == 0) {
+        return STATUS_OK;
+    }
+    if (sql_get_int(sql, &review->updating_projects, err,
+                    "SELECT count(*) FROM projects_config WHERE key = ?1 AND CAST(value AS INTEGER) > 0", "s",
+                    "images.auto_update_interval") != STATUS_OK) {
+        return (int)err->code;
+    }
+    return read_objects(sql, review, err);
 }
 
 static bool is_scheduled(const struct review *review, const struct schedule_result *work)
 {
     if (str_empty(work->url)) {
-        return !str_eq(work->key, "images.auto_update_interval") || config_int(work->key) > 0;
+        return !str_eq(work->key, "images.auto_update_interval") || config_int(work->key) > 0 ||
+               review->updating_projects > 0;
     }
     const struct object wanted = {.url = work->url, .member = work->member};
     const struct object *object = bsearch(&wanted, review->objects, review->object_count, sizeof wanted, by_url);

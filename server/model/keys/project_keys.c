@@ -101,8 +101,7 @@ static const struct config_key rows[] = {
     {"images.auto_update_cached", &server_boolean, NULL, KEY_LIVE,
      "Update the project's cached images. Default: the server's setting.", .overrides_server = true},
     {"images.auto_update_interval", &server_count, NULL, KEY_LIVE,
-     "Hours between image updates. Only `0`, which disables them, overrides the server's interval. Default: the "
-     "server's setting.",
+     "Hours between updates of the project's images; 0 disables them. Default: the server's setting.",
      .overrides_server = true},
     {"images.compression_algorithm", &server_compression, NULL, KEY_LIVE,
      "Compression of the project's new images. Default: the server's setting.", .overrides_server = true},

@@ -10,14 +10,23 @@
 #include "server/core/scheduler/results.h"
 #include "server/core/scheduler/scheduler.h"
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { HOUR_MS = 3600 * 1000, WAIT_PAUSE_MS = 100 };
+enum {
+    HOUR_MS = 3600 * 1000,
+    EARLY_MS = 10 * 60 * 1000, /* the hourly job would otherwise miss an interval by a moment */
+    WAIT_PAUSE_MS = 100,
+};
+#define UPDATE_KEY "images.auto_update_interval"
+#define EXPIRY_KEY "images.remote_cache_expiry"
 #define DAY_NS (INT64_C(24) * 3600 * 1000000000)
 
 struct image_name {
     char *project, *fingerprint;
+    int64_t interval_hours; /* of updates */
+    bool has_failed;
 };
 struct image_list {
     struct arena *arena;
@@ -32,8 +41,8 @@ static int read_named(struct sql_stmt *s, struct image_list *out, struct error *
     out->count = 0;
     while (sql_next(s)) {
         out->items = arena_grow(out->arena, out->items, out->count, sizeof *out->items);
-        out->items[out->count++] =
-            (struct image_name){arena_strdup(out->arena, sql_text(s, 0)), arena_strdup(out->arena, sql_text(s, 1))};
+        out->items[out->count++] = (struct image_name){arena_strdup(out->arena, sql_text(s, 0)),
+                                                       arena_strdup(out->arena, sql_text(s, 1)), sql_int(s, 2)};
     }
     return sql_done(s, err);
 }
@@ -41,13 +50,63 @@ static int read_named(struct sql_stmt *s, struct image_list *out, struct error *
 static int read_updatable(struct sql *sql, void *ud, struct error *err)
 {
     return read_named(sql_query(sql,
-                                "SELECT projects.name, fingerprint FROM images JOIN projects ON projects.id = "
-                                "project_id JOIN images_source ON image_id = images.id"
-                                " WHERE auto_update = 1 AND NOT EXISTS (SELECT 1 FROM projects_config AS own WHERE"
-                                " own.project_id = images.project_id AND key = 'images.auto_update_interval' AND"
-                                " CAST(value AS INTEGER) = 0) ORDER BY images.id",
-                                ""),
+                                "SELECT projects.name, fingerprint, coalesce(CAST(own.value AS INTEGER), ?1)"
+                                " FROM images JOIN projects ON projects.id = images.project_id"
+                                " JOIN images_source ON image_id = images.id"
+                                " LEFT JOIN projects_config AS own ON own.project_id = images.project_id"
+                                " AND own.key = '" UPDATE_KEY "'"
+                                " WHERE auto_update = 1 AND coalesce(CAST(own.value AS INTEGER), 1) > 0"
+                                " ORDER BY images.id",
+                                "i", config_int(UPDATE_KEY)),
                       ud, err);
+}
+
+/* This process's last updates. A project that is not listed is due. */
+static struct {
+    pthread_mutex_t lock; /* protects the next one */
+    json_t *started_ms;   /* by project, in monotonic time */
+    atomic_int requests;  /* running calls of RefreshImages, which ignore the intervals */
+} updates = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static bool is_due(const struct image_name *image)
+{
+    const json_t *started = json_object_get(updates.started_ms, image->project);
+    const int64_t elapsed_ms = time_mono_ms() - json_integer_value(started);
+    return image->interval_hours > 0 && (started == NULL || (elapsed_ms + EARLY_MS) / HOUR_MS >= image->interval_hours);
+}
+
+static int read_due(struct sql *sql, void *ud, struct error *err)
+{
+    struct image_list *list = ud;
+    if (read_updatable(sql, list, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool takes_all = atomic_load(&updates.requests) > 0;
+    size_t kept = 0;
+    pthread_mutex_lock(&updates.lock);
+    for (size_t i = 0; i < list->count; i++) {
+        if (takes_all || is_due(&list->items[i])) {
+            list->items[kept++] = list->items[i];
+        }
+    }
+    pthread_mutex_unlock(&updates.lock);
+    list->count = kept;
+    return STATUS_OK;
+}
+
+/* A project whose update has failed stays due, so the success of another project cannot hide that failure. */
+static void note_update(const char *project, int64_t started_ms, bool has_failed)
+{
+    pthread_mutex_lock(&updates.lock);
+    if (updates.started_ms == NULL) {
+        updates.started_ms = json_object();
+    }
+    if (has_failed) {
+        json_object_del(updates.started_ms, project);
+    } else {
+        json_object_set_new(updates.started_ms, project, json_integer(started_ms));
+    }
+    pthread_mutex_unlock(&updates.lock);
 }
 
 /* Cached images that no instance has been created from for too long, and images past their expiry date. A date that had
@@ -64,7 +123,7 @@ static int read_updatable(struct sql *sql, void *ud, struct error *err)
 static int read_expired(struct sql *sql, void *ud, struct error *err)
 {
     struct image_list *in = ud;
-    return read_named(sql_query(sql, "SELECT projects.name, fingerprint" EXPIRED_IMAGES " ORDER BY images.id", "iii",
+    return read_named(sql_query(sql, "SELECT projects.name, fingerprint, 0" EXPIRED_IMAGES " ORDER BY images.id", "iii",
                                 in->now_ns, in->cache_days, DAY_NS),
                       ud, err);
 }
@@ -255,35 +314,32 @@ int image_refresh(struct rpc_call *call, const Covey__V1__RefreshImageRequest *r
 
 /* ---- all that are due ---- */
 
-#define UPDATE_KEY "images.auto_update_interval"
-#define EXPIRY_KEY "images.remote_cache_expiry"
-
 static bool is_deleted(const struct image_name *image, struct arena *arena)
 {
     struct image_replacement row = {.arena = arena, .project = image->project, .fingerprint = image->fingerprint};
     return daemon_read(the_daemon, DB_LOCAL, read_image, &row, NULL, ERROR_IGNORED) == STATUS_NOT_FOUND;
 }
 
-static int for_each_image(struct op *op, const char *key, db_read_fn find,
+static int for_each_image(struct op *op, const char *key, db_read_fn find, struct image_list *list,
                           int (*work)(struct op *op, const struct image_name *image, struct error *err),
                           struct error *err)
 {
     struct schedule_result result = {.key = key, .project = "", .url = ""};
-    struct image_list list;
-    prepare_list(&list, op_arena(op));
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, find, &list, NULL, err);
-    for (size_t i = 0; i < list.count && status == STATUS_OK && !op_cancelled(op); i++) {
+    prepare_list(list, op_arena(op));
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, find, list, NULL, err);
+    for (size_t i = 0; i < list->count && status == STATUS_OK && !op_cancelled(op); i++) {
         struct error one = ERROR_INIT;
-        const int failed = work(op, &list.items[i], &one);
+        const int failed = work(op, &list->items[i], &one);
         if (one.not_leader) {
             *err = one;
             return failed;
         }
-        if (failed != STATUS_OK && !is_deleted(&list.items[i], op_arena(op))) {
-            result.failure = arena_printf(op_arena(op), "Image %.12s in project %s: %s", list.items[i].fingerprint,
-                                          list.items[i].project, one.text);
-            log_warn("images.maintain", "project=%s fingerprint=%.12s error=\"%s\"", list.items[i].project,
-                     list.items[i].fingerprint, one.text);
+        if (failed != STATUS_OK && !is_deleted(&list->items[i], op_arena(op))) {
+            list->items[i].has_failed = true;
+            result.failure = arena_printf(op_arena(op), "Image %.12s in project %s: %s", list->items[i].fingerprint,
+                                          list->items[i].project, one.text);
+            log_warn("images.maintain", "project=%s fingerprint=%.12s error=\"%s\"", list->items[i].project,
+                     list->items[i].fingerprint, one.text);
         }
     }
     if (status == STATUS_OK && !op_cancelled(op)) {
@@ -308,12 +364,26 @@ static int remove_due(struct op *op, const struct image_name *image, struct erro
 
 static int update_run(struct op *op, struct error *err)
 {
-    return for_each_image(op, UPDATE_KEY, read_updatable, update_due, err);
+    const int64_t started_ms = time_mono_ms();
+    struct image_list list;
+    if (for_each_image(op, UPDATE_KEY, read_due, &list, update_due, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < list.count; i++) {
+        note_update(list.items[i].project, started_ms, false);
+    }
+    for (size_t i = 0; i < list.count; i++) {
+        if (list.items[i].has_failed) {
+            note_update(list.items[i].project, started_ms, true);
+        }
+    }
+    return STATUS_OK;
 }
 
 static int expire_run(struct op *op, struct error *err)
 {
-    return for_each_image(op, EXPIRY_KEY, read_expired, remove_due, err);
+    struct image_list list;
+    return for_each_image(op, EXPIRY_KEY, read_expired, &list, remove_due, err);
 }
 
 static const struct op_kind update_kind = {.type = KIND_IMAGES_UPDATE,
@@ -368,10 +438,12 @@ int images_refresh_all(struct rpc_call *call, const Covey__V1__Empty *request, C
                        struct error *err, void *ud)
 {
     int64_t running = 1;
+    atomic_fetch_add(&updates.requests, 1);
     int status = start_operation(call, &update_kind, err);
     while (status == STATUS_OK && running > 0 && !rpc_call_cancelled(call) && background_pause(WAIT_PAUSE_MS)) {
         status = daemon_read(the_daemon, DB_LOCAL, read_running, &running, NULL, err);
     }
+    atomic_fetch_sub(&updates.requests, 1);
     return status;
 }
 
@@ -388,7 +460,7 @@ static void start_maintenance(bool expire)
     arena_init(&arena);
     prepare_list(&list, &arena);
     request.expire = expire;
-    if (daemon_read(the_daemon, DB_LOCAL, expire ? read_expired : read_updatable, &list, NULL, &err) != STATUS_OK ||
+    if (daemon_read(the_daemon, DB_LOCAL, expire ? read_expired : read_due, &list, NULL, &err) != STATUS_OK ||
         (list.count > 0 && ask_cluster(NULL, "covey.internal.v1.Images", "MaintainImages", &request.base, &response,
                                        &arena, &err) != STATUS_OK)) {
         log_warn("images.maintain", "error=\"%s\"", err.text);
@@ -399,10 +471,13 @@ static void start_maintenance(bool expire)
     arena_clear(&arena);
 }
 
-static bool is_update_due(int64_t elapsed_ms)
+static bool has_interval_changed(int64_t elapsed_ms)
 {
-    const int64_t hours = config_int("images.auto_update_interval");
-    return hours > 0 && elapsed_ms / HOUR_MS >= hours;
+    static int64_t known_hours = -1;
+    const int64_t hours = config_int(UPDATE_KEY);
+    const bool changed = hours != known_hours;
+    known_hours = hours;
+    return changed;
 }
 
 static void start_update(void)
@@ -426,7 +501,8 @@ static void start_expiry(void)
 
 void image_refresh_register(void)
 {
-    static const struct scheduler_job update = {.name = "image update", .is_due = is_update_due, .run = start_update};
+    static const struct scheduler_job update = {
+        .name = "image update", .interval_ms = HOUR_MS, .is_due = has_interval_changed, .run = start_update};
     static const struct scheduler_job expiry = {
         .name = "image expiry", .interval_ms = HOUR_MS, .is_due = has_cache_expiry_changed, .run = start_expiry};
     scheduler_add(&expiry);

@@ -7,7 +7,7 @@ import os
 import tarfile
 import urllib.parse
 
-from harness import Cluster, RestError, main, needs_covey, refused, test
+from harness import Cluster, RestError, main, needs_covey, refused, test, wait_until
 
 from image_server import ImageServer
 
@@ -214,6 +214,25 @@ def check_streams(paths):
     shown = paths.rest.get(f"/1.0/images/{offered[1]}")
     assert shown["created_at"] == "2024-01-31T10:05:00Z" and shown["properties"]["requirements.cgroup"] == "v2", shown
     assert agents == ["covey"], agents
+
+
+@test(120)
+def project_has_its_own_update_interval():
+    """A daemon that has just started knows of no earlier update."""
+    needs_covey("it restarts the daemon instead of waiting for an hour")
+    member = Cluster(1, config={"images.auto_update_interval": "0"})[1]
+    paths = Paths(member)
+    member.covey("project", "create", "own", "-c", "images.auto_update_interval=1")
+    first = paths.offer("rolling")
+    for project in "default", "own":
+        paths.rest.post(f"/1.0/images?project={project}",
+                        {"source": paths.streams | {"alias": "rolling"}, "auto_update": True})
+    second = paths.offer("rolling")
+    member.restart()
+    wait_until(lambda: set(paths.images("own")) == {second}, 60, "the update")
+    assert set(paths.images("default")) == {first}
+    paths.rest.get("/internal/testing/image-refresh")
+    assert set(paths.images("default")) == {second}
 
 
 @test(240)
