@@ -121,7 +121,7 @@ def populate(source):
     source.client("init", "busybox", "unused")
     source.client("profile", "device", "add", "extra", "spare", "disk", "pool=default", "source=spare", "path=/spare")
     source.client("project", "create", "team", "-c", "features.images=false", "-c", "restricted=true",
-                  "-c", "limits.containers=1")
+                  "-c", "restricted.backups=allow", "-c", "limits.containers=1")
     source.rest.put("/1.0/profiles/default?project=team", source.rest.get("/1.0/profiles/default"))
     source.client("launch", "busybox", "frozen", "--project", "team")
     source.client("pause", "frozen", "--project", "team")
@@ -281,6 +281,11 @@ def check_refusals(source, member):
         flags += ["--skip", name]
     assert "not in the subnet" in refusals(member, *flags)["instance/static"]
     flags += ["--network", "br0=eth0"]
+    source.client("project", "create", "bound", "-c", "restricted=true")
+    source.client("storage", "volume", "create", "default", "unchecked", "--project", "bound")
+    assert any("restricted.backups=allow" in text for text in refusals(member, *flags).values())
+    source.client("storage", "volume", "delete", "default", "unchecked", "--project", "bound")
+    source.client("project", "delete", "bound")
     assert "only move together" in refusals(member, *flags, "--skip", "instance/web")["volume/default/data"]
     assert "is skipped" in refusals(member, *flags, "--skip", "volume/default/data")["instance/web"]
     declined = member.admin("migrate-from", "old", *flags, stdin="no\n", check=False)

@@ -202,10 +202,10 @@ static void decide_comparison(struct migration *run, struct item *item)
     const struct item *project = inventory_find(run, &run->source, ITEM_PROJECT, "default", "", item->project, NULL);
     const bool blocked =
         blocks_backups(project) || (project->action == ACTION_KEEP && blocks_backups(project->existing));
-    item->unverified = blocked || cli_switch(run->cli, "migrate-no-verify");
-    if (blocked && !cli_switch(run->cli, "migrate-no-verify")) {
-        item_note(item, "Its files are not compared and lose their hard links, unless its project gets "
-                        "restricted.backups=allow.");
+    item->unverified = cli_switch(run->cli, "migrate-no-verify");
+    if (blocked && !item->unverified && item->state != COPY_COMPLETE) {
+        item_refuse(item, "Its files can be compared and keep their hard links only with a backup. Set "
+                          "restricted.backups=allow in its project until the migration ends, or use --no-verify.");
     }
 }
 
