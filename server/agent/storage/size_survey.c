@@ -29,6 +29,7 @@ enum {
     US_PER_MS = 1000,
     KIND_ROOT = COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_ROOT,
     KIND_CUSTOM = COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM,
+    KIND_SNAPSHOT = COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT,
 };
 
 /* One scan. */
@@ -280,6 +281,7 @@ static void scan_local_volumes(struct survey *survey)
          at = json_object_iter_next(survey->wishes.ids, at)) {
         scan_volume(survey, KIND_ROOT, json_object_iter_key(at));
         scan_volume(survey, KIND_CUSTOM, json_object_iter_key(at));
+        scan_volume(survey, KIND_SNAPSHOT, json_object_iter_key(at));
     }
 }
 

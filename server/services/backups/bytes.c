@@ -220,6 +220,20 @@ static int refuse_backup_as_iso(const char *file, struct error *err)
     return error_hint(err, "import it with --type=backup");
 }
 
+static bool is_compressed(const char *backup)
+{
+    enum { TAR_MAGIC_OFFSET = 257 };
+    char magic[sizeof "ustar"] = "";
+    int64_t size = 0;
+    int fd = -1;
+    if (host_backup_open(the_daemon->host, backup, &fd, &size, ERROR_IGNORED) != STATUS_OK) {
+        return false;
+    }
+    const bool is_read = pread(fd, magic, sizeof magic - 1, TAR_MAGIC_OFFSET) > 0;
+    close(fd);
+    return is_read && !str_eq(magic, "ustar");
+}
+
 /* Sets *index for a backup, or what `restore` says about another kind of file. */
 static int describe_upload(const ProtobufCMessage *request, struct arena *arena,
                            Covey__Internal__V1__RestoreInstanceRequest *restore, json_t **index, struct error *err)
@@ -237,7 +251,10 @@ static int describe_upload(const ProtobufCMessage *request, struct arena *arena,
     }
     if (purpose != UPLOAD_IS_VOLUME &&
         host_backup_index(the_daemon->host, restore->file, index, &as_backup) == STATUS_OK) {
-        return measure_upload(restore->file, &restore->file_bytes, err);
+        /* An uncompressed disk may be mostly zeros, which take no space in the pool. */
+        const bool has_disk = json_integer_value(json_object_get(*index, "disk_bytes")) > 0;
+        return has_disk && !is_compressed(restore->file) ? STATUS_OK
+                                                         : measure_upload(restore->file, &restore->file_bytes, err);
     }
     const bool may_be_disk =
         purpose == UPLOAD_IS_VOLUME || (as_backup.code == STATUS_INVALID_ARGUMENT && !has_type(request, "backup"));

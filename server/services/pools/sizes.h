@@ -8,7 +8,7 @@
 
 struct wanted_size {
     uint64_t member;
-    const char *id; /* of a root or a custom volume on disk */
+    const char *id; /* of a root, a custom volume or a snapshot on disk */
     bool is_disk;   /* it is a machine's root, or a block volume */
     /* The results. */
     int64_t bytes; /* -1 if unknown */

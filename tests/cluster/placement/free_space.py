@@ -1,6 +1,8 @@
 """Data of a known size does not go to a member whose pool is too small for it."""
+import glob
 import os
 
+import machines
 from harness import Member, main, needs_covey, test
 from hidden_files import in_mounts_of
 from host_cluster import HostCluster
@@ -35,6 +37,9 @@ def placement_skips_a_pool_that_is_too_small() -> None:
     first.covey("delete", "copy")
     first.rest.post("/1.0/cluster/groups", {"name": "second", "members": ["node2"]})
     fails(first, TOO_SMALL, "copy", "big", "copy", "--target", "@second")
+    first.covey("snapshot", "big", "then")
+    fails(first, TOO_SMALL, "copy", "big/then", "copy", "--target", "@second")
+    first.covey("delete", "big/then")
     fails(first, TOO_SMALL, "move", "big", "--stateless", "--target", "@second")
 
     backup = f"{first.test.dir}/big.tar.gz"
@@ -48,6 +53,23 @@ def placement_skips_a_pool_that_is_too_small() -> None:
     assert locations(first, "Running") == {"big": "node3"}
     first.covey("backup", "restore", "off", "big", "restored")
     assert locations(first)["restored"] == "node3"
+
+
+@test(240)
+def machine_import_needs_space() -> None:
+    needs_covey("its placement")
+    first, small, _ = cluster = HostCluster(3)
+    machines.allow_emulation(*cluster)
+    create_pool(first, small)
+    first.covey("init", "--empty", "--vm", "v1", "--storage", "small", "--target", "node1", "-d", "root,size=16MiB")
+    backup = f"{first.test.dir}/v1.tar"
+    first.covey("export", "v1", backup, "--compression", "none")
+    small.covey("import", backup, "blank")
+    disk, = {os.path.realpath(path) for path in glob.glob(f"{first.test.dir}/small/node1/*/*/rootfs/root.img")}
+    with open(disk, "r+b") as file:
+        file.write(os.urandom(12 << 20))
+    first.covey("export", "v1", f"{backup}.zst", "--compression", "zstd")
+    fails(small, "too little free space", "import", f"{backup}.zst", "full")
 
 
 main()

@@ -314,17 +314,19 @@ static int read_destination(struct sql *sql, void *ud, struct error *err)
     return pool_spec_of(sql, creation->pool_id, creation->original.instance->member, &in->pool, creation->arena, err);
 }
 
-/* The transaction reports a request that is not valid. Only roots have a known size, and a snapshot may be smaller. */
+/* The transaction reports a request that is not valid. The snapshots that travel with a root do not count. */
 static void measure_copy(struct creation *creation)
 {
     struct copy_destination in = {.creation = creation};
     struct space_demand *demand = &creation->place.space;
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_destination, &in, NULL, ERROR_IGNORED) != STATUS_OK ||
-        creation->original.snapshot != NULL) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_destination, &in, NULL, ERROR_IGNORED) != STATUS_OK) {
         return;
     }
     const struct instance *original = creation->original.instance;
     struct wanted_size size = disk_usage_of_root(original, creation->arena).size;
+    if (creation->original.snapshot != NULL) {
+        size.id = creation->original.snapshot->volume;
+    }
     pool_sizes_ask(&size, 1, SIZES_CURRENT, creation->arena);
     space_demand_add(demand, in.pool->name, size.bytes, creation->arena);
     if (original->pool_id == creation->pool_id && !str_eq(in.pool->driver, "dir")) { /* it may be a clone there */

@@ -268,13 +268,13 @@ int create_instance(struct rpc_call *call, const Covey__V1__CreateInstanceReques
     return create_now(call, request, response, err, ud);
 }
 
-/* The upload cannot move, so the user must send it to another member. A machine's disk may be mostly holes. */
+/* The upload cannot move, so the user must send it to another member. */
 static int check_upload_fits(const struct creation *work, struct error *err)
 {
     const struct backup_source *from = work->backup;
     const struct online_members *online = &work->place.online;
     struct space_demand demand = {0};
-    if (from->targeted || from->disk_bytes > 0 || online->count < 2 || rehearsal_active()) {
+    if (from->targeted || online->count < 2 || rehearsal_active()) {
         return STATUS_OK;
     }
     space_demand_add(&demand, from->pool, from->file_bytes, work->arena);
