@@ -63,6 +63,10 @@ def kernel_maps_a_volume(lab):
     lab[1].covey("start", "c1", seconds=SECONDS)
     mounts = run_inside(lab[1], "c1", "head -c 4000000 /dev/urandom >/data; md5sum /data >/sum; sync; cat /proc/mounts")
     assert mounts.startswith("/dev/rbd"), mounts
+    # The kernel's default is the old protocol, which has no encryption.
+    connected = "".join(host.run(["ss", "-Htn", "dst", f"{CEPH_NETWORK}.2"]).stdout for host in lab)
+    assert ":3300 " in connected and ":6789 " not in connected, connected
+    assert lab[1].run(["ceph", "tell", "osd.0", "config", "get", "ms_service_mode"]).stdout.count('"secure"') == 1
 
 
 def writes_continue_without_a_host(lab):
