@@ -52,7 +52,7 @@ class Watch:
     def notices_commands(self, *commands: str) -> None:
         for command in commands:
             with self.notices(command):
-                self.asked.covey(*command.split(), stdin="description: new\n")
+                self.asked.covey(*command.split(), stdin="properties: {note: new}\n")
 
 
 def check_sessions(watch: Watch, url: str) -> None:

@@ -2,8 +2,8 @@
  * (security.protection.*). Clients set and unset single keys with a full update too, so the rules tell those requests
  * from a user's file: they repeat the instance's volatile.uuid, and have the ETag that the client has just read.
  * Pure; everything lives in the arena. */
-#ifndef COVEY_SERVER_SERVICES_INSTANCES_POLICY_EDIT_RULES_H
-#define COVEY_SERVER_SERVICES_INSTANCES_POLICY_EDIT_RULES_H
+#ifndef COVEY_SERVER_SERVICES_INSTANCES_ADMISSION_EDIT_RULES_H
+#define COVEY_SERVER_SERVICES_INSTANCES_ADMISSION_EDIT_RULES_H
 
 #include "server/core/base/settings.h"
 
@@ -16,7 +16,7 @@ struct edit {
     bool has_etag;
     bool is_from_origin; /* the keys are those of the instance's original, which clients store after a refresh */
 };
-/* For a full update: gives `next` the stored records. Refuses a value that a user's file is meant to set, but cannot. */
+/* For a full update: gives `next` the stored records. Refuses a value that a file cannot set as meant. */
 int edit_keep_records(const struct edit *edit, struct settings *next, struct arena *arena, struct error *err);
 
 /* Lists the protections that `before` has and `after` lacks, as keys with the value "true". Both are expanded. */
