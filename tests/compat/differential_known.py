@@ -148,6 +148,7 @@ DIFFERENCES = {
     "Attributes in transfers": (OTHER_RESULT, []),
     "Modes and directories": (OTHER_RESULT, []),
     "Incomplete answers": (OTHER_RESULT, []),
+    "Shared directories of machines": (OTHER_RESULT, []),
     "Existing files": (OTHER_RESULT, []),
     "Formulas in CSV": (OTHER_RESULT, []),
     "Protected instances": (OTHER_RESULT, []),

@@ -199,7 +199,7 @@ def upgrade_with_a_member_lost():
         assert "BLOCKED" in listed and "node3" in listed, listed
         result = cluster[2].covey("cluster", "remove", "node3", check=False)
         assert result.returncode == 1 and "Wait for other cluster nodes to upgrade their versions" in result.stderr, result
-        cluster[2].covey("cluster", "remove", "--force", "--yes", "node3")
+        cluster[2].covey("cluster", "remove", "--force", "--yes", "--host-is-off", "node3")
     cluster.members.pop()
     all_ready(cluster)
     serves(cluster, *left)
