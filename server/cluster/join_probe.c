@@ -4,7 +4,7 @@
 #include "covey/internal/v1/reachability.rpc.h"
 #include "proto/core/hint.h"
 #include "reachability.h"
-#include "server/agent/network/firewall_advice.h"
+#include "server/agent/network/firewall/firewall_advice.h"
 #include "server/agent/system/tcp_probe.h"
 #include "server/core/base/keys.h"
 #include <string.h>

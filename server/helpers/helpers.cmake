@@ -34,7 +34,8 @@ endif()
 target_link_libraries(covey_helper PUBLIC PkgConfig::LXC PkgConfig::SECCOMP PkgConfig::ARCHIVE PkgConfig::ZLIB PkgConfig::ZSTD PkgConfig::JANSSON PkgConfig::YAML)
 pkg_check_modules(FUSE REQUIRED IMPORTED_TARGET fuse3>=3.8)
 target_link_libraries(covey_helper PUBLIC ${XML_LINK_LIBRARIES} ${FUSE_LINK_LIBRARIES})
-set_source_files_properties(${CMAKE_CURRENT_LIST_DIR}/archive/ova.c ${CMAKE_CURRENT_LIST_DIR}/archive/ovf.c
+set_source_files_properties(${CMAKE_CURRENT_LIST_DIR}/archive/foreign/ova.c
+  ${CMAKE_CURRENT_LIST_DIR}/archive/foreign/ovf.c
   PROPERTIES COMPILE_OPTIONS "${XML_CFLAGS}")
 foreach(program ${helper_programs})
   add_executable(${program} "${${program}_main}")

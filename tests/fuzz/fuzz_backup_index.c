@@ -1,6 +1,6 @@
 /* An uploaded backup of an instance or a volume, as the helper's confined child reads it. */
 #include "fuzz.h"
-#include "server/helpers/archive/backup_index.c" // NOLINT(bugprone-suspicious-include): the parser is private
+#include "server/helpers/archive/backups/backup_index.c" // NOLINT(bugprone-suspicious-include): the parser is private
 
 #include <sys/mman.h>
 

@@ -19,8 +19,8 @@
 #include "server/services/guest/guest.h"
 
 // NOLINTBEGIN(bugprone-suspicious-include): the parsers are private
-#include "server/agent/network/overlay_encryption.c"
-#include "server/agent/network/overlay_nics.c"
+#include "server/agent/network/overlay/overlay_encryption.c"
+#include "server/agent/network/overlay/overlay_nics.c"
 #include "server/services/config/environment.c"
 #include "server/services/instances/policy/restricted.c"
 // NOLINTEND(bugprone-suspicious-include)

@@ -1,10 +1,10 @@
 /* A file of another hypervisor, as the helper's confined children read it: as an upload, as an OVF descriptor, and as
  * the raw disk that a conversion yields. */
 #include "fuzz.h"
-#include "server/helpers/archive/boot_entry.h"
-#include "server/helpers/archive/foreign_file.h"
-#include "server/helpers/archive/ovf.h"
-#include "server/helpers/archive/partitions.h"
+#include "server/helpers/archive/foreign/boot_entry.h"
+#include "server/helpers/archive/foreign/foreign_file.h"
+#include "server/helpers/archive/foreign/ovf.h"
+#include "server/helpers/archive/foreign/partitions.h"
 #include <sys/mman.h>
 #include <unistd.h>
 

@@ -1,6 +1,6 @@
 /* A file of lzop, and one block of LZO1X after two bytes with the size of its content. */
 #include "fuzz.h"
-#include "server/helpers/archive/lzop.h"
+#include "server/helpers/archive/foreign/lzop.h"
 #include <sys/mman.h>
 #include <unistd.h>
 

@@ -1,6 +1,6 @@
 /* A line of ovn-controller's log. */
 #include "fuzz.h"
-#include "server/agent/network/ovn.h"
+#include "server/agent/network/ovn/ovn.h"
 
 #include <jansson.h>
 

@@ -1,8 +1,8 @@
 /* The backup of a machine of Proxmox VE: its header, its configuration and its disks. The target corrects the checksums
  * of a copy, so that mutations reach the code behind them. */
 #include "fuzz.h"
-#include "server/helpers/archive/firmware_files.h"
-#include "server/helpers/archive/proxmox_guest.h"
+#include "server/helpers/archive/foreign/firmware_files.h"
+#include "server/helpers/archive/foreign/proxmox_guest.h"
 #include <openssl/evp.h>
 #include <sys/mman.h>
 #include <unistd.h>

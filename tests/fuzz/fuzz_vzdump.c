@@ -1,7 +1,7 @@
 /* The backup of a container of Proxmox VE: its configuration, and the entries that each of its volumes takes. */
 #include "fuzz.h"
-#include "server/helpers/archive/proxmox_guest.h"
-#include "server/helpers/archive/vzdump.h"
+#include "server/helpers/archive/foreign/proxmox_guest.h"
+#include "server/helpers/archive/foreign/vzdump.h"
 #include <sys/mman.h>
 #include <unistd.h>
 

@@ -25,7 +25,7 @@ RULES = [
     # The log files are named by the API, and instance_keys.c has the syntax of the key raw.lxc. The backups of
     # Proxmox VE contain such keys.
     (r'"/?lxc\.(?!log"|log\.old"|conf"|log and )', "uses a key or a cgroup name of liblxc",
-     (*RUNTIME, "server/model/instances/instance_keys.c", "server/helpers/archive/proxmox_")),
+     (*RUNTIME, "server/model/instances/instance_keys.c", "server/helpers/archive/foreign/proxmox_")),
     (r'/containers[/"][^;]*state_dir|state_dir, "/?containers"', "does not use runtime_directory()",
      ("server/agent/runtime/",)),
 ]

@@ -3,7 +3,7 @@
  * reflects broadcasts, so only ports that need it get it. Any thread. */
 #include "bridged_nics.h"
 #include "device_parts.h"
-#include "server/agent/network/firewall_advice.h"
+#include "server/agent/network/firewall/firewall_advice.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/registry/registry.h"
 

@@ -3,7 +3,7 @@
 
 #include "nic_script.h"
 #include "proto/core/cleanup.h"
-#include "server/agent/network/lans.h"
+#include "server/agent/network/lan/lans.h"
 #include "server/agent/network/neighbor_frames.h"
 #include "server/agent/system/netns.h"
 #include "server/agent/system/nftables.h"

@@ -3,7 +3,7 @@
  * It is attached again after each start, reboot from inside and restart of the daemon. */
 #include "devices.h"
 #include "server/agent/network/networks.h"
-#include "server/agent/network/ovn.h"
+#include "server/agent/network/ovn/ovn.h"
 #include "server/model/device_rules.h"
 #include "server/model/networks/ovn_names.h"
 

@@ -1,7 +1,7 @@
 /* See nic_script.h. The ingress limit is a queueing discipline. The egress limit and all filters are an nftables table
  * on the ingress hook of the host's end. */
 #include "nic_script.h"
-#include "server/agent/network/ovn.h"
+#include "server/agent/network/ovn/ovn.h"
 #include "server/agent/system/specs.h"
 #include <arpa/inet.h>
 #include <inttypes.h>

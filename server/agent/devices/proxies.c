@@ -7,7 +7,7 @@
 #include "device_process.h"
 #include "devices.h"
 #include "nat_targets.h"
-#include "server/agent/network/nat_rules.h"
+#include "server/agent/network/firewall/nat_rules.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/link.h"

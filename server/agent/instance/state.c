@@ -5,7 +5,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/application/application.h"
-#include "server/agent/qemu/mobility.h"
+#include "server/agent/qemu/state/mobility.h"
 #include "server/model/instances/instance_type.h"
 #include <string.h>
 #include <time.h>

@@ -1,9 +1,9 @@
 /* The handler of covey.internal.v1.AddressProbeAgent. It runs on a worker thread, and holds the lock of the networks
  * only to list its work. On an overlay, a member tries only its own instances; overlay_paths.c covers the tunnels. */
-#include "backend_probes.h"
 #include "covey/internal/v1/probes.rpc.h"
-#include "firewall_advice.h"
-#include "overlay.h"
+#include "server/agent/network/backends/backend_probes.h"
+#include "server/agent/network/firewall/firewall_advice.h"
+#include "server/agent/network/overlay/overlay.h"
 #include "server/agent/system/sysfs.h"
 #include "server/model/networks/port_lists.h"
 

@@ -1,7 +1,7 @@
 /* The driver of standard bridges: each member has a separate bridge with its own DHCP and DNS server. The overlay
  * driver shares the functions that network_private.h declares. */
 #include "dhcp_reservations.h"
-#include "firewall.h"
+#include "server/agent/network/firewall/firewall.h"
 #include "server/agent/system/sysfs.h"
 #include "server/model/networks/host_addresses.h"
 

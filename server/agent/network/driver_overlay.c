@@ -1,6 +1,6 @@
 /* The driver of overlays: a bridge on each member, joined by a VXLAN tunnel; see docs/design/overlay.md. This file sets
  * up the links and addresses. The bridge stays down until the leader has sent the topology. */
-#include "overlay.h"
+#include "server/agent/network/overlay/overlay.h"
 
 #include "proto/rpc/codec.h"
 #include "server/agent/system/link.h"

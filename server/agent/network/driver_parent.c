@@ -1,6 +1,6 @@
 /* The drivers macvlan and physical. Such a network only names a parent interface and creates nothing on the host.
  * lans.h has what differs if the parent of a physical network is a bridge. */
-#include "lan_private.h"
+#include "server/agent/network/lan/lan_private.h"
 
 #include <stdio.h>
 

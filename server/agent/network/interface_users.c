@@ -1,7 +1,7 @@
 /* See interface_users.h. The claims are derived when they are needed, so a crash leaves none behind. */
 #include "interface_users.h"
 
-#include "ovn_private.h"
+#include "server/agent/network/ovn/ovn_private.h"
 #include "server/agent/system/link.h"
 #include "server/agent/system/sysfs.h"
 #include "server/model/networks/bridge_ports.h"

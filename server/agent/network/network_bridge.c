@@ -1,6 +1,6 @@
 /* The Linux bridge of a network: link, addresses, routes, ports, packet filter. Every step looks at what is there and changes the difference, so that
  * it may be repeated at any time (a daemon's start, a new configuration). Blocks on ip and nft. Under networks->lock. */
-#include "firewall.h"
+#include "server/agent/network/firewall/firewall.h"
 #include "host_use.h"
 #include "server/agent/system/link.h"
 #include "vlan_ports.h"

@@ -5,7 +5,7 @@
 #include "driver.h"
 #include "host_links.h"
 #include "networks.h"
-#include "rule_store.h"
+#include "server/agent/network/firewall/rule_store.h"
 #include "server/agent/system/conditions.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/tools.h"

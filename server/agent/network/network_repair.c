@@ -3,9 +3,9 @@
  *
  * The check starts no program. It reads the links only after the kernel has announced a change, and the rules only
  * after another program has changed any. */
-#include "firewall.h"
-#include "nic_acls.h"
-#include "ovn_private.h"
+#include "server/agent/network/firewall/firewall.h"
+#include "server/agent/network/firewall/nic_acls.h"
+#include "server/agent/network/ovn/ovn_private.h"
 
 #include "server/agent/system/netlink.h"
 

@@ -1,13 +1,13 @@
 /* The handlers for managed networks. They run on the agent's worker threads and may block. */
-#include "backend_probes.h"
 #include "covey/internal/v1/agent.rpc.h"
 #include "covey/internal/v1/interfaces.rpc.h"
 #include "covey/internal/v1/network_rules.rpc.h"
 #include "host_subnets.h"
 #include "interface_users.h"
-#include "lans.h"
 #include "network_private.h"
-#include "ovn_private.h"
+#include "server/agent/network/backends/backend_probes.h"
+#include "server/agent/network/lan/lans.h"
+#include "server/agent/network/ovn/ovn_private.h"
 
 static int apply_network(struct rpc_call *call, const NetworkSpec *request, Covey__V1__Empty **response,
                          struct error *err, void *ud)

@@ -1,10 +1,10 @@
 /* Managed networks of this host: what each is to be stands in a record (<state>/networks/<name>/network.json), written before the first tool runs and
  * removed after the last, so that whatever an interrupted change left is finished or removed by the next one. They are restored at the daemon's start
  * and left alone at its stop. A thread starts DHCP servers that ended by themselves again. Any thread; changes go one at a time and block on tools. */
-#include "firewall.h"
-#include "backend_probes.h"
+#include "server/agent/network/firewall/firewall.h"
+#include "server/agent/network/backends/backend_probes.h"
 #include "interface_users.h"
-#include "ovn_private.h"
+#include "server/agent/network/ovn/ovn_private.h"
 #include "network_subnets.h"
 #include "server/model/networks/host_addresses.h"
 #include <dirent.h>

@@ -5,9 +5,9 @@
 #include "cpu_model.h"
 #include "guest.h"
 #include "guest_check.h"
-#include "machine_state.h"
-#include "mobility.h"
-#include "state_file.h"
+#include "server/agent/qemu/state/machine_state.h"
+#include "server/agent/qemu/state/mobility.h"
+#include "server/agent/qemu/state/state_file.h"
 
 const struct runtime_virtualization qemu__virtualization = {
     .find_support = qemu_find_support,

@@ -2,14 +2,14 @@
  * they are in sync. The supervisor talks to the guest's agent (GUEST_COMMAND_HOLD). */
 #include "capture.h"
 
-#include "mirrors.h"
 #include "proto/core/passing.h"
+#include "server/agent/qemu/state/mirrors.h"
+#include "server/agent/qemu/state/state_stream.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/step.h"
 #include "server/helpers/machine/guest_commands.h"
 #include "server/model/keys/key_table.h"
 #include "server/model/machines/machine_system.h"
-#include "state_stream.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

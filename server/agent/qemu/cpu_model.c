@@ -1,10 +1,10 @@
 /* See cpu_model.h. */
 #include "cpu_model.h"
 
-#include "layout.h"
 #include "machine.h"
 #include "proto/core/program.h"
 #include "server/agent/devices/devices.h"
+#include "server/agent/qemu/state/layout.h"
 #include "server/agent/system/acceleration.h"
 #include "server/agent/system/step.h"
 #include "server/model/keys/key_table.h"

@@ -4,7 +4,7 @@
 #ifndef COVEY_SERVER_AGENT_QEMU_GENERATED_CDS_H
 #define COVEY_SERVER_AGENT_QEMU_GENERATED_CDS_H
 
-#include "hardware_parts.h"
+#include "server/agent/qemu/hardware/hardware_parts.h"
 
 /* Makes the part such a CD, and writes that unless the running machine has it already. */
 int generated_cds__describe(const struct device_view *view, const char *source, json_t *part, struct error *err);

@@ -1,6 +1,6 @@
 /* What SMBIOS tells a guest about its machine. */
-#include "layout.h"
 #include "server/agent/devices/devices.h"
+#include "server/agent/qemu/state/layout.h"
 #include "server/model/keys/key_table.h"
 #include "server/model/machines/machine_identity.h"
 

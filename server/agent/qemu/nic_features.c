@@ -1,7 +1,7 @@
 /* See nic_features.h. */
 #include "nic_features.h"
 
-#include "hardware_parts.h"
+#include "server/agent/qemu/hardware/hardware_parts.h"
 #include <fcntl.h>
 #include <linux/vhost.h>
 #include <string.h>

@@ -1,11 +1,11 @@
 /* Stops, pauses and finds machines. A machine exists as long as its supervisor, which holds the lock CONTROL_LOCK. */
 #include "machine.h"
 #include "server/agent/devices/device_process.h"
+#include "server/agent/qemu/state/state_file.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/step.h"
 #include "server/model/machines/machine_time.h"
-#include "state_file.h"
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/pidfd.h>

@@ -4,10 +4,10 @@
 #include "abilities.h"
 #include "capture.h"
 #include "guest.h"
-#include "hardware.h"
 #include "machine.h"
 #include "proto/core/program.h"
 #include "screen.h"
+#include "server/agent/qemu/hardware/hardware.h"
 #include "server/agent/system/tools.h"
 #include "server/helpers/machine/cgroups.h"
 #include <errno.h>

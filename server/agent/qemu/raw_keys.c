@@ -1,9 +1,9 @@
 /* See raw_keys.h. */
 #include "raw_keys.h"
 
-#include "layout.h"
 #include "proto/core/hint.h"
 #include "server/agent/devices/devices.h"
+#include "server/agent/qemu/state/layout.h"
 #include "server/model/machines/raw_qemu.h"
 #include <string.h>
 

@@ -1,7 +1,7 @@
 /* See screen.h. QEMU's SPICE server has no listener, so only the daemon can connect a client to it. */
 #include "screen.h"
 
-#include "hardware_parts.h"
+#include "server/agent/qemu/hardware/hardware_parts.h"
 #include <errno.h>
 #include <stdio.h>
 #include <sys/socket.h>

@@ -2,14 +2,15 @@
 #include "capture.h"
 #include "cpu_model.h"
 #include "guest.h"
-#include "hardware.h"
-#include "layout.h"
-#include "machine_state.h"
 #include "nic_features.h"
 #include "proto/core/passing.h"
 #include "proto/core/program.h"
 #include "raw_keys.h"
 #include "server/agent/devices/devices.h"
+#include "server/agent/qemu/hardware/hardware.h"
+#include "server/agent/qemu/state/layout.h"
+#include "server/agent/qemu/state/machine_state.h"
+#include "server/agent/qemu/state/state_file.h"
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/system/acceleration.h"
 #include "server/agent/system/helper.h"
@@ -18,7 +19,6 @@
 #include "server/helpers/machine/description.h"
 #include "server/model/keys/key_table.h"
 #include "server/model/machines/raw_qemu.h"
-#include "state_file.h"
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

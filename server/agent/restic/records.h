@@ -5,7 +5,7 @@
  * in an archive), "bytes", "added_bytes", "flagged" (the volumes that have flags of chattr) and "volumes". Those are
  * the snapshots, oldest first, and then the instance or volume, each with "prefix", "folder", "disk", "machine",
  * "disk_bytes" and "disk_used_bytes". Format 2 adds "disks", which are stored in segments
- * (server/helpers/archive/segment_plan.h). */
+ * (server/helpers/archive/restic/segment_plan.h). */
 #ifndef COVEY_SERVER_AGENT_RESTIC_RECORDS_H
 #define COVEY_SERVER_AGENT_RESTIC_RECORDS_H
 

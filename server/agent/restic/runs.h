@@ -1,4 +1,4 @@
-/* Runs the commands of covey-archive that use restic (server/helpers/archive/restic.h). Any thread; blocks.
+/* Runs the commands of covey-archive that use restic (server/helpers/archive/restic/restic.h). Any thread; blocks.
  *
  * A repository is described in JSON, as the helper takes it: "target" (the backup target's name), "label" (for errors),
  * "path" (below the target), "location" (restic's --repo), "directory" (the mount that contains it, or ""),

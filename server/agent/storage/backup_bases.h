@@ -2,7 +2,7 @@
  * ask for the changes (docs/design/backups.md). A machine or block volume has at most one, for all targets. Losing it
  * only costs time. Any thread; blocks on the disk or the network.
  *
- * A state is described in JSON, for server/helpers/archive/disk_changes.h. Its "kind" is one of these:
+ * A state is described in JSON, for server/helpers/archive/restic/disk_changes.h. Its "kind" is one of these:
  *
  *   "extents"  "volume", a directory; with "mark", a file in there that must have the state's "id"
  *   "zfs"      "snapshot", and the "inode" and "born_ns" of the disk

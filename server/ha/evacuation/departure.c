@@ -7,7 +7,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/quota.h"
 #include "server/core/operations/warn.h"
-#include "server/services/backups/rehearse.h"
+#include "server/services/backups/rehearse/rehearse.h"
 #include "server/services/instances/relocation/stop_order.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/halted.h"

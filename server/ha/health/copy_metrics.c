@@ -5,7 +5,7 @@
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
 #include "server/services/backups/ages.h"
-#include "server/services/backups/rehearse.h"
+#include "server/services/backups/rehearse/rehearse.h"
 #include "server/services/metrics/cluster_families.h"
 #include "server/services/pools/pools.h"
 

@@ -3,7 +3,7 @@
 
 #include "server/agent/ceph/config.h"
 #include "server/agent/devices/bridged_nics.h"
-#include "server/agent/network/firewall_checks.h"
+#include "server/agent/network/firewall/firewall_checks.h"
 #include "server/agent/system/conditions.h"
 #include "server/agent/system/tools.h"
 #include "server/model/syntax.h"

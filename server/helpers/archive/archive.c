@@ -1,8 +1,8 @@
 /* Reading image archives: the filters and formats that images may have (spec/api.md 8.3), checked entry names, and finding
  * metadata.yaml. Runs on hostile input: in a confined child, never in the daemon. */
 #include "archive_io.h"
-#include "ova.h"
-#include "qcow2.h"
+#include "server/helpers/archive/foreign/ova.h"
+#include "server/helpers/archive/images/qcow2.h"
 #include "server/helpers/common/writeback.h"
 #include "server/lib/templates/metadata.h"
 #include <errno.h>

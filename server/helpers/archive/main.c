@@ -1,7 +1,7 @@
 /* covey-archive: the commands that read or write archives and image metadata. */
 #include "commands.h"
-#include "disk_commands.h"
 #include "iso.h"
+#include "server/helpers/archive/foreign/disk_commands.h"
 
 static const struct helper_entry commands[] = {
     {"unpack", helper__unpack, true},

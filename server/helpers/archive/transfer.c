@@ -4,16 +4,16 @@
  * file system, device nodes other than whiteouts in an unprivileged container. Anything else that cannot be restored is an error. */
 #include "incoming_volume.h"
 #include "archive_io.h"
-#include "backup_format.h"
+#include "server/helpers/archive/backups/backup_format.h"
 #include "commands.h"
 #include "entries.h"
 #include "server/helpers/common/file_locks.h"
 #include "server/helpers/common/writeback.h"
 #include "server/model/storage/omissions.h"
-#include "shifted_backup.h"
-#include "tar_part.h"
-#include "tree_update.h"
-#include "vzdump.h"
+#include "server/helpers/archive/backups/shifted_backup.h"
+#include "server/helpers/archive/backups/tar_part.h"
+#include "server/helpers/archive/backups/tree_update.h"
+#include "server/helpers/archive/foreign/vzdump.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <locale.h>

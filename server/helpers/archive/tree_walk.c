@@ -1,8 +1,8 @@
 /* Walks a directory tree that may be in use, and describes each file as an entry of an archive. A regular file is
  * opened before it is described, so its content can still be read after it was deleted. libarchive's own walk opens it
  * only after the header was written, and loses its place when a directory is moved. Runs in a confined child. */
-#include "backup_format.h"
 #include "entries.h"
+#include "server/helpers/archive/backups/backup_format.h"
 #include "server/model/machines/machine_files.h"
 #include "server/model/storage/file_flags.h"
 #include <dirent.h>

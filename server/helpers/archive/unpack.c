@@ -1,14 +1,14 @@
 /* `unpack`: an image's files into an instance's folder. A child does the work, confined to the folder and to what the container's root may do (confine.c):
  * hostile archives reach nothing outside of it; paths that try are refused with a text besides. The caller removes the folder after a failure. */
 #include "archive_io.h"
-#include "backup_format.h"
+#include "server/helpers/archive/backups/backup_format.h"
 #include "commands.h"
 #include "entries.h"
-#include "image_disk.h"
-#include "qcow2.h"
+#include "server/helpers/archive/images/image_disk.h"
+#include "server/helpers/archive/images/qcow2.h"
 #include "server/helpers/common/writeback.h"
 #include "server/model/instances/oci_rules.h"
-#include "shifted_backup.h"
+#include "server/helpers/archive/backups/shifted_backup.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/openat2.h>

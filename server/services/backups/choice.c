@@ -4,11 +4,11 @@
 #include "earlier_project.h"
 #include "listing.h"
 #include "proto/core/hint.h"
-#include "recover.h"
 #include "server/core/base/advice.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/backups/catalog_restore.h"
 #include "server/model/keys/project_name.h"
+#include "server/services/backups/recover/recover.h"
 #include "superseded.h"
 #include <stdlib.h>
 #include <string.h>

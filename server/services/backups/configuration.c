@@ -6,13 +6,13 @@
 #include "backups.h"
 #include "exclusions.h"
 #include "listing.h"
-#include "maintenance.h"
-#include "rehearse.h"
 #include "server/cluster/backup_identity.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
+#include "server/services/backups/maintenance/maintenance.h"
+#include "server/services/backups/rehearse/rehearse.h"
 #include "target.h"
 #include <stdlib.h>
 #include <string.h>

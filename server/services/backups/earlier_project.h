@@ -5,8 +5,8 @@
 #ifndef COVEY_SERVER_BACKUPS_EARLIER_PROJECT_H
 #define COVEY_SERVER_BACKUPS_EARLIER_PROJECT_H
 
-#include "recover.h"
 #include "server/model/backups/catalog_restore.h"
+#include "server/services/backups/recover/recover.h"
 #include <jansson.h>
 
 /* Returns the ID that a configuration records for a project, or 0. */

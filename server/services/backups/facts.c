@@ -3,9 +3,9 @@
 
 #include "inventory.h"
 #include "listing.h"
-#include "rehearse.h"
 #include "retention.h"
 #include "server/core/warnings/warnings.h"
+#include "server/services/backups/rehearse/rehearse.h"
 #include "server/services/volumes/nfs.h"
 #include "server/services/volumes/volumes.h"
 

@@ -3,7 +3,7 @@
 
 #include "former.h"
 #include "inventory.h"
-#include "verdicts.h"
+#include "server/services/backups/maintenance/verdicts.h"
 #include <string.h>
 
 enum { NS_PER_MS = 1000000 };

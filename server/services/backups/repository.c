@@ -1,8 +1,8 @@
 /* See repository.h. */
 #include "repository.h"
 
-#include "maintenance.h"
 #include "server/core/operations/warn.h"
+#include "server/services/backups/maintenance/maintenance.h"
 
 #include <string.h>
 

@@ -2,11 +2,11 @@
 #include "backups.h"
 
 #include "policy.h"
-#include "rehearse.h"
 #include "retention.h"
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/run_queue.h"
 #include "server/core/scheduler/scheduler.h"
+#include "server/services/backups/rehearse/rehearse.h"
 #include "server/services/instances/read/scheduled.h"
 
 /* ---- the requests ---- */

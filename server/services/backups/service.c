@@ -1,10 +1,10 @@
 /* Binds covey.v1.Backups, covey.v1.BackupTargets and their internal counterpart. */
 #include "backups.h"
 
-#include "recover.h"
-#include "rehearse.h"
 #include "restic.h"
 #include "server/cluster/noun.h"
+#include "server/services/backups/recover/recover.h"
+#include "server/services/backups/rehearse/rehearse.h"
 #include "stored.h"
 #include "superseded.h"
 #include "target.h"

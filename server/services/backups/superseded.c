@@ -5,8 +5,8 @@
 #include "former.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/model/sql_values.h"
+#include "server/services/backups/maintenance/verdicts.h"
 #include "stored.h"
-#include "verdicts.h"
 
 enum {
     LEADER_MS = 3000, /* that a list waits for its marks */

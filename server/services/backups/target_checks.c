@@ -4,8 +4,8 @@
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
 #include "server/core/scheduler/scheduler.h"
+#include "server/services/backups/watch/watch.h"
 #include "target.h"
-#include "watch.h"
 
 #include <stdatomic.h>
 #include <stdlib.h>

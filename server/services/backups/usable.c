@@ -4,7 +4,7 @@
 
 #include "ages.h"
 #include "listing.h"
-#include "recover.h"
+#include "server/services/backups/recover/recover.h"
 #include "superseded.h"
 
 enum { NS_PER_MS = 1000000 };

@@ -1,5 +1,5 @@
 /* What a server is: the `environment` of GET /1.0. Facts that cannot change while the daemon runs are read once. Thread: any. */
-#include "server/agent/network/failover.h"
+#include "server/agent/network/failover/failover.h"
 #include "server/agent/qemu/capability.h"
 #include "server/agent/qemu/qemu_runtime.h"
 #include "server/agent/runtime/runtime.h"

@@ -1,7 +1,7 @@
 /* The states of backends, and the rules that follow from them. */
 #include "proto/rpc/codec.h"
 #include "proto/rpc/registry.h"
-#include "server/agent/network/filter_rules.h"
+#include "server/agent/network/firewall/filter_rules.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

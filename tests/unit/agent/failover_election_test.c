@@ -1,5 +1,5 @@
 /* Members on a simulated link elect the holder of a failover address. Also the frames that they send. Needs no root. */
-#include "server/agent/network/failover_election.h"
+#include "server/agent/network/failover/failover_election.h"
 #include "server/agent/network/neighbor_frames.h"
 #include <setjmp.h>
 #include <stdarg.h>

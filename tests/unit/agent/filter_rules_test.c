@@ -1,5 +1,5 @@
 /* Validates network forwards and translates them into nftables rules. */
-#include "server/agent/network/filter_rules.h"
+#include "server/agent/network/firewall/filter_rules.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* Which rules of other firewalls block covey's traffic, and the commands that open them. */
-#include "server/agent/network/firewall_advice.h"
+#include "server/agent/network/firewall/firewall_advice.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* Of two groups of members that do not reach each other, exactly one reports. */
-#include "server/agent/network/lan_rules.h"
+#include "server/agent/network/lan/lan_rules.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,7 +1,7 @@
 /* The layout of a machine, which may come from an imported volume, and the pause that a live move allows. */
-#include "server/agent/qemu/hardware.h"
-#include "server/agent/qemu/hardware_parts.h"
-#include "server/agent/qemu/layout.h"
+#include "server/agent/qemu/hardware/hardware.h"
+#include "server/agent/qemu/hardware/hardware_parts.h"
+#include "server/agent/qemu/state/layout.h"
 #include "server/model/machines/move_pace.h"
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,12 +1,12 @@
 /* The rules behind a machine's hardware: drive IDs, sector sizes, I/O modes, CPU, memory, and what a state keeps. */
-#include "server/agent/qemu/drive_ids.h"
-#include "server/agent/qemu/drive_sectors.h"
-#include "server/agent/qemu/drive_uring.h"
-#include "server/agent/qemu/drives.h"
-#include "server/agent/qemu/hardware.h"
-#include "server/agent/qemu/layout.h"
+#include "server/agent/qemu/hardware/drive_ids.h"
+#include "server/agent/qemu/hardware/drive_sectors.h"
+#include "server/agent/qemu/hardware/drive_uring.h"
+#include "server/agent/qemu/hardware/drives.h"
+#include "server/agent/qemu/hardware/hardware.h"
 #include "server/agent/qemu/machine.h"
 #include "server/agent/qemu/nic_features.h"
+#include "server/agent/qemu/state/layout.h"
 #include "server/model/machines/machine_cpu.h"
 #include "server/model/machines/machine_time.h"
 #include <setjmp.h>

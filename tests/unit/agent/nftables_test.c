@@ -1,6 +1,6 @@
 /* The tables that are copied from the empty namespace equal those that nft loads itself. Runs in a network namespace of
  * its own. */
-#include "server/agent/network/filter_rules.h"
+#include "server/agent/network/firewall/filter_rules.h"
 #include "server/agent/system/tools.h"
 
 #include <sched.h>

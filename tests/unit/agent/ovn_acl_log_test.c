@@ -1,5 +1,5 @@
 /* Converts lines of ovn-controller's log into LXD's ACL log entries, and reads the log in pages. */
-#include "server/agent/network/ovn_private.h"
+#include "server/agent/network/ovn/ovn_private.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* The filter for QEMU's stream drops only the records of zero pages that the target already has. */
-#include "server/agent/qemu/state_filter.h"
+#include "server/agent/qemu/state/state_filter.h"
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
 /* The files that an imported machine gets beside its disk. */
-#include "server/helpers/archive/firmware_files.h"
+#include "server/helpers/archive/foreign/firmware_files.h"
 
 #include <fcntl.h>
 #include <setjmp.h>

@@ -10,8 +10,8 @@
 #include "server/cluster/agents.h"
 #include "server/services/instances/instance.h"
 
-#include "server/agent/network/backends.h"
-#include "server/agent/network/failover.h"
+#include "server/agent/network/backends/backends.h"
+#include "server/agent/network/failover/failover.h"
 #include "server/agent/registry/statuses.h"
 #include "server/cluster/cluster.h"
 #include "server/core/operations/interrupt.h"

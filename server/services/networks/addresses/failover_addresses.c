@@ -2,7 +2,7 @@
 #include "failover_addresses.h"
 
 #include "proto/core/hint.h"
-#include "server/agent/network/failover.h"
+#include "server/agent/network/failover/failover.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/model/networks/acl_rules.h"

@@ -3,7 +3,7 @@
 #include "failover_addresses.h"
 
 #include "covey/v1/network_failover.rpc.h"
-#include "server/agent/network/failover.h"
+#include "server/agent/network/failover/failover.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/cluster.h"

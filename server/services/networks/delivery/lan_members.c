@@ -2,7 +2,7 @@
 #include "lan_members.h"
 
 #include "covey/internal/v1/overlay.call.h"
-#include "server/agent/network/lans.h"
+#include "server/agent/network/lan/lans.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/services/networks/networks_member.h"
