@@ -11,6 +11,12 @@ if(NOT CMAKE_C_COMPILER_ID MATCHES "^(GNU|Clang)$" OR CMAKE_C_COMPILER_VERSION V
     "${CMAKE_C_COMPILER_VERSION}. Name another compiler in CC, and delete ${CMAKE_BINARY_DIR}.")
 endif()
 
+# The cross compiler may be GCC 15, which lacks <stdcountof.h>.
+if(CMAKE_C_COMPILER_ID STREQUAL GNU AND CMAKE_C_COMPILER_VERSION VERSION_LESS 16)
+  file(CONFIGURE OUTPUT countof/stdcountof.h CONTENT "#define countof(array) (sizeof(array) / sizeof *(array))\n")
+  include_directories(SYSTEM "${CMAKE_CURRENT_BINARY_DIR}/countof")
+endif()
+
 # Since version 15, GCC lets `= {0}` zero only the first member of a union.
 # covey's code expects all bytes to be zero.
 add_compile_options($<$<C_COMPILER_ID:GNU>:-fzero-init-padding-bits=all>)

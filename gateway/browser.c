@@ -5,6 +5,7 @@
 #include "request.h"
 #include "ui_files.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 /* xterm.js and Mermaid set inline styles. Scripts, connections and everything else are limited to the page's origin. */
@@ -30,7 +31,7 @@ bool browser_begin_file(struct request *r, const char *type, const char *etag)
     r->content_type = type;
     r->etag = arena_strdup(&r->arena, etag);
     r->headers = page_headers;
-    r->header_count = sizeof page_headers / sizeof *page_headers;
+    r->header_count = countof(page_headers);
     r->http = str_eq(request_header(r, "If-None-Match"), etag) ? 304 : 200;
     return r->http == 200;
 }

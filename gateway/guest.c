@@ -3,6 +3,7 @@
  * its data for each request. Nothing here blocks. */
 #include "covey/internal/v1/guest.pb-c.h"
 #include "request.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -217,7 +218,7 @@ struct rpc_call *guest_watch(struct request *r, struct error *err)
 /* Finds the page for an undecoded path, and decodes its segments into r->match. */
 static bool find_page(struct request *r, const char *path, size_t len)
 {
-    for (size_t i = 0; i < sizeof(pages) / sizeof(pages[0]); i++) {
+    for (size_t i = 0; i < countof(pages); i++) {
         const char *p = path, *end = path + len, *wanted = pages[i].path;
         size_t count = 0;
         while (*wanted == '/' && p < end && *p == '/') {

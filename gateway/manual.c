@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -25,7 +26,7 @@ static const struct param content_types[] = {
 
 static const char *content_type(const char *link)
 {
-    for (size_t i = 0; i < sizeof content_types / sizeof *content_types; i++) {
+    for (size_t i = 0; i < countof(content_types); i++) {
         if (str_eq(strrchr(link, '.'), content_types[i].name)) {
             return content_types[i].value;
         }

@@ -8,6 +8,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/tcp.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -32,7 +33,7 @@ static struct server {
     atomic_int quiesced_fd; /* the listening socket once libmicrohttpd has returned it, or -1 */
 } server_unix = {.kind = PEER_LOCAL}, server_guest = {.kind = PEER_GUEST}, server_tls = {.kind = PEER_STRANGER};
 static struct server *const servers[] = {&server_unix, &server_guest, &server_tls};
-enum { SERVERS = sizeof(servers) / sizeof(servers[0]) };
+enum { SERVERS = countof(servers) };
 static atomic_bool
     /* indexed by descriptor; valid from http_take_tls until libmicrohttpd reports the connection */
     metrics_only[2 * GATEWAY_FILES];
@@ -194,8 +195,7 @@ void http_take_tls(int fd, const char *address, bool metrics)
     struct sockaddr_storage addr;
     socklen_t len;
     int one = 1;
-    if (gateway_draining() || fd >= (int)(sizeof(metrics_only) / sizeof(metrics_only[0])) ||
-        !parse_address(address, &addr, &len)) {
+    if (gateway_draining() || fd >= (int)(countof(metrics_only)) || !parse_address(address, &addr, &len)) {
         log_warn("gateway.feed", "refused a connection from \"%.64s\"", address);
         close(fd);
         return;

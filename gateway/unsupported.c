@@ -3,6 +3,7 @@
 
 #include "proto/core/hint.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 enum place { IN_QUERY, IN_HEADER, IN_BODY };
@@ -65,7 +66,7 @@ static int check_list_parameters(const struct request *r, struct error *err)
 {
     static const char *const names[] = {"filter", "page_size", "page_token"};
     const struct method *method = r->match.route->method;
-    for (size_t i = 0; i < sizeof names / sizeof *names && str_prefix(method->name, "List"); i++) {
+    for (size_t i = 0; i < countof(names) && str_prefix(method->name, "List"); i++) {
         if (!str_empty(request_param(r, names[i])) && !codec_has_field(method->input, names[i])) {
             return refuse(&(struct unsupported){.name = names[i], .reason = "this list does not have it"}, err);
         }
@@ -75,7 +76,7 @@ static int check_list_parameters(const struct request *r, struct error *err)
 
 int unsupported_check_url_and_headers(const struct request *r, struct error *err)
 {
-    for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
+    for (size_t i = 0; i < countof(table); i++) {
         const struct unsupported *row = &table[i];
         if (row->place == IN_BODY || !applies(row, r->match.route->method)) {
             continue;
@@ -125,7 +126,7 @@ static int check_restricting_fields(const struct method *method, const json_t *b
     }
     static const char *const lists[] = {"ingress", "egress"};
     const bool has_rules = str_eq(method->name, "CreateNetworkAcl") || str_eq(method->name, "UpdateNetworkAcl");
-    for (size_t i = 0; i < sizeof lists / sizeof *lists && has_rules; i++) {
+    for (size_t i = 0; i < countof(lists) && has_rules; i++) {
         const json_t *rules = json_object_get(body, lists[i]);
         const ProtobufCMessageDescriptor *rule =
             protobuf_c_message_descriptor_get_field_by_name(method->input, lists[i])->descriptor;
@@ -155,7 +156,7 @@ static bool is_used_in(const struct unsupported *row, const json_t *body)
 
 int unsupported_check_body(const struct request *r, const json_t *body, struct error *err)
 {
-    for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
+    for (size_t i = 0; i < countof(table); i++) {
         const struct unsupported *row = &table[i];
         if (row->place == IN_BODY && applies(row, r->match.route->method) && is_used_in(row, body)) {
             return refuse(row, err);

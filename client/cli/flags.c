@@ -1,5 +1,6 @@
 /* Every flag of every command. Commands refer to flags by ID, and help lists them in this order. */
 #include "client/cli/core/command.h"
+#include <stdcountof.h>
 
 const struct flag flag_table[] = {
     {"help", "help", 'h', NULL, "Print help"},
@@ -240,7 +241,7 @@ const struct flag flag_table[] = {
     {"logfile", "logfile", 0, "path", "Write the log to this file"},
     {"daemon-group", "group", 0, "group", "Group that may use the socket"},
 };
-const size_t flag_table_count = sizeof(flag_table) / sizeof(*flag_table);
+const size_t flag_table_count = countof(flag_table);
 
 const struct flag_meaning flag_meanings[] = {
     {"volumes", "copy", "Also copy the writable custom volumes that only this instance attaches, and no snapshots"},
@@ -276,4 +277,4 @@ const struct flag_meaning flag_meanings[] = {
     {"format", "snapshot", "Output format of \"list\": table, compact, csv, csv-raw, csv-safe, json or yaml"},
     {"backup-member", "backup restore", "Without a name: as in \"covey backup restore-cluster\""},
 };
-const size_t flag_meaning_count = sizeof flag_meanings / sizeof *flag_meanings;
+const size_t flag_meaning_count = countof(flag_meanings);

@@ -1,5 +1,6 @@
 /* How --help sorts long lists of commands by task. The directories of commands/ follow the groups of the top level. */
 #include "client/cli/core/help.h"
+#include <stdcountof.h>
 
 const struct help_group help_groups[] = {
     {"", "Everyday commands", "status,list,launch,info,exec,shell,logs,start,stop,restart,delete,ui,manual"},
@@ -25,4 +26,4 @@ const struct help_group help_groups[] = {
     {"backup", "Use backups elsewhere", "export,decrypt,import"},
     {"backup", "Older spellings", "recover"},
 };
-const size_t help_group_count = sizeof help_groups / sizeof *help_groups;
+const size_t help_group_count = countof(help_groups);

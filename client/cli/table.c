@@ -16,6 +16,7 @@
 #include "client/cli/core/complete.h"
 #include "client/cli/core/help.h"
 #include "client/cli/core/manual.h"
+#include <stdcountof.h>
 
 #define EDITOR_HELP                                                                                                    \
     "Opens the editor that $VISUAL or $EDITOR names. If standard input is not a terminal, the new contents are read "  \
@@ -40,4 +41,4 @@ const struct command command_table[] = {
 #include "client/cli/table/admin.inc"
     // clang-format on
 };
-const size_t command_count = sizeof(command_table) / sizeof(*command_table);
+const size_t command_count = countof(command_table);

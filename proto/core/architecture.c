@@ -2,6 +2,7 @@
  * change. */
 #include "core.h"
 #include "hint.h"
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -26,7 +27,7 @@ static const struct {
     {14, "armv8l", ""},
     {15, "loongarch64", " loong64 "},
 };
-enum { ARCHITECTURES = sizeof(architectures) / sizeof(architectures[0]) };
+enum { ARCHITECTURES = countof(architectures) };
 
 int architecture_id(const char *name)
 {

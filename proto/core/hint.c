@@ -2,6 +2,7 @@
 #include "hint.h"
 
 #include "url.h"
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -77,7 +78,7 @@ static void describe_user(const char *url, struct buf *out, struct arena *arena)
                  {"/1.0/images/", "image"},       {"/1.0/networks/", "network"},      {"/1.0/network-acls/", "ACL"},
                  {"/1.0/network-zones/", "zone"}, {"/1.0/cluster/members/", "member"}};
     const char *project = url_project(arena, url);
-    for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
+    for (size_t i = 0; i < countof(types); i++) {
         const char *name = strstr(url, types[i].part);
         if (name == NULL) {
             continue;

@@ -2,6 +2,7 @@
 #include "size.h"
 
 #include "core.h"
+#include <stdcountof.h>
 #include <string.h>
 
 int size_parse(const char *text, int64_t *bytes)
@@ -35,7 +36,7 @@ int size_parse(const char *text, int64_t *bytes)
     digits[n] = 0;
     if (parse_i64(digits, 0, INT64_MAX, &number))
         return -1;
-    for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++) {
+    for (size_t i = 0; i < countof(units); i++) {
         if (!str_eq(text + n, units[i].unit))
             continue;
         if (number > INT64_MAX / units[i].factor)

@@ -11,6 +11,7 @@
 #include "rpc_private.h"
 #include "turns.h"
 #include <grpc/support/alloc.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -558,7 +559,7 @@ void call_batch__init(void)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_Bunches, Run, run_batch, .brief = true),
                                                   RPC_METHOD(Internal_Bunches, Pass, run_batch, .brief = true)};
-    rpc_bind("covey.internal.v1.Bunches", bindings, sizeof(bindings) / sizeof(*bindings), NULL);
+    rpc_bind("covey.internal.v1.Bunches", bindings, countof(bindings), NULL);
     run_method = registry_method_by_name("covey.internal.v1.Bunches", "Run");
     pass_method = registry_method_by_name("covey.internal.v1.Bunches", "Pass");
 }

@@ -4,6 +4,7 @@
 #include "../core/cleanup.h"
 #include "codec.h"
 #include "google/rpc/error_details.pb-c.h"
+#include <stdcountof.h>
 
 #define ERROR_DOMAIN "covey"
 #define TYPE_PREFIX "type.googleapis.com/"
@@ -80,7 +81,7 @@ static const struct reason reasons[] = {
 static struct reason find_reason(const struct error *err)
 {
     /* A newer member may send a cause that this one does not know. */
-    if ((size_t)err->cause < sizeof reasons / sizeof *reasons && reasons[err->cause].name != NULL) {
+    if ((size_t)err->cause < countof(reasons) && reasons[err->cause].name != NULL) {
         return reasons[err->cause];
     }
     if (err->code == STATUS_UNAVAILABLE) {
@@ -160,7 +161,7 @@ static const void *find_detail(const Google__Rpc__Status *status, const Protobuf
 
 static enum error_cause find_cause(const char *reason)
 {
-    for (size_t i = 0; i < sizeof reasons / sizeof *reasons; i++) {
+    for (size_t i = 0; i < countof(reasons); i++) {
         if (reasons[i].name != NULL && str_eq(reasons[i].name, reason)) {
             return (enum error_cause)i;
         }

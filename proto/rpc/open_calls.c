@@ -4,6 +4,7 @@
 #include "roles.h"
 #include "rpc_private.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <utlist.h>
@@ -297,7 +298,7 @@ static int check_limit_locked(const struct limit *limit, const struct caller *cl
 
 static int check_limits_locked(const struct rpc_call *call, struct error *err)
 {
-    for (size_t i = 0; i < sizeof limits / sizeof *limits; i++) {
+    for (size_t i = 0; i < countof(limits); i++) {
         if (limits[i].counts(call->method) && check_limit_locked(&limits[i], &call->caller, err) != STATUS_OK) {
             return (int)err->code;
         }

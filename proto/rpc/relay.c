@@ -8,6 +8,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <pthread.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -243,7 +244,7 @@ void relay__take(struct relay *relay, int fd)
 static void relay_free(struct relay *relay)
 {
     const int fds[] = {relay->directory, relay->epoll, relay->stop};
-    for (size_t i = 0; i < sizeof fds / sizeof *fds; i++) {
+    for (size_t i = 0; i < countof(fds); i++) {
         if (fds[i] >= 0) {
             close(fds[i]);
         }

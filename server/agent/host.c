@@ -29,6 +29,7 @@
 #include "server/agent/transfer/migrate.h"
 #include "server/agent/transfer/transfers.h"
 #include <errno.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
@@ -64,7 +65,7 @@ static int make_directories(const struct host *host, struct error *err)
         mode_t mode;
     } directories[] = {{"images", 0700},     {"storage-pools", 0711}, {"containers", 0711}, {"logs", 0700},
                        {GUEST_FOLDER, 0755}, {SYSCALLS_FOLDER, 0700}, {NODES_FOLDER, 0711}};
-    for (size_t i = 0; i < sizeof directories / sizeof *directories; i++) {
+    for (size_t i = 0; i < countof(directories); i++) {
         if (make_directory(host, directories[i].name, directories[i].mode, err) != STATUS_OK) {
             return (int)err->code;
         }

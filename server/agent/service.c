@@ -14,6 +14,7 @@
 #include "server/agent/system/load.h"
 #include "server/agent/transfer/transfers.h"
 #include "unknown.h"
+#include <stdcountof.h>
 
 static int remove_unknown(struct rpc_call *call, const Covey__Internal__V1__RemoveUnknownRequest *request,
                           Covey__V1__Empty **response, struct error *err, void *ud)
@@ -48,7 +49,7 @@ void host_bind(struct host *host)
         RPC_METHOD(Internal_Agent, RemoveUnknown, remove_unknown),
         RPC_METHOD(Internal_Agent, GetHostState, get_host_state),
     };
-    rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.Agent", bindings, countof(bindings), host);
     transfers__bind(host);
     instances__bind(host);
     machine_service__bind(host);

@@ -6,6 +6,7 @@
 #include "server/core/base/leader_contact.h"
 #include "server/core/base/phase.h"
 #include <inttypes.h>
+#include <stdcountof.h>
 
 enum { VERSION_DIGITS = 16 };
 
@@ -56,5 +57,5 @@ void connections_bind(void)
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Api_Connections, CheckConnection, check_connection, .brief = true),
     };
-    rpc_bind("covey.v1.Connections", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Connections", bindings, countof(bindings), NULL);
 }

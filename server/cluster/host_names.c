@@ -13,6 +13,7 @@
 #include <arpa/inet.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -172,7 +173,7 @@ static bool mark_used_names(void)
         is_missing = is_missing || !view->message->members[i]->online;
     }
     view_unref(view);
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         char *address = local_config_get(the_daemon->local, keys[i]);
         use_address(address);
         free(address);

@@ -7,6 +7,7 @@
 #include "server/agent/network/firewall/firewall_advice.h"
 #include "server/agent/system/tcp_probe.h"
 #include "server/core/base/keys.h"
+#include <stdcountof.h>
 #include <string.h>
 
 #define SERVICE "covey.internal.v1.Reachability"
@@ -130,7 +131,7 @@ void join_probe_bind(void)
         RPC_METHOD(Internal_Reachability, ProbeJoiner, probe_joiner),
         RPC_METHOD(Internal_Reachability, ProbePort, probe_port),
     };
-    rpc_bind(SERVICE, bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind(SERVICE, bindings, countof(bindings), NULL);
 }
 
 /* ---- the joiner's side ---- */

@@ -2,6 +2,7 @@
 #include "covey/internal/v1/background.rpc.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/background_task.h"
+#include <stdcountof.h>
 
 enum { WAIT_MS_MAX = 120 * 1000 };
 
@@ -17,7 +18,7 @@ static int wait_for_tasks(struct rpc_call *call, const Covey__Internal__V1__Wait
 static void bind_service(struct daemon *daemon)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_Background, Wait, wait_for_tasks)};
-    rpc_bind("covey.internal.v1.Background", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.Background", bindings, countof(bindings), NULL);
 }
 
 const struct noun background_noun = {.bind = bind_service};

@@ -10,6 +10,7 @@
 #include "storage/row_watch.h"
 
 #include <fnmatch.h>
+#include <stdcountof.h>
 #include <string.h>
 
 struct candidate {
@@ -114,7 +115,7 @@ static const struct family *find_family(const Covey__V1__Event *event)
         strstr(action, "-retrieved") != NULL) {
         return NULL;
     }
-    for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
+    for (size_t i = 0; i < countof(families); i++) {
         /* What lies below an object of the server may belong to a project. */
         const int flags = families[i].is_in_project ? 0 : FNM_PATHNAME;
         if (fnmatch(families[i].pattern, event_text(event, "source"), flags) == 0) {

@@ -1,6 +1,7 @@
 /* See list_table.h. The description of each request's page_size and docs/reference/lists.md state the order. */
 #include "list_table.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 enum { VOLUME_TYPE = 1, VOLUME_NAME, VOLUME_LOCATION, VOLUME_SNAPSHOT };
@@ -62,7 +63,7 @@ static const struct list_type types[] = {
 
 const struct list_type *list_type_of(const struct method *method)
 {
-    for (size_t i = 0; i < sizeof types / sizeof *types && str_prefix(method->service, "covey.v1."); i++) {
+    for (size_t i = 0; i < countof(types) && str_prefix(method->service, "covey.v1."); i++) {
         if (str_eq(types[i].method, method->name)) {
             return &types[i];
         }

@@ -7,6 +7,7 @@
 #include "server/services/instances/instance.h"
 #include "server/services/phased/phased.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 /* The column of a schema step that has not been applied yet reads as 0 or "". */
@@ -153,7 +154,7 @@ static const struct listed_kind kinds[] = {
 
 const struct listed_kind *listed_kind_of(const char *table)
 {
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+    for (size_t i = 0; i < countof(kinds); i++) {
         if (strcmp(kinds[i].table, table) == 0) {
             return &kinds[i];
         }

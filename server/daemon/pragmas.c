@@ -4,6 +4,7 @@
 
 #include "proto/core/core.h"
 #include <ctype.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -67,7 +68,7 @@ bool pragma_asks(const char *text)
 {
     char name[WORD_MAX];
     const char *rest = read_name(text, name);
-    for (size_t i = 0; rest != NULL && i < sizeof asking / sizeof *asking; i++) {
+    for (size_t i = 0; rest != NULL && i < countof(asking); i++) {
         if (strcmp(asking[i].name, name) == 0) {
             return *sql_skip_comments(rest) == '\0' || (*rest == '(' && asking[i].about);
         }

@@ -3,6 +3,7 @@
 #include "covey/v1/rehearsal.rpc.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/rehearsal.h"
+#include <stdcountof.h>
 
 enum { CALL_TIMEOUT_MS = 60000 };
 
@@ -39,7 +40,7 @@ static const struct {
 
 static const struct method *find_method(const char *name)
 {
-    for (size_t i = 0; i < sizeof methods / sizeof *methods; i++) {
+    for (size_t i = 0; i < countof(methods); i++) {
         if (str_eq(methods[i].name, name)) {
             return registry_method_by_name(methods[i].service, name);
         }
@@ -143,7 +144,7 @@ static int rehearse(struct rpc_call *call, const Covey__V1__RehearseRequest *req
 static void bind_methods(struct daemon *daemon)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Api_Rehearsals, Rehearse, rehearse)};
-    rpc_bind("covey.v1.Rehearsals", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Rehearsals", bindings, countof(bindings), NULL);
 }
 
 const struct noun rehearsals_noun = {.bind = bind_methods};

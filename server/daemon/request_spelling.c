@@ -13,6 +13,7 @@
 #include "server/model/networks/balancer_rules.h"
 #include "server/model/networks/zone_keys.h"
 #include "server/model/schedule.h"
+#include <stdcountof.h>
 
 /* The entries of all maps with the same types have the same layout. */
 typedef Covey__V1__Device__OptionsEntry TextEntry;
@@ -112,7 +113,7 @@ void request_spelling_normalize(struct rpc_call *call)
 {
     const struct method *method = rpc_call_method(call);
     ProtobufCMessage *request = method->write ? rpc_call_request(call) : NULL;
-    for (size_t i = 0; request != NULL && i < sizeof tables / sizeof *tables; i++) {
+    for (size_t i = 0; request != NULL && i < countof(tables); i++) {
         if (str_eq(method->service, tables[i].service)) {
             normalize_message(tables[i].keys, request, call);
         }

@@ -3,6 +3,7 @@
 
 #include "proto/core/url.h"
 #include "server/model/keys/project_name.h"
+#include <stdcountof.h>
 #include <string.h>
 
 #define POOL_SPACE_FIX                                                                                                 \
@@ -655,7 +656,7 @@ static struct object parse_url(const char *url, struct arena *arena)
     const char *slash = strrchr(path, '/'), *project = url_project(arena, url);
     struct object object = {.name = slash != NULL ? url_decode(arena, slash + 1, strlen(slash + 1)) : "",
                             .project = project != NULL ? project : ""};
-    for (size_t i = 0; i < sizeof nouns / sizeof *nouns && object.noun == NULL; i++) {
+    for (size_t i = 0; i < countof(nouns) && object.noun == NULL; i++) {
         object.noun = strstr(path, nouns[i].segment) != NULL ? nouns[i].noun : NULL;
     }
     return object;
@@ -699,7 +700,7 @@ const char *condition_default_fix(enum warning_kind kind, const char *url, const
                                : arena_printf(arena, "reboot the host with \"covey cluster reboot %s\"", member)},
         {"{uuid}", uuid},
     };
-    enum { VARIABLES = sizeof variables / sizeof *variables };
+    enum { VARIABLES = countof(variables) };
     struct buf text = {0};
     for (const char *at = known != NULL ? known->fix : ""; *at != '\0';) {
         size_t i = 0;

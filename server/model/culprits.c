@@ -4,6 +4,7 @@
 #include "conditions.h"
 #include "proto/core/url.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 static const char *add_member(const char *url, const char *member, struct arena *arena)
@@ -79,7 +80,7 @@ struct named_object object_of_url(const char *url, struct arena *arena)
                                   .pool = "",
                                   .member = read_parameter(url, "target=", "", arena)};
     const char *rest = "";
-    for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
+    for (size_t i = 0; i < countof(types); i++) {
         if (str_prefix(url, types[i].prefix)) {
             rest = url + strlen(types[i].prefix);
             object.type = types[i].type;

@@ -5,6 +5,7 @@
 #include "proto/core/core.h"
 #include "server/model/keys/key_table.h"
 #include "timezone.h"
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -147,7 +148,7 @@ static bool next_part(const char **at, char out[TEXT_BYTES_MAX + 1])
 /* Returns -1 for an unknown name. */
 static int name_index(const char *name)
 {
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         if (strcasecmp(names[i].name, name) == 0) {
             return (int)i;
         }

@@ -20,6 +20,7 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/epoll.h>
 
@@ -168,8 +169,7 @@ static void begin_call(struct call *call)
         HEADER("grpc-timeout", "10S"),
     };
     nghttp2_data_provider message = {.source.ptr = call, .read_callback = read_message};
-    int stream = nghttp2_submit_request(call->connection->session, NULL, headers, sizeof headers / sizeof *headers,
-                                        &message, call);
+    int stream = nghttp2_submit_request(call->connection->session, NULL, headers, countof(headers), &message, call);
     if (stream < 0)
         errx(2, "%s: %s", call->connection->address, nghttp2_strerror(stream));
 }

@@ -25,6 +25,7 @@
 #include <poll.h>
 #include <pwd.h>
 #include <spawn.h>
+#include <stdcountof.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -321,5 +322,5 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     /* seeds.py has the same order. */
     static fuzz_parser *const parsers[] = {fuzz_command, fuzz_alias, fuzz_filters, fuzz_values};
-    return fake_host_run(parsers, sizeof parsers / sizeof *parsers, data, len);
+    return fake_host_run(parsers, countof(parsers), data, len);
 }

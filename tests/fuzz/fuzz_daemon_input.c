@@ -17,6 +17,7 @@
 #include "server/agent/system/sysfs.h"
 #include "server/model/instances/metrics.h"
 #include "server/services/guest/guest.h"
+#include <stdcountof.h>
 
 // NOLINTBEGIN(bugprone-suspicious-include): the parsers are private
 #include "server/agent/network/overlay/overlay_encryption.c"
@@ -205,7 +206,7 @@ static void fuzz_nodes(const struct fuzz_input *input)
 {
     static const char *const types[] = {"usb", "gpu", "unix-hotplug"};
     size_t count = 0;
-    for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
+    for (size_t i = 0; i < countof(types); i++) {
         const struct device_option options[] = {{"type", (char *)types[i]}, {"vendorid", "1a2b"}};
         const struct node *nodes = node_search(ROOT, &(struct device){"d", options, 2}, input->arena, &count);
         for (size_t k = 0; k < count; k++) {
@@ -326,5 +327,5 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
                                            fuzz_ids,          fuzz_os_release,  fuzz_resources, fuzz_nodes,
                                            fuzz_mountinfo,    fuzz_interface,   fuzz_overlay,   fuzz_storage_tools,
                                            fuzz_volume_marks, fuzz_restrictions};
-    return fake_host_run(parsers, sizeof parsers / sizeof *parsers, data, len);
+    return fake_host_run(parsers, countof(parsers), data, len);
 }

@@ -2,6 +2,7 @@
 #include "fake_host.h"
 #include "proto/core/proc.h"
 #include "server/helpers/common/own_groups.h"
+#include <stdcountof.h>
 
 // NOLINTBEGIN(bugprone-suspicious-include): the parsers are private
 #include "server/helpers/common/interfaces.c"
@@ -118,7 +119,7 @@ static void fuzz_call(const struct fuzz_input *input)
         return;
     }
     packet.request.data.arch = seccomp_arch_native();
-    packet.request.data.nr = calls[(unsigned)packet.request.data.nr % (sizeof calls / sizeof *calls)];
+    packet.request.data.nr = calls[(unsigned)packet.request.data.nr % (countof(calls))];
     syscall_rules = (struct syscall_rules){.mounts = "ext4, xfs", .fuse = "btrfs=fuse-btrfs,vfat=f", .bpf = true};
     fake_host_set_files("0 1000000 65536\n\f/status\nUmask:\t0022\nTgid:\t9\nUid:\t0\t0\t0\t1000000\n"
                         "Gid:\t0\t0\t0\t1000000\nNSpid:\t9\t1\nCapEff:\t000001ffffffffff\n");
@@ -293,5 +294,5 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     static fuzz_parser *const parsers[] = {fuzz_status, fuzz_stat,          fuzz_id_map, fuzz_cgroups,
                                            fuzz_call,   fuzz_mount_options, fuzz_policy, fuzz_netlink,
                                            fuzz_acl,    fuzz_mount_points,  fuzz_log,    fuzz_raw_lxc};
-    return fake_host_run(parsers, sizeof parsers / sizeof *parsers, data, len);
+    return fake_host_run(parsers, countof(parsers), data, len);
 }

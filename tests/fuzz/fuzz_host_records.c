@@ -7,6 +7,7 @@
 #include "server/daemon/pragmas.h"
 #include "server/model/instances/instance_sizes.h"
 #include "storage/sql.h"
+#include <stdcountof.h>
 
 // NOLINTNEXTLINE(bugprone-suspicious-include): the parser is private
 #include "server/lib/migration/dial.c"
@@ -99,5 +100,5 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         fuzz_controllers,   fuzz_cpu_list,        fuzz_apparmor,   fuzz_device_records,
         fuzz_sql,           fuzz_log_context,     fuzz_lists,      fuzz_instance_type,
         fuzz_operation_url};
-    return fake_host_run(parsers, sizeof parsers / sizeof *parsers, data, len);
+    return fake_host_run(parsers, countof(parsers), data, len);
 }

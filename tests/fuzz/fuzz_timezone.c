@@ -1,6 +1,7 @@
 /* A compiled file of the time zone database. */
 #include "fuzz.h"
 #include "server/model/timezone.c" // NOLINT(bugprone-suspicious-include): the parser is private
+#include <stdcountof.h>
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
@@ -8,7 +9,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     struct zone zone = {0};
     buf_add(&zone.file, data, len);
     if (parse_file(&zone)) {
-        for (size_t i = 0; i < sizeof times_s / sizeof *times_s; i++) {
+        for (size_t i = 0; i < countof(times_s); i++) {
             const struct zone_offset offset = timezone_offset(&zone, times_s[i]);
             must(memchr(offset.abbreviation, '\0', sizeof offset.abbreviation) != NULL);
         }

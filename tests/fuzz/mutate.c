@@ -5,6 +5,7 @@
 
 #include <fcntl.h>
 #include <glob.h>
+#include <stdcountof.h>
 #include <unistd.h>
 
 enum {
@@ -61,7 +62,7 @@ static void change(struct input *input, const struct buf *other)
 {
     const size_t at = below(input->len);
     const size_t from = below(other->len);
-    const char *edge = edges[below(sizeof edges / sizeof *edges)];
+    const char *edge = edges[below(countof(edges))];
     switch (below(CHANGE_KINDS)) {
     case FLIP_BIT:
         input->data[at] ^= (uint8_t)(1U << below(8));

@@ -4,6 +4,7 @@
 
 #include <arpa/inet.h>
 #include <net/if.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -86,7 +87,7 @@ static int ask_maas_subnets(struct cli *cli, json_t *preseed, struct error *err)
         return STATUS_OK;
     ASK(cli_ask_bool(cli, "Is this interface connected to your MAAS server? (yes/no) [default=yes]: ", "yes", &yes,
                      err));
-    for (size_t i = 0; yes && i < sizeof(questions) / sizeof(*questions); i++) {
+    for (size_t i = 0; yes && i < countof(questions); i++) {
         char *subnet;
         ASK(cli_ask(cli, questions[i][1], "", &subnet, err));
         if (!str_empty(subnet))

@@ -5,6 +5,7 @@
 
 #include "client/cli/core/remote.h"
 #include "server/model/keys/key_table.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -81,7 +82,7 @@ static int add_sections(const struct dump *dump, struct error *err)
         {"projects", "Projects/ListProjects", "projects", "config description name"},
         {"network_acls", "NetworkAcls/ListNetworkAcls", "acls", "config description name ingress egress"},
     };
-    for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
+    for (size_t i = 0; i < countof(sections); i++) {
         json_t *list = NULL, *one = NULL;
         const int status = read_list(dump, sections[i].method, NULL, sections[i].field, &list, err);
         size_t k = 0;
@@ -335,7 +336,7 @@ static int warn_of_contents(const struct dump *dump, struct error *err)
         {"networks", "network", "network ", {"peers", "NetworkPeers/ListNetworkPeers"}},
         {"network_zones", "zone", "zone ", {"records", "NetworkZones/ListNetworkZoneRecords"}},
     };
-    for (size_t i = 0; i < sizeof contents / sizeof *contents; i++) {
+    for (size_t i = 0; i < countof(contents); i++) {
         const struct omission *kind = &contents[i].kind;
         const json_t *one = NULL;
         size_t k = 0;

@@ -7,6 +7,7 @@
 #include "client/cli/core/terminal.h"
 #include "covey/version.h"
 #include "proto/core/cleanup.h"
+#include <stdcountof.h>
 
 enum { OBJECTS_SHOWN = 3 }; /* a change of a profile can claim thousands; JSON and YAML have them all */
 
@@ -32,7 +33,7 @@ static int print_jobs(struct cli *cli, const json_t *jobs, struct error *err)
 {
     static const char *const headers[] = {"OBJECT", "JOB", "STATUS", "OPERATION", "CALLER", "SINCE", "WAITS FOR"};
     struct table table;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     for (size_t i = 0; i < json_array_size(jobs); i++) {
         const json_t *job = json_array_get(jobs, i), *claims = json_object_get(job, "claims");
         AUTO(free_memory) char *objects = name_objects(claims, cli_switch(cli, "all-projects"));

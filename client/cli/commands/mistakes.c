@@ -10,6 +10,7 @@
 #include "server/model/keys/key_catalog.h"
 #include "server/model/keys/key_owners.h"
 
+#include <stdcountof.h>
 #include <string.h>
 #include <strings.h>
 #include <unistd.h>
@@ -130,7 +131,7 @@ void mistake_warn_of_filters(const struct cli *cli, const json_t *instances)
     for (int i = 0; i < cli->argc && !cli_is_stock(cli); i++) {
         const char *word = cli->argv[i], *field = NULL;
         for (size_t at = 0; at < json_array_size(instances) && field == NULL && *word != '\0'; at++) {
-            for (size_t k = 0; k < sizeof fields / sizeof *fields; k++) {
+            for (size_t k = 0; k < countof(fields); k++) {
                 field = strcasecmp(json_text(json_array_get(instances, at), fields[k]), word) == 0 ? fields[k] : field;
             }
         }

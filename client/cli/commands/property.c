@@ -8,6 +8,7 @@
 #include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 /* The update methods also have fields that select the object. */
@@ -25,7 +26,7 @@ static bool is_offered(const struct noun *noun, const char *name)
 
 static bool can_change(const struct noun *noun, const json_t *record, const char *name)
 {
-    for (size_t i = 0; i < sizeof changeable / sizeof *changeable; i++) {
+    for (size_t i = 0; i < countof(changeable); i++) {
         if (str_eq(changeable[i], name)) {
             return json_object_get(record, name) != NULL && is_offered(noun, name);
         }

@@ -6,6 +6,7 @@
 #include "client/cli/core/terminal.h"
 #include "proto/core/cleanup.h"
 #include "server/model/storage/pool_fill.h"
+#include <stdcountof.h>
 
 enum {
     MINUTE_S = 60,
@@ -106,7 +107,7 @@ static json_t *show_user(struct view *view, const json_t *user)
     const char *const notes[] = {is_set(user, "shared") ? "shared" : NULL,
                                  is_set(user, "estimated") ? "estimated" : NULL, age_of(user, arena)};
     const char *text = "";
-    for (size_t i = 0; i < sizeof notes / sizeof *notes; i++) {
+    for (size_t i = 0; i < countof(notes); i++) {
         if (notes[i] != NULL && bytes >= 0) {
             text = arena_printf(arena, "%s%s%s", text, *text != '\0' ? ", " : " (", notes[i]);
         }

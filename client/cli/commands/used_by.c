@@ -4,6 +4,7 @@
 #include "proto/core/core.h"
 #include "proto/core/url.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -49,7 +50,7 @@ static void add_user(json_t *users, const char *url, const char *project)
         char *name = decoded(from, strcspn(from, "/?"));
         const char *before = " (";
         buf_puts(&text, name);
-        for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        for (size_t i = 0; i < countof(keys); i++) {
             char *value = parameter(url, keys[i]);
             if (value != NULL && !(i == 0 && str_eq(value, project))) {
                 buf_printf(&text, "%s%s \"%s\"", before, keys[i], value);

@@ -5,6 +5,7 @@
 #include "proto/core/cleanup.h"
 
 #include <ctype.h>
+#include <stdcountof.h>
 #include <string.h>
 
 /* Other words for a header. */
@@ -28,7 +29,7 @@ static char *normalize(const char *text, size_t length)
 
 static bool is_synonym(const char *header, const char *word)
 {
-    for (size_t i = 0; i < sizeof synonyms / sizeof *synonyms; i++) {
+    for (size_t i = 0; i < countof(synonyms); i++) {
         if (str_eq(synonyms[i][0], header) && command_list_has(synonyms[i][1], word)) {
             return true;
         }

@@ -4,6 +4,7 @@
 #include "server/model/keys/cluster_group_keys.h"
 #include "server/model/networks/balancer_rules.h"
 #include "server/model/networks/zone_keys.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -29,7 +30,7 @@ static const struct key_table *table_of_command(const char *command)
     if (strstr(command, " device ") != NULL || str_prefix(command, "image ")) {
         return NULL; /* the options depend on the device's type, and images have no table */
     }
-    for (size_t i = 0; i < sizeof tables / sizeof *tables; i++) {
+    for (size_t i = 0; i < countof(tables); i++) {
         if (str_prefix(command, tables[i].prefix)) {
             return tables[i].table;
         }

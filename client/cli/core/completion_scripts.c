@@ -1,6 +1,8 @@
 /* The files of deploy/completion, which `covey completion SHELL` prints. */
 #include "complete.h"
 
+#include <stdcountof.h>
+
 // clang-format off
 static const unsigned char bash[] = {
 #embed "../../../deploy/completion/covey.bash" suffix(, 0)
@@ -15,4 +17,4 @@ static const unsigned char zsh[] = {
 
 const struct completion_script completion_scripts[] = {
     {"bash", (const char *)bash}, {"fish", (const char *)fish}, {"zsh", (const char *)zsh}};
-const size_t completion_script_count = sizeof completion_scripts / sizeof *completion_scripts;
+const size_t completion_script_count = countof(completion_scripts);

@@ -4,6 +4,7 @@
 #include "client/cli/core/terminal.h"
 
 #include <errno.h>
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -67,7 +68,7 @@ static const char *progress_label(const json_t *operation, const char *key)
         {"download_backup_progress", "Downloading"}, {"restore_backup_progress", "Restoring"},
         {"verify_backup_progress", "Verifying"},     {"prune_backup_progress", "Pruning"},
         {"read_backup_progress", "Reading"}};
-    for (size_t i = 0; i < sizeof labels / sizeof *labels; i++) {
+    for (size_t i = 0; i < countof(labels); i++) {
         if (str_eq(key, labels[i][0])) {
             return labels[i][1];
         }

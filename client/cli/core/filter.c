@@ -5,6 +5,7 @@
 
 #include <arpa/inet.h>
 #include <limits.h>
+#include <stdcountof.h>
 #define PCRE2_CODE_UNIT_WIDTH 8
 #include <pcre2.h>
 #include <stdlib.h>
@@ -114,7 +115,7 @@ static const struct shorthand {
 static const struct shorthand *find_shorthand(const char *filter)
 {
     const size_t length = strcspn(filter, "=");
-    for (size_t i = 0; i < sizeof shorthands / sizeof *shorthands && filter[length] == '='; i++) {
+    for (size_t i = 0; i < countof(shorthands) && filter[length] == '='; i++) {
         if (strlen(shorthands[i].key) == length && strncasecmp(shorthands[i].key, filter, length) == 0) {
             return &shorthands[i];
         }

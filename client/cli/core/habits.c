@@ -4,6 +4,7 @@
 #include "client/cli/core/command.h"
 
 #include <ctype.h>
+#include <stdcountof.h>
 #include <string.h>
 
 #define CREATING "launch,init"
@@ -134,17 +135,17 @@ static const char *find(const struct habit *table, size_t count, const char *pla
 
 const char *habit_command(const char *group, const char *word)
 {
-    return find(commands, sizeof commands / sizeof *commands, group, word);
+    return find(commands, countof(commands), group, word);
 }
 
 const char *habit_command_advice(const char *group, const char *word)
 {
-    return find(command_advice, sizeof command_advice / sizeof *command_advice, group, word);
+    return find(command_advice, countof(command_advice), group, word);
 }
 
 const char *habit_flag_advice(const struct command *command, const char *flag)
 {
-    return command != NULL ? find(flags, sizeof flags / sizeof *flags, command->path, flag) : NULL;
+    return command != NULL ? find(flags, countof(flags), command->path, flag) : NULL;
 }
 
 /* ---- words with another meaning ---- */
@@ -198,7 +199,7 @@ const char *habit_misread_advice(const char *path, int argc, char *const *argv)
     for (int at = 0; at + 1 < argc && !str_eq(argv[at], "--"); at++) {
         /* A word that is no flag is only mistaken for a verb directly after the command. */
         const bool counts = argv[at][0] == '-' || (at > 0 && str_eq(argv[at - 1], path));
-        for (size_t i = 0; i < sizeof misread / sizeof *misread && counts; i++) {
+        for (size_t i = 0; i < countof(misread) && counts; i++) {
             const char *advice = find(&misread[i].habit, 1, path, argv[at]);
             if (advice != NULL && misread[i].fits(argv[at + 1])) {
                 return advice;

@@ -3,6 +3,7 @@
 #include "client/cli/core/command.h"
 #include "client/cli/core/habits.h"
 #include "proto/core/hint.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -50,7 +51,7 @@ static void hint_flag(const struct cli *cli, const struct command *command, cons
 int flag_unknown(const struct cli *cli, const struct command *command, const char *name, size_t len, char letter,
                  const char *arg, struct error *err)
 {
-    for (size_t i = 0; command != NULL && i < sizeof(flags_not_built) / sizeof(*flags_not_built); i++) {
+    for (size_t i = 0; command != NULL && i < countof(flags_not_built); i++) {
         const char *flag = flags_not_built[i].flag;
         if (strcmp(flags_not_built[i].path, command->path) == 0 && strlen(flag) == len &&
             strncmp(flag, name, len) == 0) {

@@ -3,6 +3,7 @@
  * wrapped, columns of minor interest are dropped, and at last each row becomes a list of its fields. Pure. */
 #include "client/cli/core/output.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -12,7 +13,7 @@ enum { FRAME = 3 }; /* terminal columns for a cell's border and padding */
 static const struct {
     const char *header, *needs;
 } minor_columns[] = {{"ARCHITECTURE"}, {"SNAPSHOTS"}, {"IPV6", "IPV4"}, {"FAILURE DOMAIN"}, {"TYPE", "IPV4"}};
-enum { MINOR_COUNT = sizeof minor_columns / sizeof *minor_columns };
+enum { MINOR_COUNT = countof(minor_columns) };
 
 /* Returns the length of the text's first unbreakable part, without the space or newline that ends it. */
 static size_t word_length(const char *text)

@@ -4,6 +4,7 @@
 #include "client/cli/core/command.h"
 #include "proto/core/core.h"
 
+#include <stdcountof.h>
 #include <string.h>
 #include <time.h>
 
@@ -30,7 +31,7 @@ bool typed_time_parse(const char *text, int64_t *unix_s)
     if (time_parse_rfc3339_parts(text, unix_s, &nanos) == 0) {
         return true;
     }
-    for (size_t i = 0; i < sizeof formats / sizeof *formats; i++) {
+    for (size_t i = 0; i < countof(formats); i++) {
         struct tm parts = {0};
         const char *end = strptime(text, formats[i], &parts);
         if (end != NULL && (*end == '\0' || *end == ' ') && resolve(&parts, end + strspn(end, " "), unix_s)) {

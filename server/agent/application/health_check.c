@@ -11,6 +11,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -61,7 +62,7 @@ json_t *health_check_settings(struct host *host, const InstanceSpec *spec, const
         return NULL;
     }
     json_t *settings = json_pack("{s:o, s:{}}", "command", command, "exec");
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         choose_number(settings, spec, given, names[i]);
     }
     char *key = instances__key(spec->project, spec->name);

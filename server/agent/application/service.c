@@ -7,6 +7,7 @@
 #include "server/agent/system/helper.h"
 #include "server/model/device_rules.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 
 static json_t *list_disks(const InstanceSpec *spec, struct arena *arena)
@@ -55,5 +56,5 @@ void application__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Internal_ApplicationAgent, FindVolumeData, find_volume_data)};
-    rpc_bind("covey.internal.v1.ApplicationAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.ApplicationAgent", bindings, countof(bindings), host);
 }

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <netdb.h>
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -49,7 +50,7 @@ static bool is_blocked(const char *address, int port)
 int ceph_find_blocked_port(const char *address)
 {
     static const int ports[] = {3300, 6789, 6800}; /* a monitor's, and the first of the other daemons' range */
-    for (size_t i = 0; i < sizeof ports / sizeof *ports; i++) {
+    for (size_t i = 0; i < countof(ports); i++) {
         if (is_blocked(address, ports[i])) {
             return ports[i];
         }

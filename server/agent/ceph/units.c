@@ -3,6 +3,7 @@
 
 #include "tool.h"
 #include <glob.h>
+#include <stdcountof.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -57,7 +58,7 @@ const char *ceph_daemons_problem(struct arena *arena)
 {
     static const char *const packages[] = {"ceph-mon", "ceph-mgr", "ceph-osd"}; /* each has a program of its name */
     const char *missing = "";
-    for (size_t i = 0; i < sizeof packages / sizeof *packages; i++) {
+    for (size_t i = 0; i < countof(packages); i++) {
         missing = host__has_tool(packages[i]) ? missing : arena_printf(arena, "%s %s", missing, packages[i]);
     }
     if (!str_empty(missing)) {
@@ -122,7 +123,7 @@ static int write_unit_files(struct arena *arena, struct error *err)
     if (update_file(FIND_DISK, find_disk, &changed, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < sizeof drop_ins / sizeof *drop_ins; i++) {
+    for (size_t i = 0; i < countof(drop_ins); i++) {
         const char *directory = arena_printf(arena, "/etc/systemd/system/ceph-%s@.service.d", drop_ins[i].type);
         if (dir_make(directory, 0755, err) != STATUS_OK || update_file(arena_printf(arena, "%s/covey.conf", directory),
                                                                        drop_ins[i].text, &changed, err) != STATUS_OK) {

@@ -6,6 +6,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/model/device_rules.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -194,7 +195,7 @@ static void clear_removed_nics(struct update *update)
         const json_t *part = json_array_get(view->now, i);
         const bool is_removed =
             parts__kind(part) == &nic_part && json_object_get(update->steps.options, part_text(part, "device")) == NULL;
-        for (size_t k = 0; k < sizeof keys / sizeof *keys && is_removed; k++) {
+        for (size_t k = 0; k < countof(keys) && is_removed; k++) {
             devices__decide(view, part_text(part, "device"), keys[k], NULL);
         }
     }

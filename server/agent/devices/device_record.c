@@ -7,6 +7,7 @@
 #include "server/agent/system/host_context.h"
 #include "server/model/device_rules.h"
 #include <errno.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -67,7 +68,7 @@ int devices__replace_root(const struct host *host, const char *key, const char *
 {
     static const char *const lists[] = {"started", "now"};
     json_t *record = device_record__read(host, key);
-    for (size_t k = 0; k < sizeof lists / sizeof *lists; k++) {
+    for (size_t k = 0; k < countof(lists); k++) {
         const json_t *parts = json_object_get(record, lists[k]);
         for (size_t i = 0; i < json_array_size(parts); i++) {
             json_t *part = json_array_get(parts, i);

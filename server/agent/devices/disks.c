@@ -20,6 +20,7 @@
 #include <errno.h>
 #include <limits.h>
 #include <linux/mount.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -242,7 +243,7 @@ static const struct {
 
 static int add_bind_option(json_int_t *set, json_int_t *clear, const char *option)
 {
-    for (size_t i = 0; i < sizeof bind_options / sizeof *bind_options; i++) {
+    for (size_t i = 0; i < countof(bind_options); i++) {
         if (str_eq(bind_options[i].name, option)) {
             *set = (*set & ~bind_options[i].clear) | bind_options[i].set;
             *clear |= bind_options[i].clear;

@@ -14,6 +14,7 @@
 #include "server/model/device_rules.h"
 #include "server/model/devices/device_options.h"
 #include <net/if.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -177,7 +178,7 @@ static void add_inside(json_t *part, const struct device *device, const char *ty
                     {"ipv6.address", "ipv6.gateway", "ipv6.host_address", "128", "64", "::"}};
     json_t *inside = json_array(), *gateways = json_array();
     const bool l2 = str_eq(device_get(device, "mode"), "l2");
-    for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
+    for (size_t i = 0; i < countof(families); i++) {
         const char *addresses = device_get(device, families[i].addresses);
         char item[64];
         if (addresses == NULL || str_eq(addresses, "none")) {
@@ -229,7 +230,7 @@ static int check_forwarding(const struct device *device, const char *parent, str
     } switches[] = {{"ipv4.address", "ipv4/conf/%s/forwarding"},
                     {"ipv6.address", "ipv6/conf/%s/forwarding"},
                     {"ipv6.address", "ipv6/conf/%s/proxy_ndp"}};
-    for (size_t i = 0; *parent != '\0' && i < sizeof switches / sizeof *switches; i++) {
+    for (size_t i = 0; *parent != '\0' && i < countof(switches); i++) {
         char path[96], name[128];
         struct buf text = {0};
         const char *addresses = device_get(device, switches[i].option);

@@ -14,6 +14,7 @@
 #include <linux/if_bridge.h>
 #include <net/if.h>
 #include <poll.h>
+#include <stdcountof.h>
 #include <string.h>
 
 enum {
@@ -52,7 +53,7 @@ bool nic_lan__inherit_vlans(const struct device_view *view, const struct device 
         return false;
     }
     const struct device_option inherited[] = {{"vlan", vlans.untagged}, {"vlan.tagged", vlans.tagged}};
-    const size_t inherited_count = sizeof inherited / sizeof *inherited;
+    const size_t inherited_count = countof(inherited);
     struct device_option *options = arena_alloc(view->arena, (own->option_count + inherited_count) * sizeof *options);
     struct device *copy = arena_alloc(view->arena, sizeof *copy);
     memcpy(options, own->options, own->option_count * sizeof *options);

@@ -5,6 +5,7 @@
 #include "server/agent/system/specs.h"
 #include <arpa/inet.h>
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -52,7 +53,7 @@ static bool for_routes(const struct nic_setup *setup, const char *family, struct
                        void (*add)(struct buf *rules, const char *field, const char *route))
 {
     static const char *const kinds[] = {"routes", "routes.external"};
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+    for (size_t i = 0; i < countof(kinds); i++) {
         char key[32], item[64];
         snprintf(key, sizeof key, "%s.%s", family, kinds[i]);
         for (const char *at = device_get(setup->device, key);
@@ -80,7 +81,7 @@ static void filter_ipv4(const struct nic_setup *setup, struct buf *rules)
         return;
     }
     buf_puts(rules, "ip saddr 0.0.0.0 udp dport 67 accept\n");
-    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+    for (size_t i = 0; i < countof(fields); i++) {
         struct buf rule = {0};
         buf_printf(&rule, "%s%s != %s", i == 0 ? "ether type arp arp saddr ip != 0.0.0.0 " : "", fields[i], address);
         if (for_routes(setup, "ipv4", &rule, fields[i], add_exception)) {

@@ -15,6 +15,7 @@
 #include <fcntl.h>
 #include <net/if.h>
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -457,7 +458,7 @@ static int set_up_inside(const json_t *nic, const char *network, struct error *e
 static int check_live(const json_t *nic, struct error *err)
 {
     const char *const names[] = {part_text(nic, "name"), part_text(nic, "host_name"), part_text(nic, "parent")};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         if (!nic_name_plain(names[i])) {
             return error_because(
                 err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
@@ -610,7 +611,7 @@ json_t *nics__identity(const json_t *nic)
         "up",       "down",         "ipv4", "ipv6",     "probed",   "mtu_inherited", "first_name",
         "released", "disconnected", "acls", "nat_ipv4", "nat_ipv6", "altnames",      "port_mtu"};
     json_t *copy = json_copy((json_t *)nic);
-    for (size_t i = 0; i < sizeof free_keys / sizeof *free_keys; i++) {
+    for (size_t i = 0; i < countof(free_keys); i++) {
         json_object_del(copy, free_keys[i]);
     }
     return copy;

@@ -4,6 +4,7 @@
 #include <ifaddrs.h>
 #include <net/if.h>
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -30,7 +31,7 @@ static bool same_port(const struct function_search *search, const char *name)
 {
     static const char *const files[] = {"dev_port", "dev_id"};
     bool same = true;
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+    for (size_t i = 0; i < countof(files); i++) {
         char *own = sysfs_text(search->root, "/sys/class/net/%s/%s", search->parent, files[i]),
              *its = sysfs_text(search->root, "/sys/class/net/%s/%s", name, files[i]);
         same = same && str_eq(own, its);

@@ -7,6 +7,7 @@
 #include "server/agent/system/tools.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -32,7 +33,7 @@ static int allow_forwarding(const char *name, struct error *err)
     static const char *const switches[] = {"ipv4/conf/%s/forwarding", "ipv6/conf/%s/forwarding",
                                            "ipv6/conf/%s/proxy_ndp"};
     int status = STATUS_OK;
-    for (size_t i = 0; i < sizeof switches / sizeof *switches && status == STATUS_OK; i++) {
+    for (size_t i = 0; i < countof(switches) && status == STATUS_OK; i++) {
         char path[96];
         snprintf(path, sizeof path, switches[i], name); /* The format is from the table above. */
         status = tool__sysctl(path, "1", i > 0, err);

@@ -12,6 +12,7 @@
 #include "server/agent/system/host_context.h"
 
 #include <limits.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -167,5 +168,5 @@ void disk_service__bind(struct host *host)
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_DiskAgent, InspectDisks, inspect_disks),
                                                   RPC_METHOD(Internal_DiskAgent, StartScrub, start_scrub)};
     records_open(host->state_dir);
-    rpc_bind("covey.internal.v1.DiskAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.DiskAgent", bindings, countof(bindings), host);
 }

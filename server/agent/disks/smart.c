@@ -7,6 +7,7 @@
 
 #include <fnmatch.h>
 #include <limits.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -41,7 +42,7 @@ static const struct counter counters[] = {
 };
 static const struct counter pending_sectors = {.ata_attribute = 197,
                                                .ata_name = "@(Current_Pending_Sector|Pending_Sector_Count)"};
-enum { COUNTERS = sizeof counters / sizeof *counters };
+enum { COUNTERS = countof(counters) };
 
 struct smart_record {
     const char *verdict;      /* the disk's own, or "" */
@@ -107,7 +108,7 @@ static int64_t read_counter(const json_t *output, const struct counter *counter)
         return read_ata_attribute(output, counter);
     }
     size_t last = 0;
-    while (last + 1 < sizeof counter->keys / sizeof *counter->keys && counter->keys[last + 1] != NULL) {
+    while (last + 1 < countof(counter->keys) && counter->keys[last + 1] != NULL) {
         output = json_object_get(output, counter->keys[last++]);
     }
     return read_number(output, counter->keys[last]);
@@ -124,7 +125,7 @@ static const char *read_verdict(const json_t *output)
                     {0x10, "reports that its protection against power loss has failed"},
                     {0x02, TOO_HOT}};
     const int64_t bits = read_number(json_object_get(output, "nvme_smart_health_information_log"), "critical_warning");
-    for (size_t i = 0; bits > 0 && i < sizeof warnings / sizeof *warnings; i++) {
+    for (size_t i = 0; bits > 0 && i < countof(warnings); i++) {
         if ((bits & warnings[i].bit) != 0) {
             return warnings[i].text;
         }

@@ -12,6 +12,7 @@
 #include "server/agent/system/tools.h"
 #include "server/agent/system/worker.h"
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -38,7 +39,7 @@ static int run_downloader(const char *command, json_t *in, struct process_limit 
     char *made[ENVIRONMENT_MAX] = {NULL};
     const char *env[ENVIRONMENT_MAX] = {HOST_TOOLS_ENV, "LC_ALL=C.UTF-8", NULL}, *argv[] = {program, command, NULL};
     size_t count = 2;
-    for (size_t i = 0; i < sizeof(passed) / sizeof(*passed); i++) {
+    for (size_t i = 0; i < countof(passed); i++) {
         const char *value = getenv(passed[i]);
         if (value) {
             env[count] = made[count] = xasprintf("%s=%s", passed[i], value);

@@ -1,6 +1,7 @@
 /* The handlers for image files. They run on the agent's worker threads and may block. */
 #include "covey/internal/v1/agent.rpc.h"
 #include "images.h"
+#include <stdcountof.h>
 
 static int fetch_image(struct rpc_call *call, const Covey__Internal__V1__FetchImageRequest *request,
                        Covey__Internal__V1__ImageChunk **response, struct error *err, void *ud)
@@ -55,5 +56,5 @@ void images__bind(struct host *host)
         RPC_METHOD(Internal_Agent, DownloadImage, download_image),
         RPC_METHOD(Internal_Agent, PushImage, push_image),
     };
-    rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.Agent", bindings, countof(bindings), host);
 }

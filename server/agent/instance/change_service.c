@@ -9,6 +9,7 @@
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/root_check.h"
 #include "server/model/instances/change_parts.h"
+#include <stdcountof.h>
 
 typedef Covey__Internal__V1__ApplyChangeRequest ApplyChangeRequest;
 typedef Covey__Internal__V1__ApplyChangeResponse ApplyChangeResponse;
@@ -264,5 +265,5 @@ void changes__bind(struct host *host)
         RPC_METHOD(Internal_ChangeAgent, CheckChanges, check_changes),
         RPC_METHOD(Internal_ChangeAgent, ApplyChange, apply_change),
     };
-    rpc_bind("covey.internal.v1.ChangeAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.ChangeAgent", bindings, countof(bindings), host);
 }

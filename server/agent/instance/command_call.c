@@ -3,6 +3,7 @@
 #include "command_call.h"
 
 #include "exec_private.h"
+#include <stdcountof.h>
 
 static int check_size(int64_t size, const char *field, struct error *err)
 {
@@ -33,7 +34,7 @@ static const char *find_start_field(const Covey__V1__RunCommandRequest *message)
                   {"command", message->n_command > 0}, {"environment", message->n_environment > 0},
                   {"user", message->user != 0},        {"group", message->group != 0},
                   {"cwd", !str_empty(message->cwd)}};
-    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+    for (size_t i = 0; i < countof(fields); i++) {
         if (fields[i].set) {
             return fields[i].name;
         }

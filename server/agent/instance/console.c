@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -158,7 +159,7 @@ int host_console_open(struct host *host, const InstanceSpec *spec, struct host_c
 void host_console_close(struct host_console_log *log)
 {
     int *const all[] = {&log->fds[0], &log->fds[1], &log->indexes[0], &log->indexes[1]};
-    for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
+    for (size_t i = 0; i < countof(all); i++) {
         if (*all[i] >= 0) {
             close(*all[i]);
         }

@@ -10,6 +10,7 @@
 #include "status_streams.h"
 #include "templates.h"
 #include "usage.h"
+#include <stdcountof.h>
 
 static int delete_instance(struct rpc_call *call, const InstanceSpec *request, Covey__V1__Empty **response,
                            struct error *err, void *ud)
@@ -212,6 +213,6 @@ void instances__bind(struct host *host)
         RPC_METHOD(Internal_Agent, WriteTemplate, write_template),
         RPC_METHOD(Internal_Agent, DeleteTemplate, delete_template),
     };
-    rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.Agent", bindings, countof(bindings), host);
     changes__bind(host);
 }

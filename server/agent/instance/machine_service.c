@@ -7,6 +7,7 @@
 #include "server/agent/runtime/abilities.h"
 #include "server/model/instances/instance_type.h"
 #include "server/model/machines/machine_cpu.h"
+#include <stdcountof.h>
 
 static int describe_host(struct rpc_call *call, const Covey__V1__Empty *request,
                          Covey__Internal__V1__MachineHost **response, struct error *err, void *ud)
@@ -53,6 +54,6 @@ void machine_service__bind(struct host *host)
         RPC_METHOD(Internal_SavedStateAgent, FindSavedState, find_saved_state),
         RPC_METHOD(Internal_SavedStateAgent, DiscardSavedState, discard_saved_state),
     };
-    rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
-    rpc_bind("covey.internal.v1.SavedStateAgent", state, sizeof state / sizeof *state, host);
+    rpc_bind("covey.internal.v1.Agent", bindings, countof(bindings), host);
+    rpc_bind("covey.internal.v1.SavedStateAgent", state, countof(state), host);
 }

@@ -15,6 +15,7 @@
 #include "server/model/keys/mask_paths.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -89,7 +90,7 @@ static int update_pending(const char *volume, const char *trigger, json_t *trigg
         return (int)err->code;
     }
     bool done = pread(file, before, PENDING_BYTES_MAX, 0) >= 0;
-    for (size_t i = 0; i < sizeof known / sizeof *known; i++) {
+    for (size_t i = 0; i < countof(known); i++) {
         json_t *name = json_stringn(known[i], strlen(known[i]) - 1);
         if (strstr(before, known[i]) != NULL || str_eq(json_string_value(name), trigger)) {
             buf_puts(&after, known[i]);
@@ -211,7 +212,7 @@ static json_t *masked_keys(const Google__Protobuf__FieldMask *mask)
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     json_t *pairs = json_array();
-    for (size_t i = 0; i < sizeof maps / sizeof *maps; i++) {
+    for (size_t i = 0; i < countof(maps); i++) {
         for (const char **key = mask_keys(mask, maps[i], &arena); *key != NULL; key++) {
             json_array_append_new(pairs, json_pack("[s, s]", maps[i], *key));
         }

@@ -9,6 +9,7 @@
 #include "server/agent/system/tools.h"
 #include "server/model/keys/key_table.h"
 #include <glob.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -79,7 +80,7 @@ static int add_nvidia_runtime(struct config_builder *b, struct error *err)
     if (nvidia_check_tools(err))
         return error_prefix(err, "Cannot apply nvidia.runtime");
     CONFIG_LINE("nvidia.runtime", "lxc.environment = NVIDIA_VISIBLE_DEVICES=none");
-    for (size_t i = 0; i < sizeof(settings) / sizeof(settings[0]); i++) {
+    for (size_t i = 0; i < countof(settings); i++) {
         const char *value = key_value(&instance_keys, settings[i].key, config__get(b->spec, settings[i].key));
         if (value)
             CONFIG_LINE(settings[i].key, "lxc.environment = %s=%s", settings[i].name, value);
@@ -131,7 +132,7 @@ static int add_kernel_mounts(struct config_builder *b, struct error *err)
     bool real_root = b->privileged && !b->host->kernel.user_namespace;
     CONFIG_LINE("name", "lxc.mount.auto = %s %s", real_root ? "proc:mixed sys:mixed" : "proc:rw sys:rw",
                 b->host->kernel.cgroup2 ? "cgroup:rw:force" : cgroup1);
-    for (size_t i = 0; i < sizeof(places) / sizeof(places[0]); i++)
+    for (size_t i = 0; i < countof(places); i++)
         if (bind_host_path(b, places[i], err))
             return err->code;
     if (real_root || config__is_application(b)) {
@@ -158,7 +159,7 @@ static int add_kernel_mounts(struct config_builder *b, struct error *err)
 static bool is_32bit(const char *architecture)
 {
     static const char *const names[] = {"i686", "armv6l", "armv7l", "armv8l", "ppc", "mips", "riscv32"};
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+    for (size_t i = 0; i < countof(names); i++)
         if (str_eq(names[i], architecture))
             return true;
     return false;

@@ -9,6 +9,7 @@
 #include "server/model/keys/key_table.h"
 #include <inttypes.h>
 #include <limits.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -121,7 +122,7 @@ static void measure_memory(const struct target *to)
     bool v2 = false;
     char *group = own_groups__directory(to->instance->pid, "memory", &v2);
     if (group != NULL && read_text(group, "memory.stat", &text)) {
-        for (size_t i = 0; i < sizeof memory_words / sizeof *memory_words; i++) {
+        for (size_t i = 0; i < countof(memory_words); i++) {
             enum family family = memory_words[i].family;
             found[family] = host_number_after(text.data, v2 ? memory_words[i].v2 : memory_words[i].v1);
             add_sample(to, family, found[family]);

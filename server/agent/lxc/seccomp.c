@@ -6,6 +6,7 @@
 #include "server/model/keys/key_table.h"
 #include <dirent.h>
 #include <linux/seccomp.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/syscall.h>
@@ -67,7 +68,7 @@ static bool may_intercept(const struct host *host, const InstanceSpec *spec)
 static char *list_intercepted(const struct host *host, const InstanceSpec *spec)
 {
     struct buf lines = {0};
-    for (size_t i = 0; may_intercept(host, spec) && i < sizeof(interceptions) / sizeof(interceptions[0]); i++)
+    for (size_t i = 0; may_intercept(host, spec) && i < countof(interceptions); i++)
         if (config__bool(spec, interceptions[i].key))
             buf_puts(&lines, interceptions[i].calls);
     return buf_take(&lines);

@@ -11,6 +11,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -287,5 +288,5 @@ void address_probe__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Internal_AddressProbeAgent, ProbeAddresses, probe_addresses)};
-    rpc_bind("covey.internal.v1.AddressProbeAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.AddressProbeAgent", bindings, countof(bindings), host);
 }

@@ -5,6 +5,7 @@
 #include "server/agent/system/sysfs.h"
 #include "server/model/networks/host_addresses.h"
 
+#include <stdcountof.h>
 #include <stdio.h>
 
 static bool find_subnet(const struct device_option *config, size_t count, const char *key, struct subnet *out)
@@ -102,7 +103,7 @@ const char *bridge__find_loss(const struct network *network, const struct host_l
     if (!host_links_is_up(links, network->name, NULL)) {
         return "The bridge is missing or down";
     }
-    for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
+    for (size_t i = 0; i < countof(families); i++) {
         struct subnet gateway;
         if (network__subnet(network, families[i], &gateway) &&
             !host_links_has_address(links, network->name, &gateway)) {

@@ -8,6 +8,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <glob.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -35,7 +36,7 @@ static int check_overlay_config(const struct device_option *config, size_t count
         {"ipv6.dhcp.ranges", "IPv6 addresses are derived from MAC addresses"},
     };
     for (size_t i = 0; i < count; i++) {
-        for (size_t k = 0; k < sizeof refused / sizeof *refused; k++) {
+        for (size_t k = 0; k < countof(refused); k++) {
             if (str_prefix(config[i].key, refused[k][0])) {
                 return error_set(err, STATUS_INVALID_ARGUMENT,
                                  "Config key \"%s\" cannot be used with bridge.mode=overlay: %s", config[i].key,

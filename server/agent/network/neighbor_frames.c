@@ -8,6 +8,7 @@
 #include <netinet/icmp6.h>
 #include <netinet/if_ether.h>
 #include <netinet/ip6.h>
+#include <stdcountof.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -193,7 +194,7 @@ int neighbor_open(int family, int index, bool with_adverts)
         BPF_STMT(BPF_RET, NEIGHBOR_FRAME_BYTES_MAX),
         BPF_STMT(BPF_RET, 0),
     };
-    const struct sock_fprog program = {.len = sizeof code / sizeof *code, .filter = code};
+    const struct sock_fprog program = {.len = countof(code), .filter = code};
     const struct sockaddr_ll link = link_address(family, index);
     const int bytes = SOCKET_BUFFER_BYTES;
     const int fd = socket(AF_PACKET, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);

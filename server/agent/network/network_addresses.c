@@ -4,6 +4,7 @@
 #include "network_private.h"
 #include "server/model/device_rules.h"
 #include <dirent.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,7 +26,7 @@ static void record_address(struct address_search *in, const char *text, bool own
     if (address_parse(text, &address) != 0 || strchr(text, ':') != NULL) {
         return;
     }
-    if (own && in->had_count < sizeof in->had / sizeof *in->had) {
+    if (own && in->had_count < countof(in->had)) {
         in->had[in->had_count++] = ipv4_number(&address);
     } else if (!own) {
         in->taken = arena_grow(in->arena, in->taken, in->taken_count, sizeof *in->taken);

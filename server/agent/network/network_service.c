@@ -8,6 +8,7 @@
 #include "server/agent/network/backends/backend_probes.h"
 #include "server/agent/network/lan/lans.h"
 #include "server/agent/network/ovn/ovn_private.h"
+#include <stdcountof.h>
 
 static int apply_network(struct rpc_call *call, const NetworkSpec *request, Covey__V1__Empty **response,
                          struct error *err, void *ud)
@@ -99,13 +100,13 @@ void networks__bind(struct host *host)
         RPC_METHOD(Internal_Agent, GetNetworkLeases, get_network_leases),
         RPC_METHOD(Internal_Agent, ListHostNetworks, list_host_networks),
     };
-    rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.Agent", bindings, countof(bindings), host);
     static const struct rpc_binding rules[] = {
         RPC_METHOD(Internal_RulesAgent, ChangeNetworkRules, change_network_rules)};
-    rpc_bind("covey.internal.v1.RulesAgent", rules, sizeof rules / sizeof *rules, host);
+    rpc_bind("covey.internal.v1.RulesAgent", rules, countof(rules), host);
     static const struct rpc_binding interfaces[] = {
         RPC_METHOD(Internal_InterfaceAgent, CheckNewNetwork, check_new_network)};
-    rpc_bind("covey.internal.v1.InterfaceAgent", interfaces, sizeof interfaces / sizeof *interfaces, host);
+    rpc_bind("covey.internal.v1.InterfaceAgent", interfaces, countof(interfaces), host);
     backends__bind(host);
     overlay__bind(host);
     lans__bind(host);

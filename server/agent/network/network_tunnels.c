@@ -2,6 +2,7 @@
  * The caller holds networks->lock. */
 #include "network_private.h"
 #include "server/agent/system/link.h"
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -55,7 +56,7 @@ bool tunnels__are_up(const struct network *network, const struct host_links *lin
 static bool has_same_options(const struct network *a, const struct network *b, const char *tunnel)
 {
     static const char *const names[] = {"protocol", "local", "remote", "group", "port", "id", "interface", "ttl"};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         if (!str_eq(tunnel_option(a, tunnel, names[i]), tunnel_option(b, tunnel, names[i]))) {
             return false;
         }
@@ -116,7 +117,7 @@ static int create_tunnel(const struct network *now, const char *tunnel, const ch
         {"dev", device},
         /* GRE has to pass routers, so it keeps the kernel's default. */
         {"ttl", ttl != NULL || gre ? ttl : "1"}};
-    for (size_t i = 0; i < sizeof more / sizeof *more; i++) {
+    for (size_t i = 0; i < countof(more); i++) {
         if (more[i][1] != NULL) {
             argv[count++] = more[i][0];
             argv[count++] = more[i][1];

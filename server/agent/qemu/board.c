@@ -2,6 +2,7 @@
 #include "machine.h"
 #include "server/helpers/machine/description.h"
 #include "server/model/machines/raw_qemu.h"
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -110,7 +111,7 @@ static void add_serial_ports(json_t *sections, const struct board *board)
     enum { LXD_PORTS = 2 };
     static const char *const names[] = {"org.linuxcontainers.lxd", "com.canonical.lxd", "org.linuxcontainers.incus"};
     add(sections, "device \"serial0\"", "driver=virtio-serial-pci;bus=port0;addr=0.3;max_ports=16");
-    for (size_t i = board->is_generic ? LXD_PORTS : 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = board->is_generic ? LXD_PORTS : 0; i < countof(names); i++) {
         char *header = xasprintf("device \"loader%zu\"", i);
         add(sections, header, "driver=virtserialport;bus=serial0.0;name=%s", names[i]);
         free(header);

@@ -9,6 +9,7 @@
 #include "server/agent/system/step.h"
 #include "server/model/keys/key_table.h"
 #include <pthread.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -152,7 +153,7 @@ static const char *describe_cpu(json_t *properties, bool emulated, struct arena 
     if (machine_list_valid(vendor)) { /* a few have spaces; QEMU then uses the host's */
         text = arena_printf(arena, "%s,vendor=%s", text, vendor);
     }
-    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+    for (size_t i = 0; i < countof(numbers); i++) {
         text = arena_printf(arena, "%s,%s=%lld", text, numbers[i],
                             (long long)json_integer_value(json_object_get(properties, numbers[i])));
     }

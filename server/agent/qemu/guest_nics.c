@@ -10,6 +10,7 @@
 #include <linux/rtnetlink.h>
 #include <net/if.h>
 #include <netinet/ether.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -23,7 +24,7 @@ static const struct {
                 {"errors_received", "tx_errors"}, {"packets_dropped_inbound", "tx_dropped"},
                 {"bytes_sent", "rx_bytes"},       {"packets_sent", "rx_packets"},
                 {"errors_sent", "rx_errors"},     {"packets_dropped_outbound", "rx_dropped"}};
-enum { COUNTER_COUNT = sizeof counters / sizeof *counters };
+enum { COUNTER_COUNT = countof(counters) };
 
 static json_t *list_nics(const struct host *host, const char *key)
 {

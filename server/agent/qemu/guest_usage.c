@@ -7,6 +7,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/helpers/machine/guest_commands.h"
 #include "server/model/instances/metrics.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 
 enum { METRICS_MS_MAX = 2000, LABELS_MAX = 3, COLUMNS_MAX = 8 };
@@ -161,7 +162,7 @@ void guest_agent__metrics(struct host *host, const InstanceStatus *instance, con
     }
     add_cpus(&to, json_object_get(sample, "cpu"));
     add_memory(&to, json_object_get(sample, "memory"));
-    for (size_t i = 0; i < sizeof tables / sizeof *tables; i++) {
+    for (size_t i = 0; i < countof(tables); i++) {
         add_table(&to, &tables[i], json_object_get(sample, tables[i].name));
     }
     json_decref(sample);

@@ -4,6 +4,7 @@
 #include "server/agent/qemu/hardware/hardware_parts.h"
 #include <fcntl.h>
 #include <linux/vhost.h>
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/utsname.h>
@@ -71,7 +72,7 @@ static void turn_off(const struct feature *feature, struct qemu_plan *plan)
 
 void nic_features__configure(json_t *facts, const json_t *layout, struct qemu_plan *plan)
 {
-    for (size_t i = 0; i < sizeof features / sizeof *features; i++) {
+    for (size_t i = 0; i < countof(features); i++) {
         const struct feature *feature = &features[i];
         const json_t *flag = layout != NULL ? json_object_get(layout, feature->flag) : json_false();
         if (!json_is_boolean(flag) || !is_in_version(feature, facts)) {
@@ -87,7 +88,7 @@ void nic_features__configure(json_t *facts, const json_t *layout, struct qemu_pl
 /* A feature that the host does not offer stays unknown: the host may have offered it when the guest has asked. */
 void nic_features__describe(json_t *layout)
 {
-    for (size_t i = 0; i < sizeof features / sizeof *features; i++) {
+    for (size_t i = 0; i < countof(features); i++) {
         const struct feature *feature = &features[i];
         if (json_object_get(layout, feature->flag) == NULL && is_in_version(feature, layout) &&
             feature->is_offered != NULL && feature->is_offered(layout)) {

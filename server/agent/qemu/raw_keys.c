@@ -5,6 +5,7 @@
 #include "server/agent/devices/devices.h"
 #include "server/agent/qemu/state/layout.h"
 #include "server/model/machines/raw_qemu.h"
+#include <stdcountof.h>
 #include <string.h>
 
 #define ID_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
@@ -19,7 +20,7 @@ static const struct {
 
 static void add_name(struct buf *out, const char *name, size_t length)
 {
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         if (strlen(names[i].lxd) == length && str_prefix(name, names[i].lxd)) {
             buf_puts(out, names[i].ours);
             return;
@@ -76,7 +77,7 @@ int raw_keys__override_board(const struct runtime_start *start, json_t *sections
 static bool is_visible(const char *path)
 {
     static const char *const prefixes[] = {"/usr/", "/sys/", "/proc/", "/dev/fdset/", "/dev/null", "/dev/urandom"};
-    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++) {
+    for (size_t i = 0; i < countof(prefixes); i++) {
         if (str_prefix(path, prefixes[i])) {
             return true;
         }

@@ -3,6 +3,7 @@
 #include "proto/core/program.h"
 #include "server/agent/system/step.h"
 #include <glob.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,7 +22,7 @@ const char *machine__find_qemu(struct error *err)
         error_set(err, STATUS_FAILED_PRECONDITION, "Virtual machines need an x86_64 host");
         return NULL;
     }
-    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+    for (size_t i = 0; i < countof(paths); i++) {
         if (access(paths[i], X_OK) == 0) {
             return paths[i];
         }

@@ -5,6 +5,7 @@
 #include "server/model/machines/uefi_store.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,7 +22,7 @@ enum { FILE_BYTES_MAX = 64 << 20, ERASED = 0xff };
 static bool configures_secure_boot(const struct uefi_variable *one)
 {
     static const char *const names[] = {"PK", "KEK", "db", "dbx", "SecureBootEnable", "CustomMode", "VendorKeysNv"};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         if (uefi_variable_has_name(one, names[i])) {
             return true;
         }

@@ -8,6 +8,7 @@
 #include "storage_state.h"
 #include "volumes.h"
 #include <errno.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -261,7 +262,7 @@ int idmap__start(struct host *host, const InstanceSpec *spec, const char *key, c
 void idmap__tell(const struct id_ranges *ids, int64_t base, struct volatile_key **keys, size_t *key_count)
 {
     static const char *const names[] = {"volatile.idmap.current", "volatile.idmap.next", "volatile.last_state.idmap"};
-    enum { NAMES = sizeof(names) / sizeof(names[0]) };
+    enum { NAMES = countof(names) };
     *keys = xrealloc(*keys, (*key_count + NAMES + 1) * sizeof(**keys));
     for (size_t i = 0; i < NAMES; i++)
         (*keys)[(*key_count)++] = (struct volatile_key){xstrdup(names[i]), id_ranges_text(ids)};

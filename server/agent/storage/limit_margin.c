@@ -6,6 +6,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <jansson.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/statvfs.h>
@@ -36,7 +37,7 @@ static struct quota find_quota(const char *volume, bool only_if_needed)
 {
     static const char *const names[] = {"cephfs", "btrfs", "dir"};
     AUTO(free_memory) char *parent = xasprintf("%.*s", (int)(strrchr(volume, '/') - volume), volume);
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         const struct storage_driver *driver = driver__find(names[i], ERROR_IGNORED);
         const int64_t bytes = driver->volume_limit(volume);
         if (bytes > 0 && bytes != driver->volume_limit(parent)) {

@@ -16,6 +16,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,7 +26,7 @@
 #define RECORDS "own-volumes"
 enum { RECORD_BYTES_MAX = 1 << 20 };
 static const char *const folders[] = {"images", "backups"};
-enum { FOLDERS = sizeof folders / sizeof *folders };
+enum { FOLDERS = countof(folders) };
 
 static char *here_path(const struct host *host, const char *folder, const char *prefix)
 {

@@ -11,6 +11,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/statvfs.h>
@@ -224,5 +225,5 @@ void pool_probe__bind(struct host *host)
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_PoolProbeAgent, ProbePool, probe_pool)};
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, init_lock);
-    rpc_bind("covey.internal.v1.PoolProbeAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.PoolProbeAgent", bindings, countof(bindings), host);
 }

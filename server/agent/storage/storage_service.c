@@ -11,6 +11,7 @@
 #include "volume_descriptions.h"
 #include "volume_sizes.h"
 #include "volume_visits.h"
+#include <stdcountof.h>
 
 enum { BYTES_PER_GIB = 1 << 30 };
 
@@ -136,7 +137,7 @@ void storage__bind(struct host *host)
         RPC_METHOD(Internal_Agent, ListUnpackedImages, list_unpacked_images),
         RPC_METHOD(Internal_Agent, GetVolumeDescription, get_volume_description),
     };
-    rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.Agent", bindings, countof(bindings), host);
     pool_probe__bind(host);
     volume_sizes__bind(host);
     volume_visits__bind(host);

@@ -7,6 +7,7 @@
 #include "size_table.h"
 #include "storage_state.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -294,7 +295,7 @@ void volume_sizes__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_SpaceAgent, ListVolumeSizes, list_volume_sizes),
                                                   RPC_METHOD(Internal_SpaceAgent, GetFreeSpace, get_free_space)};
-    rpc_bind("covey.internal.v1.SpaceAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.SpaceAgent", bindings, countof(bindings), host);
 }
 
 void volume_sizes__refresh(struct host *host, const PoolSpec *spec)

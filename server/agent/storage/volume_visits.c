@@ -8,6 +8,7 @@
 #include "server/agent/system/threads.h"
 #include "volume_access.h"
 #include "volume_ids.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <unistd.h>
 #include <utlist.h>
@@ -172,5 +173,5 @@ static int end_visits(struct rpc_call *call, const VolumeSpec *request, Covey__V
 void volume_visits__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_VolumeVisitAgent, EndVisits, end_visits)};
-    rpc_bind("covey.internal.v1.VolumeVisitAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.VolumeVisitAgent", bindings, countof(bindings), host);
 }

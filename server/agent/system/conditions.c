@@ -2,6 +2,7 @@
 #include "conditions.h"
 
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -65,12 +66,12 @@ static struct entry *entry_create(const struct condition *condition)
     struct condition copy = *condition;
     const char **texts[] = {&copy.project, &copy.pool, &copy.name, &copy.part, &copy.cause, &copy.fix, &copy.culprit};
     size_t bytes = 0;
-    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+    for (size_t i = 0; i < countof(texts); i++) {
         bytes += strlen(or_empty(*texts[i])) + 1;
     }
     struct entry *entry = xcalloc(1, sizeof *entry + bytes);
     char *at = entry->texts;
-    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+    for (size_t i = 0; i < countof(texts); i++) {
         const char *text = or_empty(*texts[i]);
         *texts[i] = at;
         at = stpcpy(at, text) + 1;
@@ -185,7 +186,7 @@ struct condition_list conditions_list(bool by_leader, struct arena *arena)
         if (copy.by_leader != by_leader) {
             continue;
         }
-        for (size_t k = 0; k < sizeof texts / sizeof *texts; k++) {
+        for (size_t k = 0; k < countof(texts); k++) {
             *texts[k] = arena_strdup(arena, *texts[k]);
         }
         list.items[list.count++] = copy;

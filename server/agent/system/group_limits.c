@@ -8,6 +8,7 @@
 #include "sysfs.h"
 #include <glob.h>
 #include <sched.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -284,7 +285,7 @@ static int add_hugepages(struct limits_builder *b, struct error *err)
         {"limits.hugepages.2MB", {{"hugetlb.2MB.limit_in_bytes", "-1"}, {"hugetlb.2MB.max", "max"}}},
         {"limits.hugepages.1GB", {{"hugetlb.1GB.limit_in_bytes", "-1"}, {"hugetlb.1GB.max", "max"}}},
     };
-    for (size_t i = 0; i < sizeof(sizes) / sizeof(sizes[0]); i++) {
+    for (size_t i = 0; i < countof(sizes); i++) {
         const char *limit = config__get(b->spec, sizes[i].key);
         int64_t bytes;
         if (limit && size_parse(limit, &bytes))

@@ -9,6 +9,7 @@
 #include "tools.h"
 #include <errno.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -88,7 +89,7 @@ static bool is_archive_command(const char *command)
         "describe-anew",   "templates",    "template-list",  "template-read", "template-write",
         "template-remove", "send-changes", "apply-changes",  "flatten",       "volume-data",
         "write-iso",       "digest",       "record-changes", "clone-tree",    "send-difference"};
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+    for (size_t i = 0; i < countof(names); i++)
         if (str_eq(command, names[i]))
             return true;
     return str_prefix(command, "restic-") || str_prefix(command, "disk-");
@@ -126,7 +127,7 @@ static bool handles_whole_volume(const char *command)
 {
     static const char *const names[] = {"pack",   "restore", "send-changes", "apply-changes", "record-changes",
                                         "digest", "unpack",  "disk-convert", "clone-tree",    "send-difference"};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         if (str_eq(command, names[i])) {
             return true;
         }

@@ -15,6 +15,7 @@
 #include <linux/netfilter/nfnetlink.h>
 #include <pthread.h>
 #include <sched.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -57,7 +58,7 @@ static struct batch batch_for(struct nft_table table)
                     {"ip", NFPROTO_IPV4},
                     {"ip6", NFPROTO_IPV6}};
     struct batch batch = {.family = NFPROTO_INET};
-    for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
+    for (size_t i = 0; i < countof(families); i++) {
         batch.family = str_eq(table.family, families[i].name) ? families[i].number : batch.family;
     }
     snprintf(batch.table, sizeof batch.table, "covey_%s", table.name);
@@ -273,7 +274,7 @@ static int copy_objects(struct batch *batch, struct error *err)
     } kinds[] = {{NFT_MSG_GETCHAIN, copy_chain}, {NFT_MSG_GETSET, copy_set}, {NFT_MSG_GETRULE, copy_rule}};
     int status = STATUS_OK;
     batch->set_ids = json_object();
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds && status == STATUS_OK; i++) {
+    for (size_t i = 0; i < countof(kinds) && status == STATUS_OK; i++) {
         struct buf answers = {0};
         status = dump(nft.scratch, batch, kinds[i].type, NULL, &answers, err);
         for (const struct nlmsghdr *one = NULL;
@@ -292,7 +293,7 @@ static int copy_objects(struct batch *batch, struct error *err)
 static void close_scratch(void)
 {
     int *const fds[] = {&nft.scratch, &nft.scratch_namespace};
-    for (size_t i = 0; i < sizeof fds / sizeof *fds; i++) {
+    for (size_t i = 0; i < countof(fds); i++) {
         if (*fds[i] >= 0) {
             close(*fds[i]);
         }

@@ -2,6 +2,7 @@
 #include "subids.h"
 
 #include "proto/core/core.h"
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -56,7 +57,7 @@ bool host__has_ids(const char *own_map, int64_t base)
 static bool find_in_texts(const char *uids, const char *gids, struct idmap *map)
 {
     static const char *const users[] = {"root", "0", "covey", "lxd"};
-    for (size_t i = 0; i < sizeof(users) / sizeof(users[0]); i++) {
+    for (size_t i = 0; i < countof(users); i++) {
         int64_t uid_size = 0, gid_size = 0;
         if (subid_entry(uids, users[i], &map->uid, &uid_size) && subid_entry(gids, users[i], &map->gid, &gid_size)) {
             map->size = uid_size < gid_size ? uid_size : gid_size;

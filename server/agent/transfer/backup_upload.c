@@ -4,6 +4,7 @@
 #include "backup_files.h"
 #include "server/agent/images/download.h"
 #include <pthread.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 
 enum { PARTS_AT_ONCE_MAX = 4 }; /* each is held in memory */
@@ -40,7 +41,7 @@ int backups__upload_part(struct host *host, const Covey__Internal__V1__UploadBac
     }
     json_t *command = json_object(), *answer = NULL;
     json_object_update_new(command, json_loads(request->command, 0, NULL));
-    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) { /* the request chooses the backup, and no other file */
+    for (size_t i = 0; i < countof(paths); i++) { /* the request chooses the backup, and no other file */
         json_object_del(command, paths[i]);
     }
     json_object_set_new(command, "read_from", json_string(path));

@@ -12,6 +12,7 @@
 #include "server/agent/system/conditions.h"
 #include "server/agent/system/step.h"
 #include "transfers_state.h"
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -291,7 +292,7 @@ void live_service__bind(struct host *host)
         RPC_METHOD(Internal_LiveMoveAgent, SettleMachine, settle_machine),
         RPC_METHOD(Internal_LiveMoveAgent, PullConsoleLog, pull_console_log),
     };
-    rpc_bind("covey.internal.v1.LiveMoveAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.LiveMoveAgent", bindings, countof(bindings), host);
 }
 
 /* ---- the watcher's tick ---- */

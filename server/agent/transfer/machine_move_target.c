@@ -12,6 +12,7 @@
 #include "server/agent/system/step.h"
 #include "server/agent/system/threads.h"
 #include "tunnel.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -349,5 +350,5 @@ void machine_move__bind(struct host *host)
         RPC_METHOD(Internal_MachineStreams, FlushMachine, flush_machine),
         RPC_METHOD(Internal_MachineStreams, ConfirmMachine, confirm_machine),
     };
-    rpc_bind("covey.internal.v1.MachineStreams", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.MachineStreams", bindings, countof(bindings), host);
 }

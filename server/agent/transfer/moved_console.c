@@ -6,6 +6,7 @@
 #include "server/agent/runtime/unsettled_move.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -106,7 +107,7 @@ static int fetch_output(struct rpc_channel *channel, InstanceSpec *source, struc
                         struct error *err)
 {
     static_assert((int)KEPT_BYTES_MAX <= (int)LOG_READ_BYTES, "ReadLog returns a whole file");
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         Covey__Internal__V1__LogRequest request = COVEY__INTERNAL__V1__LOG_REQUEST__INIT;
         ProtobufCMessage *answer = NULL;
         struct error why = ERROR_INIT;

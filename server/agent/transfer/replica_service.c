@@ -16,6 +16,7 @@
 #include "server/model/storage/volume_disks.h"
 #include "volume_copies.h"
 #include <dirent.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -244,5 +245,5 @@ void replica_service__bind(struct host *host)
         RPC_METHOD(Internal_ReplicaAgent, DetectChanges, replica_changes__detect),
         RPC_METHOD(Internal_ReplicaAgent, ExamineContents, examine_contents),
     };
-    rpc_bind("covey.internal.v1.ReplicaAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.ReplicaAgent", bindings, countof(bindings), host);
 }

@@ -26,6 +26,7 @@
 #include "uploaded_disk.h"
 #include "volume_copies.h"
 #include "volume_requests.h"
+#include <stdcountof.h>
 #include <unistd.h>
 
 static int check_cgroups(const struct host *host, const InstanceSpec *spec, struct error *err)
@@ -305,7 +306,7 @@ void transfers__bind(struct host *host)
         RPC_METHOD(Internal_Agent, ConfirmMigration, confirm_migration),
         RPC_METHOD(Internal_Agent, CancelMigration, cancel_migration),
     };
-    rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.Agent", bindings, countof(bindings), host);
     machine_move__bind(host);
     live_service__bind(host);
     replica_service__bind(host);

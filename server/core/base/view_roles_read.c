@@ -2,6 +2,7 @@
  * does not depend on the number of identities. */
 #include "view_roles.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -108,7 +109,7 @@ int view_roles_read(struct sql *sql, const struct view_roles_base *base, struct 
     if (read_position(sql, base->position, position, &continues, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < sizeof queries / sizeof *queries; i++) {
+    for (size_t i = 0; i < countof(queries); i++) {
         struct sql_stmt *row =
             continues ? sql_query(sql, queries[i].changed, "i", base->position) : sql_query(sql, queries[i].all, "");
         while (sql_next(row)) {

@@ -1,6 +1,7 @@
 /* See redact.h. */
 #include "redact.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 typedef Google__Protobuf__Struct object;
@@ -9,7 +10,7 @@ typedef Google__Protobuf__Struct__FieldsEntry field;
 static bool is_harmless_result(const char *key)
 {
     static const char *const keys[] = {"fingerprint", "size", "refreshed", "return", "interactive", "instances"};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         if (strcmp(key, keys[i]) == 0) {
             return true;
         }

@@ -5,6 +5,7 @@
 #include "proto/core/url.h"
 #include "server/core/base/project.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 typedef Google__Protobuf__Struct object;
@@ -170,7 +171,7 @@ static object *without_details(const object *metadata, struct arena *arena)
     static const char *const keys[] = {"old_name", "old_location", "moved", "online", "type"};
     object *out = with_text(NULL, "action", find_text(metadata, "action"), arena), *context = NULL;
     out = with_text(out, "source", find_text(metadata, "source"), arena);
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         const value *found = find_value(find_object(metadata, "context"), keys[i]);
         if (found != NULL) {
             context = with_value(context, keys[i], found, arena);

@@ -19,6 +19,7 @@
 
 #include <inttypes.h>
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -574,5 +575,5 @@ static const struct rpc_binding bindings[] = {
 
 void watchers__start(void)
 {
-    rpc_bind("covey.v1.Events", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Events", bindings, countof(bindings), NULL);
 }

@@ -2,6 +2,7 @@
 #include "job_kinds.h"
 
 #include "proto/core/core.h"
+#include <stdcountof.h>
 
 static const struct job_kind_info kinds[JOB_KINDS] = {
     [JOB_CREATE] = {"create", "create", "fills the volumes of a new instance"},
@@ -129,7 +130,7 @@ static bool matches(const struct rule *rule, enum job_kind first, enum job_kind 
 enum job_relation job_kind_relation(enum job_kind requested, enum job_kind held)
 {
     covey_assert(job_kind_object(requested) == job_kind_object(held));
-    for (const struct rule *rule = rules; rule < rules + sizeof rules / sizeof *rules; rule++) {
+    for (const struct rule *rule = rules; rule < rules + countof(rules); rule++) {
         if (matches(rule, requested, held) || (!rule->is_one_way && matches(rule, held, requested))) {
             return rule->relation;
         }

@@ -7,6 +7,7 @@
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
 #include <inttypes.h>
+#include <stdcountof.h>
 
 enum { NS_PER_MS = 1000 * 1000 };
 
@@ -167,5 +168,5 @@ static int list_jobs(struct rpc_call *call, const Covey__V1__ListJobsRequest *re
 void jobs__bind(void)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Api_Jobs, ListJobs, list_jobs)};
-    rpc_bind("covey.v1.Jobs", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Jobs", bindings, countof(bindings), NULL);
 }

@@ -7,6 +7,7 @@
 #include "run_queue.h"
 #include "self_request.h"
 #include "server/core/warnings/list.h"
+#include <stdcountof.h>
 
 static const struct scheduled_work {
     enum operation_kind kind;
@@ -131,7 +132,7 @@ static void store_refusal(const struct scheduled_work *work, const ProtobufCMess
 
 void schedule_refusal_store(const ProtobufCMessage *request, const char *failure)
 {
-    for (size_t i = 0; i < sizeof works / sizeof *works; i++) {
+    for (size_t i = 0; i < countof(works); i++) {
         if (works[i].request == request->descriptor && !goes_to_bucket(request)) {
             store_refusal(&works[i], request, failure);
         }
@@ -154,7 +155,7 @@ static const char *describe_failure(const struct op_end *end, struct arena *aren
 static int store_end(struct sql *sql, const struct op_end *end, struct error *err)
 {
     const struct scheduled_work *work = NULL;
-    for (size_t i = 0; i < sizeof works / sizeof *works; i++) {
+    for (size_t i = 0; i < countof(works); i++) {
         work = works[i].kind == end->kind ? &works[i] : work;
     }
     const bool scheduled = str_eq(op_requestor(end->op)->address, SCHEDULER_ADDRESS);

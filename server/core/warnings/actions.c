@@ -6,6 +6,7 @@
 #include "server/model/instances/oci_rules.h"
 #include "server/model/keys/key_table.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 #define COMMAND_BEGIN "\"covey "
@@ -98,7 +99,7 @@ struct reading {
 
 static const struct command *find_command(const char *line)
 {
-    for (size_t i = 0; i < sizeof commands / sizeof *commands; i++) {
+    for (size_t i = 0; i < countof(commands); i++) {
         const size_t length = strlen(commands[i].words);
         if (str_prefix(line, commands[i].words) && (line[length] == ' ' || line[length] == '\0')) {
             return &commands[i];

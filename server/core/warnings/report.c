@@ -3,6 +3,7 @@
 
 #include "covey/internal/v1/warnings.rpc.h"
 #include "publish.h"
+#include <stdcountof.h>
 #include <string.h>
 
 enum { REPORT_MS = 10000 };
@@ -66,5 +67,5 @@ static const struct rpc_binding bindings[] = {
 
 void warnings_report_bind(struct daemon *daemon)
 {
-    rpc_bind("covey.internal.v1.Warnings", bindings, sizeof bindings / sizeof *bindings, daemon);
+    rpc_bind("covey.internal.v1.Warnings", bindings, countof(bindings), daemon);
 }

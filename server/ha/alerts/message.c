@@ -6,6 +6,7 @@
 #include "proto/rpc/codec.h"
 #include "server/core/base/timestamp.h"
 
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -102,7 +103,7 @@ static int compare_kinds(const Covey__V1__Alert *a, const Covey__V1__Alert *b)
     }
     const int orders[] = {severity_rank(a) - severity_rank(b), str_eq(b->check, member) - str_eq(a->check, member),
                           a->effect - b->effect, strcmp(a->type, b->type)};
-    return first_difference(orders, sizeof orders / sizeof *orders);
+    return first_difference(orders, countof(orders));
 }
 
 int alert_compare(const Covey__V1__Alert *a, const Covey__V1__Alert *b)
@@ -111,7 +112,7 @@ int alert_compare(const Covey__V1__Alert *a, const Covey__V1__Alert *b)
     const int orders[] = {compare_kinds(a, b), a->effect - b->effect,
                           str_eq(b->check, member) - str_eq(a->check, member), strcmp(a->location, b->location),
                           strcmp(a->description, b->description)};
-    return first_difference(orders, sizeof orders / sizeof *orders);
+    return first_difference(orders, countof(orders));
 }
 
 static const char *severity_label(const char *severity)

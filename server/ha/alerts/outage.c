@@ -18,6 +18,7 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/statvfs.h>
@@ -392,6 +393,6 @@ void outage_recall_full_disk(bool has_waited)
 void outage_alerts_start(void)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_OutageAlerts, GetOutageAlert, get_outage_alert)};
-    rpc_bind(SERVICE, bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind(SERVICE, bindings, countof(bindings), NULL);
     background_start("outage alerts", watch_leader, NULL); /* logs a failure */
 }

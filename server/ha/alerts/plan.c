@@ -6,6 +6,7 @@
 #include "threads.h"
 
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -455,7 +456,7 @@ struct alert_plan alert_plan_make(const struct alert_input *input, struct arena 
     struct planner planner = {.in = input, .arena = arena, .plan.next_ms = INT64_MAX, .quiet_ms = INT64_MAX};
     planner.threads = threads__collect(input, arena);
     void (*const passes[])(struct planner *, const struct entry *) = {weigh_entry, plan_entry, plan_quiet_entry};
-    for (size_t pass = 0; pass < sizeof passes / sizeof *passes; pass++) {
+    for (size_t pass = 0; pass < countof(passes); pass++) {
         for (size_t i = 0; i < planner.threads.entry_count; i++) {
             passes[pass](&planner, &planner.threads.entries[i]);
         }

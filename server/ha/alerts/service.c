@@ -9,6 +9,7 @@
 #include "server/core/base/settings.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/keys/spelling.h"
+#include <stdcountof.h>
 
 #define SERVICE "covey.v1.Alerts"
 
@@ -207,7 +208,7 @@ static void bind_methods(struct daemon *daemon)
         RPC_METHOD(Api_Alerts, GetAlertReceiver, get_receiver),
         RPC_METHOD(Api_Alerts, TestAlertReceiver, test_receiver),
     };
-    rpc_bind(SERVICE, bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind(SERVICE, bindings, countof(bindings), NULL);
     delivery_register();
     outage_alerts_start();
 }

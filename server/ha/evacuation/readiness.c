@@ -12,6 +12,7 @@
 #include "server/services/networks/addresses/backends.h"
 #include "server/services/networks/addresses/failover_addresses.h"
 #include "steps.h"
+#include <stdcountof.h>
 
 static readiness_check check_replicas;
 
@@ -272,5 +273,5 @@ void readiness_bind(void)
 {
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Api_Maintenance, GetMaintenanceStatus, get_maintenance_status)};
-    rpc_bind("covey.v1.Maintenance", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Maintenance", bindings, countof(bindings), NULL);
 }

@@ -6,6 +6,7 @@
 #include "server/cluster/members.h"
 #include "sharing.h"
 #include <inttypes.h>
+#include <stdcountof.h>
 
 struct planned_move {
     uint64_t from, target; /* `from` is 0 for an interrupted move */
@@ -331,7 +332,7 @@ static const struct rpc_binding bindings[] = {
 
 void rebalance_bind(void)
 {
-    rpc_bind("covey.v1.Cluster", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Cluster", bindings, countof(bindings), NULL);
     op_register(&rebalance_kind);
     rebalance_schedule_register();
 }

@@ -12,6 +12,7 @@
 #include "server/core/scheduler/scheduler.h"
 
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <unistd.h>
 
 enum {
@@ -342,6 +343,6 @@ void unattended_bind(void)
         RPC_METHOD(Internal_UnattendedMaintenance, RestoreHealed, restore_after_failover),
     };
     static const struct scheduler_job job = {.name = "healed", .is_due = is_look_due, .run = watch_returned};
-    rpc_bind(UNATTENDED_SERVICE, bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind(UNATTENDED_SERVICE, bindings, countof(bindings), NULL);
     scheduler_add(&job);
 }

@@ -8,6 +8,7 @@
 #include "server/services/ceph/ceph.h"
 #include "single.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 static bool contains_id(const uint64_t *ids, size_t count, uint64_t id)
@@ -197,7 +198,7 @@ static int get_failure_forecast(struct rpc_call *call, const Covey__V1__GetFailu
 static void bind_methods(struct daemon *daemon)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Api_Forecasts, GetFailureForecast, get_failure_forecast)};
-    rpc_bind("covey.v1.Forecasts", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Forecasts", bindings, countof(bindings), NULL);
 }
 
 const struct noun forecast_noun = {.bind = bind_methods};

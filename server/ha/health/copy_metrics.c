@@ -8,6 +8,7 @@
 #include "server/services/backups/rehearse/rehearse.h"
 #include "server/services/metrics/cluster_families.h"
 #include "server/services/pools/pools.h"
+#include <stdcountof.h>
 
 enum column { ID, SNAPSHOT, BACKUP, PROJECT, NAME, POOL, MEMBER };
 
@@ -31,7 +32,7 @@ static int add_objects(struct sql_stmt *rows, enum stored_kind kind, struct clus
     while (sql_next(rows)) {
         const int64_t newest_ns[] = {sql_int(rows, SNAPSHOT), sql_int(rows, BACKUP),
                                      backup_newest_stored_ns(kind, sql_int(rows, ID))};
-        for (size_t i = 0; i < sizeof copies / sizeof *copies; i++) {
+        for (size_t i = 0; i < countof(copies); i++) {
             const char *const labels[CLUSTER_LABELS_MAX] = {copies[i], sql_text(rows, PROJECT), sql_text(rows, NAME),
                                                             volume ? sql_text(rows, POOL) : NULL,
                                                             volume ? sql_text(rows, MEMBER) : NULL};

@@ -8,6 +8,7 @@
 #include "server/model/storage/disk_states.h"
 #include "server/services/volumes/replica_rows.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 typedef Covey__V1__StorageDevice StorageDevice;
@@ -121,7 +122,7 @@ static const char *describe_risks(const struct risks *risks, struct arena *arena
                   {"Instances at risk with replicas", &risks->replicated},
                   {"Custom volumes at risk", &risks->volumes}};
     const char *text = "";
-    for (size_t i = 0; i < sizeof groups / sizeof *groups; i++) {
+    for (size_t i = 0; i < countof(groups); i++) {
         if (groups[i].names->count > 0) {
             text = arena_printf(arena, "%s %s: %s.", text, groups[i].heading, name_list_join(groups[i].names, arena));
         }

@@ -11,6 +11,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/statvfs.h>
@@ -41,7 +42,7 @@ static void check_programs(struct findings *findings)
     } programs[] = {
         {"ip", "iproute2"},      {"nft", "nftables"},      {"dnsmasq", "dnsmasq-base"},      {"rsync", "rsync"},
         {"newuidmap", "uidmap"}, {"btrfs", "btrfs-progs"}, {"sqfs2tar", "squashfs-tools-ng"}};
-    for (size_t i = 0; i < sizeof programs / sizeof *programs; i++) {
+    for (size_t i = 0; i < countof(programs); i++) {
         if (!host__has_tool(programs[i].name)) {
             add(findings, WARNING_PROGRAM,
                 arena_printf(findings->arena, "The program %s is not installed.", programs[i].name),
@@ -54,7 +55,7 @@ static void check_namespaces(struct findings *findings)
 {
     static const char *const kinds[] = {"user", "mnt", "pid", "net", "ipc", "uts", "cgroup"};
     struct arena *arena = findings->arena;
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+    for (size_t i = 0; i < countof(kinds); i++) {
         const char *path = arena_printf(arena, "/proc/sys/user/max_%s_namespaces", kinds[i]);
         if (strtol(read_setting(path, arena), NULL, 10) == 0) {
             add(findings, WARNING_KERNEL,
@@ -96,7 +97,7 @@ static void check_controllers(struct findings *findings, const struct host_kerne
                        {"memory", "limits.memory"},
                        {"pids", "limits.processes"}};
     struct arena *arena = findings->arena;
-    for (size_t i = 0; i < sizeof controllers / sizeof *controllers; i++) {
+    for (size_t i = 0; i < countof(controllers); i++) {
         const char *name = controllers[i].name;
         if (!has_controller(kernel, name, arena)) {
             add(findings, WARNING_KERNEL,
@@ -127,10 +128,10 @@ static void check_networking(struct findings *findings, bool probe)
         {"nf_tables", "NAT and firewall rules", {"nft", "add", "table", "inet", "probe"}},
     };
     struct arena *arena = findings->arena;
-    static bool lacking[sizeof features / sizeof *features];
+    static bool lacking[countof(features)];
     /* Without namespaces nothing can be tried, and check_namespaces() reports the cause. */
     const bool can_probe = probe && succeeds((const char *const[PROBE_WORDS_MAX]){"true"});
-    for (size_t i = 0; i < sizeof features / sizeof *features; i++) {
+    for (size_t i = 0; i < countof(features); i++) {
         const char *module = features[i].module;
         if (probe || lacking[i]) {
             lacking[i] = (can_probe || !probe) && host__has_tool(features[i].words[0]) && !succeeds(features[i].words);

@@ -8,6 +8,7 @@
 
 #include <arpa/inet.h>
 #include <netdb.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -53,7 +54,7 @@ static const char *find_loopback_socket(const char *port, struct arena *arena)
     bool is_reachable = false;
     int fds[2];
     listener_keep(fds);
-    for (size_t i = 0; i < sizeof fds / sizeof *fds; i++) {
+    for (size_t i = 0; i < countof(fds); i++) {
         struct sockaddr_storage own;
         socklen_t size = sizeof own;
         char ip[NI_MAXHOST], service[NI_MAXSERV];

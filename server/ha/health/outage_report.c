@@ -7,6 +7,7 @@
 #include "server/ha/incidents/incidents.h"
 
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -26,7 +27,7 @@ static const struct effect_kind {
     {"running", "These instances keep running:", ""},
     {"unknown", "Their members cannot tell whether these instances run:", ""},
 };
-enum { EFFECT_KINDS = sizeof effect_kinds / sizeof *effect_kinds };
+enum { EFFECT_KINDS = countof(effect_kinds) };
 
 struct asked_host {
     uint64_t id;

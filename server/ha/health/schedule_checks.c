@@ -10,6 +10,7 @@
 #include "server/services/instances/instance.h"
 #include "server/services/volumes/volumes.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -61,7 +62,7 @@ static struct condition describe_row(struct sql_stmt *row, enum condition_object
 
 int check_schedules(struct sql *sql, struct findings *findings, struct error *err)
 {
-    for (size_t i = 0; i < sizeof stores / sizeof *stores; i++) {
+    for (size_t i = 0; i < countof(stores); i++) {
         struct sql_stmt *rows = sql_query(sql, stores[i].query, "");
         while (sql_next(rows)) {
             const char *warning = schedule_warning(sql_text(rows, 0), sql_text(rows, 1), findings->arena);

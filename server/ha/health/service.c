@@ -12,6 +12,7 @@
 #include "server/core/warnings/publish.h"
 #include "server/ha/evacuation/readiness.h"
 #include "server/services/metrics/cluster_families.h"
+#include <stdcountof.h>
 
 enum { READY_MS = 2000 };
 
@@ -56,10 +57,10 @@ static void bind_methods(struct daemon *daemon)
         RPC_METHOD(Api_Diagnosis, ListProblems, list_problems),
         RPC_METHOD(Api_Diagnosis, ExamineMember, examine_member),
     };
-    rpc_bind("covey.v1.Diagnosis", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Diagnosis", bindings, countof(bindings), NULL);
     static const struct rpc_binding disk_bindings[] = {
         RPC_METHOD(Api_DiskHealth, GetStoragePoolHealth, get_pool_health)};
-    rpc_bind("covey.v1.DiskHealth", disk_bindings, sizeof disk_bindings / sizeof *disk_bindings, NULL);
+    rpc_bind("covey.v1.DiskHealth", disk_bindings, countof(disk_bindings), NULL);
     checks_register();
     disk_checks_register();
     schedule_results_register();

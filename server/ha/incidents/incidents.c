@@ -1,6 +1,7 @@
 /* Gives each condition its place in an incident, and makes the report. See incidents.h. */
 #include "grouping.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -104,7 +105,7 @@ static int compare_parts(const void *a, const void *b)
                           strcmp(x->entity_url, y->entity_url),
                           strcmp(x->location, y->location),
                           strcmp(x->description, y->description)};
-    for (size_t i = 0; i < sizeof orders / sizeof *orders; i++) {
+    for (size_t i = 0; i < countof(orders); i++) {
         if (orders[i] != 0) {
             return orders[i];
         }
@@ -123,7 +124,7 @@ static int compare_incidents(const void *a, const void *b)
                           (y->n_effects > 0) - (x->n_effects > 0),
                           strcmp(x->title, y->title),
                           strcmp(x->failed[0]->text, y->failed[0]->text)};
-    for (size_t i = 0; i < sizeof orders / sizeof *orders; i++) {
+    for (size_t i = 0; i < countof(orders); i++) {
         if (orders[i] != 0) {
             return orders[i];
         }

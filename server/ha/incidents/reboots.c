@@ -12,6 +12,7 @@
 #include "server/ha/evacuation/steps.h"
 
 #include <pthread.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 
 #define SERVICE "covey.internal.v1.Reboots"
@@ -121,7 +122,7 @@ static void begin_serving(struct daemon *daemon)
 static void bind_methods(struct daemon *daemon)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_Reboots, RecordReboot, record_reboot)};
-    rpc_bind(SERVICE, bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind(SERVICE, bindings, countof(bindings), NULL);
 }
 
 const struct noun reboots_noun = {.bind = bind_methods, .ready = begin_serving};

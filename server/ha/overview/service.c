@@ -13,6 +13,7 @@
 #include "server/ha/incidents/scene.h"
 #include "server/services/config/receivers.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -464,8 +465,8 @@ static void bind_methods(struct daemon *daemon)
         RPC_METHOD(Internal_OverviewParts, SurveyCluster, leader__survey),
         RPC_METHOD(Internal_OverviewParts, ExplainProblems, leader__explain),
     };
-    rpc_bind("covey.v1.Overview", bindings, sizeof bindings / sizeof *bindings, NULL);
-    rpc_bind(OVERVIEW_PARTS, parts, sizeof parts / sizeof *parts, NULL);
+    rpc_bind("covey.v1.Overview", bindings, countof(bindings), NULL);
+    rpc_bind(OVERVIEW_PARTS, parts, countof(parts), NULL);
 }
 
 const struct noun overview_noun = {.bind = bind_methods};

@@ -5,6 +5,7 @@
 #include "server/ha/replicas/replicas.h"
 #include "server/model/keys/spelling.h"
 #include "space.h"
+#include <stdcountof.h>
 
 static int check_number(const char *field, int32_t value, int32_t max, struct error *err)
 {
@@ -151,7 +152,7 @@ static void bind_methods(struct daemon *daemon)
     };
     op_register(&protection__kind);
     protection__review_register();
-    rpc_bind("covey.v1.Protection", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Protection", bindings, countof(bindings), NULL);
 }
 
 const struct noun protection_noun = {.bind = bind_methods};

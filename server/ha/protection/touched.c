@@ -8,6 +8,7 @@
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/volumes.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,7 +18,7 @@ static bool is_relevant_key(const char *key)
 {
     static const char *const prefixes[] = {"backups.",         "replica.",     "protection.",           "placement.",
                                            "cluster.evacuate", VOLUMES_FOLLOW, "volatile.cluster.group"};
-    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++) {
+    for (size_t i = 0; i < countof(prefixes); i++) {
         if (str_prefix(key, prefixes[i])) {
             return true;
         }
@@ -95,7 +96,7 @@ static bool changes_target_access(const struct changed_row *row)
         return false;
     }
     const char *field = strrchr(key, '.');
-    for (size_t i = 0; i < sizeof needed / sizeof *needed; i++) {
+    for (size_t i = 0; i < countof(needed); i++) {
         if (str_eq(field, needed[i])) {
             return is_deletion(row);
         }
@@ -136,7 +137,7 @@ static const struct row_rule {
 
 struct touch touch_of_row(const struct changed_row *row)
 {
-    for (const struct row_rule *rule = rules; rule < rules + sizeof rules / sizeof *rules; rule++) {
+    for (const struct row_rule *rule = rules; rule < rules + countof(rules); rule++) {
         if (rule->table[0] == row->table[0] && strcmp(rule->table, row->table) == 0 && rule->matters(row)) {
             return (struct touch){rule->kind,
                                   rule->id_column >= 0 ? changed_row_int(row, side_of(row), rule->id_column) : 0};
@@ -215,7 +216,7 @@ static bool same_relevant_devices(const struct device_set *before, const struct 
     for (size_t i = 0; i < before->count && same; i++) {
         const struct device_settings *old = &before->items[i], *now = devices_find(after, old->name);
         same = now != NULL;
-        for (size_t k = 0; k < sizeof options / sizeof *options && same; k++) {
+        for (size_t k = 0; k < countof(options) && same; k++) {
             same = str_eq(settings_get(&old->options, options[k]), settings_get(&now->options, options[k]));
         }
     }

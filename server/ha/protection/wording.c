@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stdio.h>
 
 enum { MINUTE_S = 60, HOUR_S = 60 * MINUTE_S, DAY_S = 24 * HOUR_S };
@@ -17,7 +18,7 @@ const char *protection__schedule_text(const char *schedule, struct arena *arena)
                                            {"@weekly", "every week"},
                                            {"@monthly", "every month"},
                                            {"@never", "only on request"}};
-    for (size_t i = 0; i < sizeof known / sizeof *known; i++) {
+    for (size_t i = 0; i < countof(known); i++) {
         if (str_eq(schedule, known[i][0])) {
             return known[i][1];
         }
@@ -31,7 +32,7 @@ const char *protection__duration_text(int64_t seconds, struct arena *arena)
         int64_t seconds;
         const char *name;
     } units[] = {{DAY_S, "days"}, {HOUR_S, "h"}, {MINUTE_S, "min"}};
-    for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
+    for (size_t i = 0; i < countof(units); i++) {
         if (seconds >= 2 * units[i].seconds) {
             return arena_printf(arena, "%" PRId64 " %s", (seconds + units[i].seconds / 2) / units[i].seconds,
                                 units[i].name);

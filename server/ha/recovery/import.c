@@ -17,6 +17,7 @@
 #include "server/services/volumes/content_change.h"
 #include "server/services/volumes/replica_rows.h"
 #include "users.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -105,7 +106,7 @@ int import_release_snapshots(struct sql *sql, const struct found *one, struct er
     json_t *id = NULL;
     json_object_foreach(json_object_get(json_object_get(one->description.about, ABOUT_OWN), ABOUT_SNAPSHOTS), name, id)
     {
-        for (size_t i = 0; i < sizeof steps / sizeof *steps && json_is_string(id); i++) {
+        for (size_t i = 0; i < countof(steps) && json_is_string(id); i++) {
             if (sql_exec(sql, err, steps[i], "s", json_string_value(id)) != STATUS_OK) {
                 return (int)err->code;
             }
@@ -575,7 +576,7 @@ static int write_imports(struct sql *sql, void *ud, struct buf *result, struct e
     struct import *in = ud;
     const struct found_list *list = in->list;
     *in = (struct import){.list = in->list, .arena = in->arena};
-    for (size_t i = 0; i < sizeof rounds / sizeof *rounds; i++) {
+    for (size_t i = 0; i < countof(rounds); i++) {
         for (const struct found *one = list->items; one != list->items + list->count; one++) {
             if (one->kind == rounds[i].kind && !found_is_replica(one) && (rounds[i].roles & 1U << one->role) != 0 &&
                 import_found(sql, in, one, err) != STATUS_OK) {

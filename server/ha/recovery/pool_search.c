@@ -14,6 +14,7 @@
 #include "server/services/transfer/unsearched.h"
 #include "server/services/volumes/replica_rows.h"
 #include <stdatomic.h>
+#include <stdcountof.h>
 
 #define SEARCH_LOCK "Search of member"
 
@@ -136,7 +137,7 @@ static int write_released(struct sql *sql, void *ud, struct buf *result, struct 
         "DELETE FROM volume_copies WHERE node_id = ?1 AND uuid = ?2 AND operation = '' AND kind <= 2"};
     const struct pool_search *in = ud;
     for (size_t i = 0; i < in->replica_count; i++) {
-        for (size_t k = 0; k < sizeof steps / sizeof *steps && in->replicas[i].was_used; k++) {
+        for (size_t k = 0; k < countof(steps) && in->replicas[i].was_used; k++) {
             if (sql_exec(sql, err, steps[k], "is", (int64_t)in->mark.member, in->replicas[i].owner) != STATUS_OK) {
                 return (int)err->code;
             }
@@ -373,7 +374,7 @@ static int search_pools(uint64_t member, bool repeats, struct arena *arena, stru
         searches[i] = (struct pool_search){.mark = marks.items[i], .arena = arena};
         is_skipped[i] = !repeats && has_failed(&marks.items[i]);
     }
-    for (size_t k = 0; k < sizeof steps / sizeof *steps; k++) {
+    for (size_t k = 0; k < countof(steps); k++) {
         if (steps[k] == finish_search) {
             list_later_replicas(searches, is_skipped, marks.count, arena);
         }

@@ -7,6 +7,7 @@
 #include "server/ha/replicas/send_description.h"
 #include "server/services/transfer/unsearched.h"
 #include "server/services/volumes/replica_exact.h"
+#include <stdcountof.h>
 
 /* The instance of a found replica. */
 struct owner {
@@ -215,7 +216,7 @@ static int drop_former(struct sql *sql, const struct owner *owner, uint64_t memb
     static const char *const steps[] = {
         "DELETE FROM instances_replicas WHERE instance_id = ?1 AND node_id = ?2 AND snapshot_id <> 0",
         "DELETE FROM instances_replicas_parts WHERE instance_id = ?1 AND node_id = ?2 AND kind = 2"};
-    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+    for (size_t i = 0; i < countof(steps); i++) {
         if (sql_exec(sql, err, steps[i], "ii", owner->instance->id, (int64_t)member) != STATUS_OK) {
             return (int)err->code;
         }

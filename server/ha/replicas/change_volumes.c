@@ -12,6 +12,7 @@
 #include "server/services/pools/pools.h"
 #include "server/services/snapshots/references.h"
 #include "server/services/volumes/admission.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -125,7 +126,7 @@ int change_volumes_keep_lost(struct sql *sql, const struct volume *volume, int64
         return (int)err->code;
     }
     int status = STATUS_OK;
-    for (size_t i = 0; i < sizeof moves / sizeof *moves && status == STATUS_OK; i++) {
+    for (size_t i = 0; i < countof(moves) && status == STATUS_OK; i++) {
         status = sql_exec(sql, err, moves[i], "ii", volume->id, left->id);
     }
     return status;

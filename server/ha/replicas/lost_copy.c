@@ -9,6 +9,7 @@
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/volumes/devices.h"
+#include <stdcountof.h>
 #include <string.h>
 
 enum { NAME_BYTES_MAX = 63 };
@@ -127,7 +128,7 @@ int lost_copy_insert(struct sql *sql, const struct instance *now, struct arena *
         "UPDATE instances_snapshots SET instance_id = ?2 WHERE instance_id = ?1",
         "UPDATE backups SET instance_id = ?2 WHERE instance_id = ?1",
     };
-    for (size_t i = 0; i < sizeof moves / sizeof *moves && status == STATUS_OK; i++) {
+    for (size_t i = 0; i < countof(moves) && status == STATUS_OK; i++) {
         status = sql_exec(sql, err, moves[i], "ii", now->id, *id);
     }
     return status;

@@ -10,6 +10,7 @@
 #include "server/services/backups/inventory.h"
 #include "server/services/instances/admission/nics.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 static int find_member(const char *name, uint64_t *member, struct error *err)
@@ -250,5 +251,5 @@ void lost_members_bind(void)
     static const struct rpc_binding bindings[] = {RPC_METHOD(Api_LostMembers, GetRemovalPlan, get_removal_plan),
                                                   RPC_METHOD(Api_LostMembers, GiveUp, give_up)};
     recovery_gives_up_with(&steps);
-    rpc_bind("covey.v1.LostMembers", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.LostMembers", bindings, countof(bindings), NULL);
 }

@@ -2,6 +2,7 @@
 #include "send_repair.h"
 
 #include "server/services/volumes/replica_rows.h"
+#include <stdcountof.h>
 
 int replica_check_unused(struct sql *sql, struct op *op, const char *uuid, uint64_t member, struct error *err)
 {
@@ -32,7 +33,7 @@ static int write_replaced(struct sql *sql, void *ud, struct buf *result, struct 
         transfer_claim(sql, repair, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < sizeof updates / sizeof *updates; i++) {
+    for (size_t i = 0; i < countof(updates); i++) {
         if (sql_exec(sql, err, updates[i], "ss", former, next) != STATUS_OK) {
             return (int)err->code;
         }

@@ -12,6 +12,7 @@
 #include "server/services/pools/pools.h"
 #include "suspension.h"
 #include "verify.h"
+#include <stdcountof.h>
 
 enum { POOL_CHECK_MS = 500 }; /* for a slower member, the last check of its pool counts */
 
@@ -133,8 +134,8 @@ static void bind(struct daemon *daemon)
     stale_runs_register();
     reclaim_register();
     replicas_sweep_register();
-    rpc_bind("covey.v1.Replicas", bindings, sizeof bindings / sizeof *bindings, NULL);
-    rpc_bind("covey.internal.v1.Replicas", between_members, sizeof between_members / sizeof *between_members, NULL);
+    rpc_bind("covey.v1.Replicas", bindings, countof(bindings), NULL);
+    rpc_bind("covey.internal.v1.Replicas", between_members, countof(between_members), NULL);
     guard_begin(daemon);
 }
 

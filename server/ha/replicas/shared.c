@@ -10,6 +10,7 @@
 #include "server/services/instances/run/due_start.h"
 #include "server/services/pools/pools.h"
 #include "server/services/pools/remote.h"
+#include <stdcountof.h>
 #include <string.h>
 
 enum { SHUT_OUT_MS = 60000 };
@@ -91,7 +92,7 @@ static int write_adopted(struct sql *sql, void *ud, struct buf *result, struct e
         " (SELECT o.id FROM storage_pools o WHERE o." POOL_REMOTE ")"};
     const struct taking *in = ud;
     int status = STATUS_OK;
-    for (size_t i = 0; i < sizeof steps / sizeof *steps && status == STATUS_OK; i++) {
+    for (size_t i = 0; i < countof(steps) && status == STATUS_OK; i++) {
         status = sql_exec(sql, err, steps[i], "ii", (int64_t)in->member, (int64_t)daemon_id(the_daemon));
     }
     return status;

@@ -27,6 +27,7 @@
 #include "verify.h"
 #include <inttypes.h>
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -408,7 +409,7 @@ static int look(struct sweep *in, struct error *err)
                                              .cause = "Instances have replicas, but none would fail over "
                                                       "automatically, because cluster.healing_threshold is not set."});
     }
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds && status == STATUS_OK; i++) {
+    for (size_t i = 0; i < countof(kinds) && status == STATUS_OK; i++) {
         conditions_replace(kinds[i], true, in->conditions, in->condition_count);
     }
     for (size_t i = 0; i < in->unfit.count; i++) {

@@ -3,6 +3,7 @@
 
 #include "host_power.h"
 #include "server/cluster/noun.h"
+#include <stdcountof.h>
 
 static void bind_methods(struct daemon *daemon)
 {
@@ -19,8 +20,8 @@ static void bind_methods(struct daemon *daemon)
         RPC_METHOD(Internal_SiteHosts, JoinShutdown, site__join_shutdown),
         RPC_METHOD(Internal_SiteHosts, SuspendFailover, site__suspend_failover),
     };
-    rpc_bind("covey.v1.Site", api, sizeof api / sizeof *api, NULL);
-    rpc_bind(SITE_HOSTS, parts, sizeof parts / sizeof *parts, NULL);
+    rpc_bind("covey.v1.Site", api, countof(api), NULL);
+    rpc_bind(SITE_HOSTS, parts, countof(parts), NULL);
     op_register(&site__reboot_kind);
 }
 

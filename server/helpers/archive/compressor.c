@@ -4,6 +4,7 @@
 #include "server/helpers/common/confine.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -89,7 +90,7 @@ static int add_filter(struct archive *archive, const json_t *setting, struct err
     const char *name = helper__text(setting, "filter"), *level = helper__text(setting, "level"),
                *threads = helper__text(setting, "threads");
     int rc = ARCHIVE_FATAL;
-    for (size_t i = 0; i < sizeof(filters) / sizeof(*filters); i++) {
+    for (size_t i = 0; i < countof(filters); i++) {
         rc = str_eq(filters[i].name, name) ? filters[i].add(archive) : rc;
     }
     if (rc == ARCHIVE_OK && *level) {

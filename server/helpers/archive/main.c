@@ -2,6 +2,7 @@
 #include "commands.h"
 #include "iso.h"
 #include "server/helpers/archive/foreign/disk_commands.h"
+#include <stdcountof.h>
 
 static const struct helper_entry commands[] = {
     {"unpack", helper__unpack, true},
@@ -51,5 +52,5 @@ static const struct helper_entry commands[] = {
 int main(int argc, char **argv)
 {
     helper__prepare("covey-archive");
-    return helper__main("covey-archive", argc, argv, commands, sizeof(commands) / sizeof(commands[0]));
+    return helper__main("covey-archive", argc, argv, commands, countof(commands));
 }

@@ -9,6 +9,7 @@
 #include <ftw.h>
 #include <glob.h>
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -35,7 +36,7 @@ static bool cut_after(char *path, const char *kind)
 static void add_path(json_t *groups, const char *path)
 {
     static const char *const places[] = {"/sys/fs/cgroup", "/sys/fs/cgroup/*"}; /* cgroup v2 and v1 */
-    for (size_t i = 0; i < sizeof(places) / sizeof(places[0]); i++) {
+    for (size_t i = 0; i < countof(places); i++) {
         char *pattern = xasprintf("%s%s", places[i], path);
         glob_t found;
         if (glob(pattern, GLOB_NOSORT | GLOB_NOESCAPE, NULL, &found) == 0) {

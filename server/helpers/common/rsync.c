@@ -18,6 +18,7 @@
 #include <grp.h>
 #include <sched.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -65,7 +66,7 @@ static bool guards_marks(const struct sandbox_job *job)
 static int guard_marks(struct error *err)
 {
     struct mount_attr only_read = {.attr_set = MOUNT_ATTR_RDONLY};
-    for (size_t i = 0; i < sizeof(guarded) / sizeof(guarded[0]); i++) {
+    for (size_t i = 0; i < countof(guarded); i++) {
         char path[64];
         snprintf(path, sizeof(path), "volume/%s", guarded[i]);
         int fd = open(path, O_RDONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
@@ -80,7 +81,7 @@ static int guard_marks(struct error *err)
 static void remove_foreign_marks(int volume)
 {
     struct stat st;
-    for (size_t i = 0; i < sizeof(guarded) / sizeof(guarded[0]); i++)
+    for (size_t i = 0; i < countof(guarded); i++)
         if (fstatat(volume, guarded[i], &st, AT_SYMLINK_NOFOLLOW) == 0 && st.st_size == 0)
             unlinkat(volume, guarded[i], 0);
     unlinkat(volume, BACKUP_CONFIG, 0);

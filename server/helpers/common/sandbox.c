@@ -8,6 +8,7 @@
 #include <poll.h>
 #include <sched.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -60,7 +61,7 @@ static int enter_root(const struct sandbox *sandbox, struct error *err)
         return (int)err->code;
     }
     bool created = mkdir("dev", 0755) == 0 && chmod("dev", 0755) == 0 && mount_tree(null, "dev/null");
-    for (size_t i = 0; i < sizeof links / sizeof *links && created; i++) {
+    for (size_t i = 0; i < countof(links) && created; i++) {
         created = symlink(links[i][0], links[i][1]) == 0;
     }
     if (!created) {

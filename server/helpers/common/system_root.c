@@ -2,6 +2,7 @@
 #include "system_root.h"
 
 #include <errno.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -45,7 +46,7 @@ int helper__add_system(struct error *err)
 {
     static const char *const paths[] = {"/usr", "/bin", "/lib", "/lib64", "/etc/ld.so.cache", "/etc/alternatives",
                                         "/sys"};
-    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+    for (size_t i = 0; i < countof(paths); i++) {
         if (access(paths[i], F_OK) == 0 && helper__bind_read_only(paths[i], paths[i], err) != STATUS_OK) {
             return (int)err->code;
         }

@@ -134,7 +134,7 @@ static bool is_transient(CURL *curl, CURLcode code)
     if (proxy_status >= 300) {
         return retry_status_is_transient(proxy_status);
     }
-    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++) {
+    for (size_t i = 0; i < countof(codes); i++) {
         if (code == codes[i]) {
             return true;
         }

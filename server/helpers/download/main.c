@@ -9,6 +9,7 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -330,11 +331,10 @@ int main(int argc, char **argv)
     size_t command = 0;
     log_init("covey-download", LOG_LEVEL_WARN);
     signal(SIGPIPE, SIG_IGN);
-    while (command < sizeof commands / sizeof *commands &&
-           (argc != 2 || strcmp(argv[1], commands[command].name) != 0)) {
+    while (command < countof(commands) && (argc != 2 || strcmp(argv[1], commands[command].name) != 0)) {
         command++;
     }
-    if (command == sizeof commands / sizeof *commands) {
+    if (command == countof(commands)) {
         fprintf(stderr, "usage: covey-download COMMAND <JSON; spawned by coveyd, see its README\n");
         return 2;
     }

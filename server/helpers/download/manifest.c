@@ -4,6 +4,7 @@
 #include "download.h"
 
 #include <ctype.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -194,7 +195,7 @@ static int read_healthcheck(const json_t *given, json_t *own, struct error *err)
         }
         json_object_set(own, "healthcheck", check);
     }
-    for (size_t i = 0; i < sizeof durations / sizeof *durations; i++) {
+    for (size_t i = 0; i < countof(durations); i++) {
         const json_int_t ms = json_integer_value(json_object_get(given, durations[i][0])) / NS_PER_MS;
         json_object_set_new(check, durations[i][1], ms > 0 ? json_integer(ms) : NULL);
     }

@@ -6,6 +6,7 @@
 #include "signature.h"
 #include <inttypes.h>
 #include <openssl/evp.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -30,7 +31,7 @@ static char *xml_next(const char **at, const char *element)
 static char *xml_text(const char *xml, const char *element)
 {
     static const char *const entities[] = {"&&amp;", "<&lt;", ">&gt;", "\"&quot;", "\"&#34;", "'&apos;", "'&#39;"};
-    const size_t count = sizeof entities / sizeof *entities;
+    const size_t count = countof(entities);
     char *raw = xml_next(&xml, element);
     struct buf text = {0};
     for (const char *c = raw != NULL && utf8_valid(raw, strlen(raw)) ? raw : ""; *c != '\0';) {

@@ -5,6 +5,7 @@
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 #include <openssl/sha.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -43,7 +44,7 @@ static const char *authorization(const struct signature_request *request, const 
                            arena_printf(arena, "AWS4-HMAC-SHA256\n%s\n%s\n%s", stamp, scope, hex)};
     const void *key = arena_printf(arena, "AWS4%s", request->secret_key);
     unsigned length = (unsigned)strlen(key);
-    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+    for (size_t i = 0; i < countof(steps); i++) {
         key = HMAC(EVP_sha256(), key, (int)length, (const uint8_t *)steps[i], strlen(steps[i]),
                    arena_alloc(arena, EVP_MAX_MD_SIZE), &length);
         if (key == NULL) {
@@ -75,7 +76,7 @@ const char *const *signature_headers(const struct signature_request *request, st
         {"x-amz-date", stamp},
         {"x-amz-security-token", request->session_token},
     };
-    const size_t known = sizeof sorted / sizeof *sorted;
+    const size_t known = countof(sorted);
     const char **headers = arena_alloc(arena, (known + 2) * sizeof *headers);
     struct buf canonical = {0}, names = {0};
     size_t count = 0;

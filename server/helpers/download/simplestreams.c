@@ -3,6 +3,7 @@
 #include "download.h"
 #include "proto/core/url.h"
 #include "server/model/instances/instance_type.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -169,7 +170,7 @@ static void set_property(json_t *properties, const char *key, const char *value)
 static void set_requirements(json_t *properties, const json_t *product)
 {
     static const char *const fields[] = {"requirements", "lxd_requirements"};
-    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+    for (size_t i = 0; i < countof(fields); i++) {
         const char *name = NULL;
         json_t *value = NULL;
         json_object_foreach(json_object_get(product, fields[i]), name, value)
@@ -214,7 +215,7 @@ static json_t *describe_image(const struct image_candidate *in)
         buf_printf(&description, " (%s)", variant);
     }
     static const char *const same[] = {"os", "release", "version", "variant"};
-    for (size_t i = 0; i < sizeof same / sizeof *same; i++) {
+    for (size_t i = 0; i < countof(same); i++) {
         set_property(properties, same[i], text_of(product, same[i]));
     }
     set_property(properties, "architecture", text_of(product, "arch"));
@@ -246,7 +247,7 @@ static void find_newest(const json_t *product, bool machine, const char *prefix,
     json_t *version;
     json_object_foreach(json_object_get(product, "versions"), serial, version)
     {
-        for (size_t i = 0; i < sizeof forms / sizeof *forms; i++) {
+        for (size_t i = 0; i < countof(forms); i++) {
             struct image_candidate one = {.product = product, .serial = serial, .preference = preference};
             if (forms[i].machine == machine && find_files(version, &forms[i], &one) &&
                 str_prefix(one.fingerprint, prefix) && is_better(&one, best)) {

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -119,7 +120,7 @@ static bool start_child(const struct agent_service_entry *service, int *sockets)
 
 bool calls__start(const char *service, int *sockets, size_t count)
 {
-    for (size_t i = 0; i < sizeof services / sizeof *services; i++) {
+    for (size_t i = 0; i < countof(services); i++) {
         if (str_eq(services[i].name, service) && services[i].stream_count == count) {
             return start_child(&services[i], sockets);
         }

@@ -5,6 +5,7 @@
 #include <grp.h>
 #include <pty.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
@@ -221,7 +222,7 @@ static void relay(struct guest_command *command)
                                {command->children, POLLIN, 0}};
         const bool waits =
             command->pid > 0 || holds_output(&pumps[STDOUT_FILENO]) || holds_output(&pumps[STDERR_FILENO]);
-        if (poll(fds, sizeof fds / sizeof *fds, waits ? -1 : QUIET_MS) == 0) {
+        if (poll(fds, countof(fds), waits ? -1 : QUIET_MS) == 0) {
             return;
         }
         if (fds[STANDARD_STREAMS].revents != 0) {

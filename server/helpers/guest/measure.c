@@ -5,6 +5,7 @@
 #include <dirent.h>
 #include <inttypes.h>
 #include <mntent.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -58,13 +59,12 @@ static void parse_memory(const char *line, json_t *rows)
 static void parse_cpu(const char *line, json_t *rows)
 {
     static const char *const modes[] = {"user", "nice", "system", "idle", "iowait", "irq", "softirq", "steal"};
-    json_int_t ticks[sizeof modes / sizeof *modes];
+    json_int_t ticks[countof(modes)];
     if (!str_prefix(line, "cpu") || !isdigit((unsigned char)line[strlen("cpu")])) {
         return;
     }
     const char *number = line + strlen("cpu");
-    const size_t length = strcspn(number, " "),
-                 count = parse_numbers(number + length, ticks, sizeof ticks / sizeof *ticks);
+    const size_t length = strcspn(number, " "), count = parse_numbers(number + length, ticks, countof(ticks));
     for (size_t i = 0; i < count; i++) {
         const json_int_t ns = ticks[i] * (NS_PER_SECOND / sysconf(_SC_CLK_TCK));
         json_array_append_new(rows, json_pack("[s%, s, I]", number, length, modes[i], ns));

@@ -4,6 +4,7 @@
 #include "server/helpers/common/held_input.h"
 #include <errno.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -123,7 +124,7 @@ static void relay_streams(struct exec_relay *relay)
                                {HELPER_CONTROL_FD, POLLIN, 0}};
         const int64_t left_ms = relay->deadline_ms - time_mono_ms();
         if ((relay->deadline_ms != 0 && left_ms <= 0) ||
-            (poll(fds, sizeof fds / sizeof *fds, relay->deadline_ms != 0 ? (int)left_ms : -1) < 0 && errno != EINTR)) {
+            (poll(fds, countof(fds), relay->deadline_ms != 0 ? (int)left_ms : -1) < 0 && errno != EINTR)) {
             return;
         }
         for (int i = 0; i < STANDARD_STREAMS; i++) {
@@ -162,7 +163,7 @@ static json_t *describe_command(const json_t *in)
     static const char *const keys[] = {"command",   "environment", "uid",   "gid",   "cwd",
                                        "needs_cwd", "pty",         "width", "height"};
     json_t *request = json_object();
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         json_object_set(request, keys[i], json_object_get(in, keys[i]));
     }
     return request;

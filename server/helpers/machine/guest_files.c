@@ -4,6 +4,7 @@
 #include "server/helpers/instance/files/serve.h"
 #include <errno.h>
 #include <limits.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -77,7 +78,7 @@ static int wait_for(struct transfer *transfer, struct pollfd first, struct pollf
     if (poll(pipe, 1, 0) > 0 && (pipe->revents & POLLERR) == 0) {
         pipe->fd = -1; /* its writer has finished, which poll() would report again and again */
     }
-    const int count = poll(fds, sizeof fds / sizeof *fds, guests_turn ? SILENT_MS_MAX : -1);
+    const int count = poll(fds, countof(fds), guests_turn ? SILENT_MS_MAX : -1);
     if (count == 0) {
         return error_set(err, STATUS_DEADLINE_EXCEEDED, GUEST_SILENT);
     }

@@ -4,6 +4,7 @@
 #include <arpa/inet.h>
 #include <limits.h>
 #include <net/if.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -199,7 +200,7 @@ static json_t *read_qemu_counters(const json_t *statistics)
                                            {"packets_dropped_inbound", "rx-dropped"},
                                            {"packets_dropped_outbound", "tx-dropped"}};
     json_t *counters = json_object();
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         const json_t *value = json_object_get(statistics, names[i][1]);
         json_object_set_new(counters, names[i][0],
                             json_integer(is_in_range(value, 0, INT64_MAX) ? json_integer_value(value) : 0));
@@ -288,7 +289,7 @@ json_t *guest_reports__metrics(const json_t *answer)
     static const struct table_shape shapes[] = {{"cpu", 2, 1},        {"memory", 1, 1},  {"disk", 1, 4},
                                                 {"filesystem", 3, 3}, {"network", 1, 8}, {"processes", 0, 1}};
     json_t *tables = json_object();
-    for (size_t i = 0; i < sizeof shapes / sizeof *shapes; i++) {
+    for (size_t i = 0; i < countof(shapes); i++) {
         json_object_set_new(tables, shapes[i].name, read_table(json_object_get(answer, shapes[i].name), &shapes[i]));
     }
     return tables;
@@ -313,7 +314,7 @@ json_t *guest_reports__file_header(const json_t *header)
     const json_t *time = json_object_get(header, "modified_s");
     json_t *out = json_pack("{s:s, s:I}", "type", type, "modified_s",
                             is_in_range(time, YEAR_1, YEAR_10000 - 1) ? json_integer_value(time) : 0);
-    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+    for (size_t i = 0; i < countof(fields); i++) {
         json_t *value = json_object_get(header, fields[i].key);
         if (!is_in_range(value, 0, fields[i].max)) {
             json_decref(out);

@@ -10,6 +10,7 @@
 #include <grp.h>
 #include <limits.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -46,7 +47,7 @@ static int add_nodes(const json_t *description, uid_t user, struct error *err)
     if (mkdir("dev", 0555) < 0 || chown("dev", user, user) < 0) { /* the owner of nodes that the daemon adds later */
         return error_errno(err, errno, "Failed to create /dev for QEMU");
     }
-    for (size_t i = 0; i < sizeof always / sizeof *always; i++) {
+    for (size_t i = 0; i < countof(always); i++) {
         if (add_node(always[i], user, err) != STATUS_OK) {
             return (int)err->code;
         }

@@ -2,6 +2,7 @@
 #include "guest.h"
 #include "parts.h"
 #include "server/helpers/common/command.h"
+#include <stdcountof.h>
 
 int main(int argc, char **argv)
 {
@@ -16,5 +17,5 @@ int main(int argc, char **argv)
     if (argc == 3) { /* the run-time directory, which only identifies the supervisor in a list of processes */
         argc--;
     }
-    return helper__main("covey-machine", argc, argv, commands, sizeof commands / sizeof *commands);
+    return helper__main("covey-machine", argc, argv, commands, countof(commands));
 }

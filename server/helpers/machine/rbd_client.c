@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <rbd/librbd.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -48,7 +49,7 @@ static int configure(rados_t cluster)
                                              {"ms_async_op_threads", "1"},
                                              {"admin_socket", ""}};
     int result = rados_conf_read_file(cluster, NULL);
-    for (size_t i = 0; i < sizeof options / sizeof *options && result == 0; i++) {
+    for (size_t i = 0; i < countof(options) && result == 0; i++) {
         result = rados_conf_set(cluster, options[i][0], options[i][1]);
     }
     return result;

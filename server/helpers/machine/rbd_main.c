@@ -6,6 +6,7 @@
 #include "server/model/machines/machine_files.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
@@ -100,5 +101,5 @@ int main(int argc, char **argv)
     static const struct helper_entry commands[] = {{"mount", mount_file, false}, {"probe", probe, false}};
     helper__prepare("covey-rbd");
     /* A second argument only identifies the server in a list of processes. */
-    return helper__main("covey-rbd", argc == 3 ? 2 : argc, argv, commands, sizeof commands / sizeof *commands);
+    return helper__main("covey-rbd", argc == 3 ? 2 : argc, argv, commands, countof(commands));
 }

@@ -1,5 +1,6 @@
 /* See program.h. */
 #include "program.h"
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -164,8 +165,8 @@ bool program_open(struct program *program, const struct program_host *host, cons
     const struct starlark_host starlark_host = {
         .limits = {.time_ms = time_ms}, .payload = program, .print = print_line};
     *program = (struct program){.host = host};
-    if (starlark_compile(&program->compiled, file, text, len, functions, sizeof(functions) / sizeof(functions[0]),
-                         &program->error) != STARLARK_OK ||
+    if (starlark_compile(&program->compiled, file, text, len, functions, countof(functions), &program->error) !=
+            STARLARK_OK ||
         starlark_open(&program->run, program->compiled, &starlark_host, &program->error) != STARLARK_OK) {
         return false;
     }

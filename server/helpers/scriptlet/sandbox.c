@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <grp.h>
 #include <seccomp.h>
+#include <stdcountof.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -53,7 +54,7 @@ static int filter_calls(bool reads)
                                 SCMP_SYS(munmap), SCMP_SYS(mremap),     SCMP_SYS(clock_gettime)};
     scmp_filter_ctx filter = seccomp_init(SCMP_ACT_KILL_PROCESS);
     int status = filter != NULL ? 0 : -ENOMEM;
-    for (size_t i = 0; status == 0 && i < sizeof(calls) / sizeof(calls[0]); i++) {
+    for (size_t i = 0; status == 0 && i < countof(calls); i++) {
         status = seccomp_rule_add(filter, SCMP_ACT_ALLOW, calls[i], 0);
     }
     if (status == 0 && reads) {
@@ -79,7 +80,7 @@ static int limit_resources(unsigned cpu_seconds)
         rlim_t value;
     } limits[] = {
         {RLIMIT_CPU, cpu_seconds}, {RLIMIT_CORE, 0}, {RLIMIT_NOFILE, 0}, {RLIMIT_FSIZE, OUTPUT_FILE_BYTES_MAX}};
-    for (size_t i = 0; i < sizeof(limits) / sizeof(limits[0]); i++) {
+    for (size_t i = 0; i < countof(limits); i++) {
         const int status = set_limit(limits[i].resource, limits[i].value);
         if (status != 0) {
             return status;

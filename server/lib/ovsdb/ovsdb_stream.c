@@ -9,6 +9,7 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -166,7 +167,7 @@ static int load_credentials(SSL_CTX *context, const struct ovsdb_target *target,
         {target->client_key, "key_host", "The client key is not the unencrypted PEM key of the client certificate",
          use_key},
     };
-    for (size_t i = 0; i < sizeof parts / sizeof *parts; i++) {
+    for (size_t i = 0; i < countof(parts); i++) {
         BIO *pem = open_pem(parts[i].given, parts[i].file, err);
         if (pem == NULL) {
             return (int)err->code;

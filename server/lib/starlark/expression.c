@@ -1,6 +1,7 @@
 /* Parses expressions. An error's position is the end of the unexpected token, or its start if an expression was
  * expected, as in the Go implementation. */
 #include "parser.h"
+#include <stdcountof.h>
 #include <stdio.h>
 
 /* Operator precedence, lowest first. */
@@ -434,7 +435,7 @@ static struct node *parse_dot(struct parser *parser, struct node *of)
     parser__next(parser);
     node->as.dot.of = of;
     node->as.dot.name = parser__take_name(parser);
-    for (size_t i = 0; i < sizeof(tables) / sizeof(tables[0]); i++) {
+    for (size_t i = 0; i < countof(tables); i++) {
         node->as.dot.methods[i] = method__find(tables[i], node->as.dot.name->at, node->as.dot.name->len);
     }
     return node;
@@ -508,7 +509,7 @@ static const struct binary *binary_of(const struct parser *parser)
     if (parser->token->type != TOKEN_SYMBOL) {
         return NULL;
     }
-    for (size_t i = 0; i < sizeof(binaries) / sizeof(binaries[0]); i++) {
+    for (size_t i = 0; i < countof(binaries); i++) {
         if (strcmp(binaries[i].symbol, parser->token->symbol) == 0) {
             return &binaries[i];
         }
@@ -585,7 +586,7 @@ bool expression__assigns(const struct parser *parser, uint8_t *operation)
         symbol[0] == '!') {
         return false;
     }
-    for (size_t i = 0; i < sizeof(binaries) / sizeof(binaries[0]); i++) {
+    for (size_t i = 0; i < countof(binaries); i++) {
         if (strlen(binaries[i].symbol) == len - 1 && memcmp(binaries[i].symbol, symbol, len - 1) == 0) {
             *operation = binaries[i].operation;
             return binaries[i].binding > BINDS_COMPARISON;

@@ -1,6 +1,7 @@
 /* Parses statements. An error's position is the end of the unexpected token, or its start if an expression was
  * expected, as in the Go implementation. */
 #include "parser.h"
+#include <stdcountof.h>
 #include <stdio.h>
 
 static void parse_statement(struct parser *parser, struct block *block);
@@ -242,7 +243,7 @@ static struct node *parse_simple(struct parser *parser)
         enum node_type type;
     } words[] = {{"break", NODE_BREAK}, {"continue", NODE_CONTINUE}, {"pass", NODE_PASS}};
     struct place place = parser->token->start;
-    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
+    for (size_t i = 0; i < countof(words); i++) {
         if (parser__take(parser, words[i].word)) {
             return parser__node(parser, words[i].type, place, place);
         }

@@ -2,6 +2,8 @@
  * unknown names and the features that this dialect omits. */
 #include "tree.h"
 
+#include <stdcountof.h>
+
 struct level;
 
 struct binding {
@@ -468,7 +470,7 @@ void resolve__program(struct starlark *run, struct starlark_program *program, st
         {"True", {.kind = KIND_BOOL, .as.number = 1}},
         {"False", {.kind = KIND_BOOL, .as.number = 0}},
     };
-    for (size_t i = 0; i < sizeof(constants) / sizeof(constants[0]); i++) {
+    for (size_t i = 0; i < countof(constants); i++) {
         struct text *name = text__new(run, constants[i].name, strlen(constants[i].name));
         table__set(run, resolver.functions, make(KIND_STRING, name), constants[i].value);
     }

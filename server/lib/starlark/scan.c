@@ -1,5 +1,6 @@
 /* Splits the source into tokens. Indentation produces tokens too, except within brackets. */
 #include "tree.h"
+#include <stdcountof.h>
 #include <stdio.h>
 
 enum { TAB_WIDTH = 8 };
@@ -148,7 +149,7 @@ static void refuse_lookalike(struct scanner *scanner)
         {"\u201c", "U+201C (typographic quotation mark)"},
         {"\u201d", "U+201D (typographic quotation mark)"},
     };
-    for (size_t i = 0; i < sizeof(lookalikes) / sizeof(lookalikes[0]); i++) {
+    for (size_t i = 0; i < countof(lookalikes); i++) {
         const size_t len = strlen(lookalikes[i].bytes);
         if ((size_t)(scanner->end - scanner->at) >= len && memcmp(scanner->at, lookalikes[i].bytes, len) == 0) {
             run__refuse(scanner->run, scanner->place, "unexpected input character %s", lookalikes[i].name);
@@ -173,14 +174,14 @@ static void scan_name(struct scanner *scanner)
     }
     size_t len = (size_t)(scanner->at - from);
     token->type = TOKEN_NAME;
-    for (size_t i = 0; i < sizeof(keywords) / sizeof(keywords[0]); i++) {
+    for (size_t i = 0; i < countof(keywords); i++) {
         if (strlen(keywords[i]) == len && memcmp(keywords[i], from, len) == 0) {
             token->type = TOKEN_SYMBOL;
             memcpy(token->symbol, keywords[i], len + 1);
             return;
         }
     }
-    for (size_t i = 0; i < sizeof(reserved) / sizeof(reserved[0]); i++) {
+    for (size_t i = 0; i < countof(reserved); i++) {
         if (strlen(reserved[i]) == len && memcmp(reserved[i], from, len) == 0) {
             token->type = TOKEN_RESERVED;
         }
@@ -394,7 +395,7 @@ static void scan_symbol(struct scanner *scanner)
                                           "//",  "+=",  "-=",  "*=", "/=", "%=", "&=", "|=", "^="};
     struct token *token = &scanner->token;
     size_t len = 0;
-    for (size_t i = 0; i < sizeof(symbols) / sizeof(symbols[0]) && len == 0; i++) {
+    for (size_t i = 0; i < countof(symbols) && len == 0; i++) {
         size_t size = strlen(symbols[i]);
         if ((size_t)(scanner->end - scanner->at) >= size && memcmp(scanner->at, symbols[i], size) == 0) {
             len = size;

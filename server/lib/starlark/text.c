@@ -1,6 +1,7 @@
 /* Strings and bytes, which may hold any bytes but are usually UTF-8. Substrings share the bytes of their source, so
  * strings are not null-terminated. */
 #include "core.h"
+#include <stdcountof.h>
 #include <stdio.h>
 
 struct text *text__new(struct starlark *run, const char *at, size_t len)
@@ -207,7 +208,7 @@ static bool is_printable(uint32_t c)
         {0x1680, 0x1680}, {0x180e, 0x180e}, {0x2000, 0x200f}, {0x2028, 0x202f}, {0x205f, 0x206f},   {0x3000, 0x3000},
         {0xe000, 0xf8ff}, {0xfeff, 0xfeff}, {0xfff0, 0xfffb}, {0xfffe, 0xffff}, {0xe0000, 0xe00ff}, {0xe01f0, 0x10ffff},
     };
-    for (size_t i = 0; i < sizeof(hidden) / sizeof(hidden[0]); i++) {
+    for (size_t i = 0; i < countof(hidden); i++) {
         if (c >= hidden[i].from && c <= hidden[i].to) {
             return false;
         }

@@ -1,5 +1,6 @@
 /* The table of built-in functions, and those that print, fail and inspect attributes. */
 #include "tree.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -121,4 +122,4 @@ const struct builtin universe_functions[] = {
     {.name = "type", .call = universe__type},
     {.name = "zip", .call = universe__zip},
 };
-const size_t universe_function_count = sizeof(universe_functions) / sizeof(universe_functions[0]);
+const size_t universe_function_count = countof(universe_functions);

@@ -2,6 +2,7 @@
 #include "render_private.h"
 #include <ctype.h>
 #include <stdckdint.h>
+#include <stdcountof.h>
 #include <string.h>
 
 /* ---- tokens ---- */
@@ -23,7 +24,7 @@ static bool read_text(struct render *r, char quote)
 static size_t symbol_length(const char *at, size_t left)
 {
     static const char *const pairs[] = {"==", "!=", "<>", "<=", ">=", "&&", "||"};
-    for (size_t i = 0; left >= 2 && i < sizeof(pairs) / sizeof(*pairs); i++) {
+    for (size_t i = 0; left >= 2 && i < countof(pairs); i++) {
         if (memcmp(at, pairs[i], 2) == 0) {
             return 2;
         }
@@ -374,7 +375,7 @@ static bool compare(const char *op, const json_t *a, const json_t *b)
 static const char *comparison_operator(struct render *r)
 {
     static const char *const operators[] = {"==", "!=", "<>", "<=", ">=", "<", ">", "in"};
-    for (size_t i = 0; i < sizeof(operators) / sizeof(*operators); i++) {
+    for (size_t i = 0; i < countof(operators); i++) {
         if (render__take(r, operators[i])) {
             return operators[i];
         }

@@ -2,6 +2,7 @@
 #include "render_private.h"
 #include <ctype.h>
 #include <stdckdint.h>
+#include <stdcountof.h>
 #include <string.h>
 
 /* Returns the buffer as a new string value. Its cost has already been checked. */
@@ -134,7 +135,7 @@ json_t *filter__apply(struct render *r, const char *name, const json_t *value, c
 {
     static const char *const with_argument[] = {"default", "default_if_none", "join", "split", "cut", "add"};
     bool wants = false;
-    for (size_t i = 0; i < sizeof(with_argument) / sizeof(*with_argument); i++) {
+    for (size_t i = 0; i < countof(with_argument); i++) {
         wants = wants || str_eq(name, with_argument[i]);
     }
     if (wants && !argument) {

@@ -3,6 +3,7 @@
 
 #include "consistency.h"
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <string.h>
 
@@ -49,12 +50,12 @@ const char *catalog_facts_mark(const struct backup_facts *facts, struct arena *a
 {
     struct backup_facts copy = *facts;
     const char *words = "";
-    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+    for (size_t i = 0; i < countof(numbers); i++) {
         if (*number_at(&copy, i) > 0) {
             words = arena_printf(arena, "%s_%s%" PRId64, words, numbers[i].word, *number_at(&copy, i));
         }
     }
-    for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
+    for (size_t i = 0; i < countof(flags); i++) {
         if (*flag_at(&copy, i)) {
             words = arena_printf(arena, "%s_%s", words, flags[i].word);
         }
@@ -71,14 +72,14 @@ const char *catalog_facts_mark(const struct backup_facts *facts, struct arena *a
 /* A word of a later version is ignored. */
 static void read_fact(const char *word, struct backup_facts *facts, struct arena *arena)
 {
-    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+    for (size_t i = 0; i < countof(numbers); i++) {
         int64_t value = 0;
         if (str_prefix(word, numbers[i].word) &&
             parse_i64(word + strlen(numbers[i].word), 0, INT64_MAX / 2, &value) == 0) {
             *number_at(facts, i) = value;
         }
     }
-    for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
+    for (size_t i = 0; i < countof(flags); i++) {
         if (str_eq(word, flags[i].word)) {
             *flag_at(facts, i) = true;
         }

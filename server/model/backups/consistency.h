@@ -4,6 +4,7 @@
 #define COVEY_SERVER_MODEL_CONSISTENCY_H
 
 #include "proto/core/core.h"
+#include <stdcountof.h>
 
 #define CONSISTENCY_FILE_SYSTEM "filesystem" /* the machine's guest had flushed and frozen its file systems */
 #define CONSISTENCY_CRASH "crash"            /* the machine's disks are as after a power loss */
@@ -24,7 +25,7 @@ static inline const char *consistency_named(const char *text)
 static inline const char *consistency_combine(const char *a, const char *b)
 {
     const char *const worst_first[] = {CONSISTENCY_NONE, CONSISTENCY_CRASH, CONSISTENCY_FILE_SYSTEM};
-    for (size_t i = 0; i < sizeof worst_first / sizeof *worst_first; i++) {
+    for (size_t i = 0; i < countof(worst_first); i++) {
         if (str_eq(a, worst_first[i]) || str_eq(b, worst_first[i])) {
             return worst_first[i];
         }

@@ -1,6 +1,7 @@
 /* See restic_faults.h. */
 #include "restic_faults.h"
 
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -26,7 +27,7 @@ static const char *verb_of(const char *line)
 {
     static const char *const verbs[][2] = {
         {"Load(<", "read"}, {"Save(<", "write"}, {"Stat(<", "find"}, {"Remove(<", "delete"}, {"List(", "list"}};
-    for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++) {
+    for (size_t i = 0; i < countof(verbs); i++) {
         if (str_prefix(line, verbs[i][0])) {
             return verbs[i][1];
         }

@@ -3,6 +3,7 @@
 
 #include "proto/core/core.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 const char *nic_application_option(const struct device *device)
@@ -12,7 +13,7 @@ const char *nic_application_option(const struct device *device)
     if (!str_eq(device_get(device, "type"), "nic") || (nictype != NULL && !str_eq(nictype, "bridged"))) {
         return NULL;
     }
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         const char *address = device_get(device, keys[i][1]);
         if (device_get(device, keys[i][0]) != NULL) {
             return keys[i][0];

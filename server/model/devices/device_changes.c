@@ -8,6 +8,7 @@
 #include "server/model/networks/host_addresses.h"
 #include "server/model/syntax.h"
 #include <arpa/inet.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -85,7 +86,7 @@ static int check_new_addresses(const struct device *device, const char *key, int
 static int check_new_routes(const struct device *device, struct error *err)
 {
     static const char *const keys[] = {"ipv4.routes", "ipv4.routes.external", "ipv6.routes", "ipv6.routes.external"};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         const char *routes = device_get(device, keys[i]);
         if (routes != NULL && !subnet_list_valid(routes, str_prefix(keys[i], "ipv4") ? AF_INET : AF_INET6)) {
             return device__invalid(
@@ -130,7 +131,7 @@ static int check_new_nat(const struct device *device, struct error *err)
     if (nat == NULL || parse_bool(nat, &on) != 0 || !on) {
         return STATUS_OK;
     }
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         const char *value = device_get(device, keys[i]);
         struct proxy_address address;
         if (value != NULL && proxy_address_parse(value, &address, ERROR_IGNORED) == STATUS_OK &&
@@ -144,7 +145,7 @@ static int check_new_nat(const struct device *device, struct error *err)
 static int check_new_static_settings(const struct device *device, struct error *err)
 {
     static const char *const keys[][2] = {{"ipv4.address", "ipv4.gateway"}, {"ipv6.address", "ipv6.gateway"}};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys && nic_application_option(device) != NULL; i++) {
+    for (size_t i = 0; i < countof(keys) && nic_application_option(device) != NULL; i++) {
         const char *value = device_get(device, keys[i][0]);
         const char *gateway = device_get(device, keys[i][1]);
         struct subnet subnet;
@@ -169,7 +170,7 @@ static int check_new_numbers(const struct device *device, struct error *err)
 {
     static const char *const keys[] = {"uid",   "gid",   "security.uid",  "security.gid",
                                        "major", "minor", "boot.priority", "queue.tx.length"};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         const char *value = device_get(device, keys[i]);
         int64_t number;
         if (value != NULL && parse_i64(value, 0, UINT32_MAX, &number) != 0) {

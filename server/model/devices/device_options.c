@@ -8,6 +8,7 @@
 #include "server/model/networks/ovn_rules.h"
 #include "server/model/syntax.h"
 #include <arpa/inet.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -507,7 +508,7 @@ static const struct device_type device_types[] = {
 
 const struct device_type *device_type_find(const char *name)
 {
-    for (size_t i = 0; i < sizeof device_types / sizeof *device_types; i++)
+    for (size_t i = 0; i < countof(device_types); i++)
         if (str_eq(device_types[i].name, name))
             return &device_types[i];
     return NULL;
@@ -515,13 +516,13 @@ const struct device_type *device_type_find(const char *name)
 
 const struct device_type *device_type_at(size_t index)
 {
-    return index < sizeof device_types / sizeof *device_types ? &device_types[index] : NULL;
+    return index < countof(device_types) ? &device_types[index] : NULL;
 }
 
 int device_type_hint(struct error *err)
 {
     struct buf names = {0};
-    for (size_t i = 0; i < sizeof device_types / sizeof *device_types; i++)
+    for (size_t i = 0; i < countof(device_types); i++)
         buf_printf(&names, "%s ", device_types[i].name);
     error_hint_choices(err, names.data);
     buf_free(&names);

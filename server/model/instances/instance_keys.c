@@ -13,6 +13,7 @@
 #include "server/model/schedule.h"
 #include "swap_limit.h"
 #include <ctype.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -144,7 +145,7 @@ static int check_syscalls(const char *value, struct error *err)
         line[strcspn(line, "#")] = 0;
         int fields = sscanf(line, " %47s %15[a-z] %7[0-9]", name, action, number);
         bool known = fields < 1 || name[0] == '[';
-        for (size_t i = 0; i < sizeof(actions) / sizeof(actions[0]); i++)
+        for (size_t i = 0; i < countof(actions); i++)
             known = known || (str_eq(action, actions[i]) && (fields == 3) == str_eq(action, "errno"));
         if (!known || (fields > 0 && name[0] != '[' && name[strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_")]))
             return invalid_value(err, ": not a system call like \"mount errno 1\":", line);
@@ -203,7 +204,7 @@ static bool is_nic_address(const char *key, size_t length)
     if (!str_prefix(key, "lxc.net."))
         return false;
     const char *index = key + strlen("lxc.net."), *option = index + strspn(index, "0123456789");
-    for (size_t i = 0; i < sizeof(options) / sizeof(options[0]) && option > index; i++)
+    for (size_t i = 0; i < countof(options) && option > index; i++)
         if (str_prefix(option, options[i]) && option + strlen(options[i]) == key + length)
             return true;
     return false;
@@ -223,7 +224,7 @@ int raw_lxc_check(const char *text, struct error *err)
         if (!str_prefix(line, "lxc.") || line[key + strspn(line + key, " \t")] != '=')
             return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid raw.lxc line: %.*s", (int)strcspn(line, "\r\n"),
                              line);
-        for (size_t i = 0; i < sizeof(refused) / sizeof(refused[0]); i++)
+        for (size_t i = 0; i < countof(refused); i++)
             if (str_prefix(line, refused[i]) && !is_nic_address(line, key))
                 return error_set(err, STATUS_INVALID_ARGUMENT, "Setting %.*s is not allowed in raw.lxc", (int)key,
                                  line);

@@ -2,6 +2,7 @@
 #include "oci_process.h"
 
 #include "oci_rules.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -110,7 +111,7 @@ static void store_ids(const char *user, json_t *standard)
     if (!json_is_object(json_object_get(standard, "user"))) {
         json_object_set_new(standard, "user", json_pack("{s:i, s:i}", "uid", 0, "gid", 0));
     }
-    for (size_t i = 0; i < sizeof keys / sizeof *keys && rest != NULL; i++) {
+    for (size_t i = 0; i < countof(keys) && rest != NULL; i++) {
         int64_t id = 0;
         if (parse_i64(strsep(&rest, ":"), 0, UINT32_MAX, &id) == 0) {
             json_object_set_new(json_object_get(standard, "user"), keys[i], json_integer(id));
@@ -126,7 +127,7 @@ void oci_process_store(const json_t *process, json_t *config)
     json_object_set(standard, "args", json_object_get(process, "args"));
     json_object_set(standard, "cwd", json_object_get(process, "cwd"));
     store_ids(text_of(process, "user"), standard);
-    for (size_t i = 0; i < sizeof standard_keys / sizeof *standard_keys; i++) {
+    for (size_t i = 0; i < countof(standard_keys); i++) {
         json_object_del(own, standard_keys[i]);
     }
     if (!json_is_object(json_object_get(config, "annotations"))) {

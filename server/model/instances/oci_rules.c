@@ -3,6 +3,7 @@
 
 #include <arpa/inet.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -188,7 +189,7 @@ bool duration_parse(const char *text, int64_t *ms)
         const char *name;
         int64_t ms;
     } units[] = {{"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", 3600000}};
-    enum { UNITS = sizeof units / sizeof *units, DIGITS_MAX = 8 };
+    enum { UNITS = countof(units), DIGITS_MAX = 8 };
     *ms = 0;
     if (str_eq(text, "0")) {
         return true;

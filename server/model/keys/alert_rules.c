@@ -4,6 +4,7 @@
 #include "key_table.h"
 #include "server/model/syntax.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 #define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
@@ -27,7 +28,7 @@ static const struct {
     [RECEIVER_WEBHOOK] = {"webhook", "type url", "username password token ca_cert severity"},
     [RECEIVER_HEARTBEAT] = {"heartbeat", "type url", "username password token ca_cert interval"},
 };
-enum { TYPES = sizeof types / sizeof *types };
+enum { TYPES = countof(types) };
 
 const char *receiver_field_name(enum receiver_field field)
 {

@@ -3,6 +3,7 @@
 
 #include "key_hints.h"
 #include "proto/core/hint.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -22,7 +23,7 @@ int group_name_check(const char *name, struct error *err)
     if (strlen(name) > NAME_BYTES_MAX) {
         return error_invalid(err, "name", "Cluster group names may not be longer than %d bytes", NAME_BYTES_MAX);
     }
-    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
+    for (size_t i = 0; i < countof(refused); i++) {
         if (strpbrk(name, refused[i].bytes) != NULL) {
             return error_invalid(err, "name", "Cluster group names may not contain %s", refused[i].what);
         }

@@ -6,6 +6,7 @@
 #include "server/model/networks/balancer_rules.h"
 #include "server/model/networks/failover_rules.h"
 #include "server/model/networks/zone_keys.h"
+#include <stdcountof.h>
 
 const struct key_section key_sections[] = {
     {&server_keys, "server", NULL, "Server", "covey config set"},
@@ -36,7 +37,7 @@ const struct key_section key_sections[] = {
     {&volume_keys, "storage_volume", "common", "Custom volumes", "covey storage volume set POOL VOLUME", "driver", true,
      "storage", "volume-conf"},
 };
-const size_t key_section_count = sizeof key_sections / sizeof *key_sections;
+const size_t key_section_count = countof(key_sections);
 
 /* The first row that matches applies. The groups are those of Incus, plus covey's own keys. */
 static const struct {
@@ -71,7 +72,7 @@ const char *key_group(const struct key_section *section, const struct config_key
     if (section->group != NULL) {
         return section->group;
     }
-    for (size_t i = 0; i < sizeof groups / sizeof *groups; i++) {
+    for (size_t i = 0; i < countof(groups); i++) {
         if (groups[i].table == section->table && str_prefix(key->name, groups[i].prefix)) {
             return groups[i].group;
         }

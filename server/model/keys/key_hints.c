@@ -5,6 +5,7 @@
 #include "proto/core/hint.h"
 #include <ctype.h>
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -99,7 +100,7 @@ static const char *find_advice(const struct key_table *table, const char *name)
         {"security.csm", "size", ROOT_SIZE_ADVICE},
         {"security.csm", "rootfs", ROOT_SIZE_ADVICE},
     };
-    for (size_t i = 0; i < sizeof absent / sizeof *absent; i++) {
+    for (size_t i = 0; i < countof(absent); i++) {
         if (str_eq(absent[i].name, name) && key_find(table, NULL, absent[i].neighbor) != NULL) {
             return absent[i].advice;
         }
@@ -157,7 +158,7 @@ static bool hint_unit(const struct key_table *table, const struct config_key *ke
         return false;
     }
     struct buf choices = {0};
-    for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
+    for (size_t i = 0; i < countof(units); i++) {
         char amount[AMOUNT_BYTES_MAX];
         snprintf(amount, sizeof amount, "%.*s%c%s", (int)digits, value, prefix == 'K' && i > 0 ? 'k' : prefix,
                  units[i]);

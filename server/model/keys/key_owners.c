@@ -4,6 +4,7 @@
 #include "key_catalog.h"
 #include "key_hints.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -41,7 +42,7 @@ char *key_owners_advice(const struct key_table *table, const char *name, const c
     }
     struct buf text = {0};
     size_t count = 0;
-    for (size_t i = 0; i < sizeof owners / sizeof *owners && count < OWNERS_MAX; i++) {
+    for (size_t i = 0; i < countof(owners) && count < OWNERS_MAX; i++) {
         const struct key_section *section = find_section(owners[i][0]);
         const char *set = strstr(section->command, " set");
         if (section->table != table && offers(section->table, name)) {

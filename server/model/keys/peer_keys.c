@@ -3,6 +3,7 @@
 
 #include "proto/core/hint.h"
 #include <fnmatch.h>
+#include <stdcountof.h>
 #include <string.h>
 
 enum { PATTERN_BYTES_MAX = 64 };
@@ -170,7 +171,7 @@ static bool matches_any(const char *patterns, const char *name)
 
 static const struct peer_keys *find_rows(const struct key_table *table)
 {
-    for (size_t i = 0; i < sizeof tables / sizeof *tables; i++) {
+    for (size_t i = 0; i < countof(tables); i++) {
         if (key_find(table, NULL, tables[i].own_key) != NULL) {
             return tables[i].rows;
         }

@@ -7,6 +7,7 @@
 #include "server_keys.h"
 #include <inttypes.h>
 #include <stdckdint.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -88,7 +89,7 @@ int spelling_check_unit(const char *device, const char *name, const char *value,
     if (str_empty(value) || parse_i64(value, 1, INT64_MAX, &amount) != 0) {
         return STATUS_OK;
     }
-    for (size_t i = 0; i < sizeof minimums / sizeof *minimums; i++) {
+    for (size_t i = 0; i < countof(minimums); i++) {
         if (!str_eq(minimums[i].device, device) || !words_contain(minimums[i].names, name)) {
             continue;
         }
@@ -121,7 +122,7 @@ static const struct {
 } time_units[] = {{"y", 'y', INT64_C(365) * DAY_S}, {"mo", 'm', INT64_C(30) * DAY_S}, {"w", 'w', INT64_C(7) * DAY_S},
                   {"d", 'd', DAY_S, "Days "},       {"h H", 'H', 3600, "Hours "},     {"min", 'M', 60, "Minutes "},
                   {"s S", 'S', 1, "Seconds "}};
-enum { TIME_UNITS = sizeof time_units / sizeof *time_units };
+enum { TIME_UNITS = countof(time_units) };
 
 struct typed_duration {
     bool has[TIME_UNITS];

@@ -1,6 +1,7 @@
 /* See disk_signature.h. */
 #include "disk_signature.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 #define MAGIC(offset, text) offset, sizeof(text) - 1, text
@@ -37,7 +38,7 @@ static const struct disk_signature signatures[] = {
 
 const struct disk_signature *disk_signature_find(const uint8_t sector[DISK_SECTOR_BYTES])
 {
-    for (size_t i = 0; i < sizeof signatures / sizeof *signatures; i++) {
+    for (size_t i = 0; i < countof(signatures); i++) {
         if (memcmp(sector + signatures[i].offset, signatures[i].magic, signatures[i].length) == 0) {
             return &signatures[i];
         }

@@ -1,6 +1,7 @@
 /* See machine_cpu.h. */
 #include "machine_cpu.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -117,7 +118,7 @@ static const char *spell_like_qemu(struct word word, struct arena *arena)
     for (char *underscore = strchr(flag, '_'); underscore != NULL; underscore = strchr(underscore, '_')) {
         *underscore = '-';
     }
-    for (size_t i = 0; i < sizeof aliases / sizeof *aliases; i++) {
+    for (size_t i = 0; i < countof(aliases); i++) {
         if (str_eq(flag, aliases[i][0])) {
             return aliases[i][1];
         }

@@ -3,6 +3,7 @@
 
 #include "acl_rules.h"
 
+#include <stdcountof.h>
 #include <sys/socket.h>
 
 const char *host_address_problem(const struct subnet *address, const char *network)
@@ -17,7 +18,7 @@ const char *host_address_problem(const struct subnet *address, const char *netwo
     struct subnet subnet;
     struct subnet single = *address;
     single.prefix = address->family == AF_INET ? 32 : 128;
-    for (size_t i = 0; i < sizeof special / sizeof *special; i++) {
+    for (size_t i = 0; i < countof(special); i++) {
         if (subnet_parse(special[i].subnet, &subnet) == 0 && subnet_contains(&subnet, &single)) {
             return special[i].problem;
         }

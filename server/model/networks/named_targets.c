@@ -4,6 +4,7 @@
 #include "proto/core/core.h"
 
 #include <ctype.h>
+#include <stdcountof.h>
 #include <string.h>
 
 enum { INSTANCE_NAME_BYTES_MAX = 63 };
@@ -40,7 +41,7 @@ json_t *targets_find_named(const json_t *content)
     static const char *const lists[] = {"ports", "backends"};
     json_t *found = json_array();
     add_if_named(found, json_object_get(content, "config"));
-    for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
+    for (size_t i = 0; i < countof(lists); i++) {
         const json_t *list = json_object_get(content, lists[i]);
         for (size_t k = 0; k < json_array_size(list); k++) {
             add_if_named(found, json_array_get(list, k));

@@ -12,6 +12,7 @@
 #include "server/model/syntax.h"
 
 #include <arpa/inet.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -30,7 +31,7 @@ static const struct {
 
 const char *network_type_name(int64_t type)
 {
-    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++)
+    for (size_t i = 0; i < countof(types); i++)
         if (types[i].type == type)
             return types[i].name;
     return "unknown";
@@ -41,7 +42,7 @@ int network_type_parse(const char *name, int64_t *type, struct error *err)
     *type = NETWORK_BRIDGE;
     if (str_empty(name))
         return STATUS_OK;
-    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
+    for (size_t i = 0; i < countof(types); i++) {
         if (!str_eq(types[i].name, name))
             continue;
         *type = types[i].type;

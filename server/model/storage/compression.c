@@ -2,6 +2,7 @@
 #include "compression.h"
 #include "proto/core/hint.h"
 #include <ctype.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -109,7 +110,7 @@ static char *next_word(struct parser *parser)
 /* Finds an option by its long `name`, or by its letter if `name` is NULL. */
 static const struct option *find_option(const struct parser *parser, const char *name, char letter)
 {
-    for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
+    for (size_t i = 0; i < countof(options); i++) {
         const struct option *option = &options[i];
         if ((option->formats & parser->program->format) != 0 &&
             (name != NULL ? str_eq(option->name, name) : option->letter == letter)) {
@@ -205,7 +206,7 @@ static int read_short_options(struct parser *parser, char *word, struct error *e
 static const struct program *find_program(const char *command)
 {
     const char *slash = strrchr(command, '/');
-    for (size_t i = 0; i < sizeof programs / sizeof *programs; i++) {
+    for (size_t i = 0; i < countof(programs); i++) {
         if (str_eq(programs[i].name, slash != NULL ? slash + 1 : command)) {
             return &programs[i];
         }

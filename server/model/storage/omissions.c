@@ -1,6 +1,8 @@
 /* See omissions.h. */
 #include "omissions.h"
 
+#include <stdcountof.h>
+
 static const struct {
     enum omission bit;
     const char *word, *description;
@@ -15,7 +17,7 @@ static const struct {
 static const char *join_kinds(unsigned omitted, bool describes, struct arena *arena)
 {
     const char *text = "";
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+    for (size_t i = 0; i < countof(kinds); i++) {
         if ((omitted & kinds[i].bit) == 0) {
             continue;
         }

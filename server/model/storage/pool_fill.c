@@ -2,6 +2,7 @@
 #include "pool_fill.h"
 
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <sys/param.h>
 
 enum { HOUR_S = 3600, DAY_S = 24 * HOUR_S, PARTS = 4, PERCENT = 100, KIB = 1024, ONE_DIGIT_MAX = 9 };
@@ -53,7 +54,7 @@ int64_t pool_fill_forecast_s(const struct pool_sample *samples, size_t count, do
     }
     const struct pool_sample now = samples[count - 1];
     int64_t earliest_s = 0;
-    for (size_t i = 0; i < sizeof spans_s / sizeof *spans_s; i++) {
+    for (size_t i = 0; i < countof(spans_s); i++) {
         const int64_t span_s = MIN(spans_s[i], now.unix_s - samples[0].unix_s);
         const double growth = span_s >= POOL_GROWTH_S_MIN ? steady_growth(samples, count, span_s) : 0;
         const double left = total_bytes - now.used_bytes;

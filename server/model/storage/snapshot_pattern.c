@@ -3,6 +3,7 @@
 #include "snapshot_pattern.h"
 
 #include <ctype.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -51,7 +52,7 @@ static const struct {
 /* Each of the next three functions returns the length of the element at the start of `layout`, or 0. */
 static size_t add_date_element(struct buf *out, const char *layout, const struct tm *now)
 {
-    for (size_t i = 0; i < sizeof date_elements / sizeof *date_elements; i++) {
+    for (size_t i = 0; i < countof(date_elements); i++) {
         if (str_prefix(layout, date_elements[i].layout)) {
             char text[32];
             buf_add(out, text, strftime(text, sizeof text, date_elements[i].format, now));
@@ -175,7 +176,7 @@ static bool add_formatted(const char **at, const struct tm *now, int64_t nanosec
         accept_token(at, "()");
         return true;
     }
-    for (size_t i = 0; i < sizeof date_methods / sizeof *date_methods; i++) {
+    for (size_t i = 0; i < countof(date_methods); i++) {
         if (accept_token(at, date_methods[i].name)) {
             char text[32];
             buf_add(out, text, strftime(text, sizeof text, date_methods[i].format, now));
@@ -253,7 +254,7 @@ int snapshot_pattern_check(const char *pattern, struct error *err)
 {
     /* Wednesday, 27 September 2023, 23:59:59 has the longest names; on Sunday, 1 January 2023, "_2" has a space. */
     static const time_t samples[] = {1695859199, 1672531200};
-    for (size_t i = 0; i < sizeof samples / sizeof *samples; i++) {
+    for (size_t i = 0; i < countof(samples); i++) {
         char name[SNAPSHOT_NAME_BYTES_MAX + 1];
         size_t index = 0;
         struct tm now;

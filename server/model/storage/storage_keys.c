@@ -11,6 +11,7 @@
 #include "server/model/schedule.h"
 #include "snapshot_pattern.h"
 #include <ctype.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -73,7 +74,7 @@ static bool ceph_features_valid(const char *list)
     for (const char *at = list; *at && good; at += strcspn(at, ","), at += *at == ',') {
         const size_t len = strcspn(at, ",");
         good = false;
-        for (size_t i = 0; i < sizeof known / sizeof *known; i++) {
+        for (size_t i = 0; i < countof(known); i++) {
             const bool same = strlen(known[i]) == len && strncmp(known[i], at, len) == 0;
             good = good || same;
             layering = layering || (same && i == 0);

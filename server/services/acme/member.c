@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
@@ -98,7 +99,7 @@ static int spawn_helper(const char *path, int listener, struct arena *arena, str
     }
     const char *const argv[] = {path, challenges.thumbprint, arena_printf(arena, "%d", ACME_ORDER_MS), NULL};
     const int fds[] = {lifeline[0], PROGRAM_FD_NULL, PROGRAM_FD_INHERIT, listener};
-    const struct program program = {.path = path, .argv = argv, .fds = fds, .fd_count = sizeof fds / sizeof *fds};
+    const struct program program = {.path = path, .argv = argv, .fds = fds, .fd_count = countof(fds)};
     const int failure = program_start(&program, &challenges.helper);
     close(lifeline[0]);
     challenges.lifeline = lifeline[1];

@@ -3,6 +3,7 @@
 
 #include "server/cluster/noun.h"
 #include "server/services/config/watch.h"
+#include <stdcountof.h>
 
 static void apply_settings(const struct settings *values)
 {
@@ -25,8 +26,8 @@ static void bind_methods(struct daemon *daemon)
     };
     static const struct config_watcher watcher = {
         .prefix = "acme.", .check = acme__check_settings, .changed = apply_settings};
-    rpc_bind("covey.v1.Acme", public_bindings, sizeof public_bindings / sizeof *public_bindings, NULL);
-    rpc_bind("covey.internal.v1.AcmeMembers", member_bindings, sizeof member_bindings / sizeof *member_bindings, NULL);
+    rpc_bind("covey.v1.Acme", public_bindings, countof(public_bindings), NULL);
+    rpc_bind("covey.internal.v1.AcmeMembers", member_bindings, countof(member_bindings), NULL);
     config_watch(&watcher);
     acme__load_certificate();
     acme__schedule();

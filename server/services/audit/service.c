@@ -9,6 +9,7 @@
 #include "server/services/config/watch.h"
 
 #include <ctype.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -199,7 +200,7 @@ static void bind_methods(struct daemon *daemon)
         RPC_METHOD(Api_Audit, ReadMemberAudit, read_member_audit),
     };
     static const struct config_watcher watcher = {.prefix = "audit.", .changed = apply_settings};
-    rpc_bind("covey.v1.Audit", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Audit", bindings, countof(bindings), NULL);
     config_watch(&watcher);
     audit_start(daemon);
 }

@@ -18,6 +18,7 @@
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/keys/login_expiry.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 enum {
@@ -496,5 +497,5 @@ void logins_bind(void)
     static const struct scheduler_job expiry = {
         .name = "login-expiry", .is_due = view_has_expired_login, .run = expire_logins};
     scheduler_add(&expiry);
-    rpc_bind("covey.v1.Logins", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Logins", bindings, countof(bindings), NULL);
 }

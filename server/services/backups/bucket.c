@@ -8,6 +8,7 @@
 #include "server/model/keys/server_keys.h"
 #include "server/model/syntax.h"
 #include "target_checks.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -110,7 +111,7 @@ static int check_complete(const char *name, const struct settings *keys, struct 
 {
     static const char *const of_s3[] = {"url", "bucket", "access_key", "secret_key"};
     const bool is_directory = !str_empty(settings_get(keys, "directory"));
-    for (size_t i = 0; i < sizeof of_s3 / sizeof *of_s3; i++) {
+    for (size_t i = 0; i < countof(of_s3); i++) {
         const bool is_set = !str_empty(settings_get(keys, of_s3[i]));
         if (!is_directory && !is_set) {
             return error_because(
@@ -209,7 +210,7 @@ int bucket_of_request(const Covey__V1__BackupUpload *upload, struct arena *arena
     if (!str_eq(upload->protocol, "s3") && !(named && str_empty(upload->protocol))) {
         return error_invalid(err, "target.protocol", "target.protocol: must be \"s3\"");
     }
-    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+    for (size_t i = 0; i < countof(fields); i++) {
         if (named != str_empty(fields[i].value)) {
             return error_invalid(err, "target", "target.%s: must %s", fields[i].name,
                                  named ? "be empty beside target.name" : "not be empty");

@@ -14,6 +14,7 @@
 #include "server/services/backups/maintenance/maintenance.h"
 #include "server/services/backups/rehearse/rehearse.h"
 #include "target.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -164,7 +165,7 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
          " FROM instances i JOIN projects p ON p.id = i.project_id JOIN nodes n ON n.id = i.node_id"
          " WHERE i.phase = " SQL_PHASE_CREATED " ORDER BY i.id"},
     };
-    for (size_t i = 0; i < sizeof tables / sizeof *tables; i++) {
+    for (size_t i = 0; i < countof(tables); i++) {
         json_t *rows = json_array();
         json_object_set_new(ud, tables[i].field, rows);
         struct sql_stmt *s = sql_query(sql, tables[i].query, "");
@@ -196,7 +197,7 @@ static int read_roles(json_t *configuration, struct error *err)
     } kinds[] = {{"auth_groups", {"groups", "covey.v1.AuthGroups", "ListAuthGroups"}},
                  {"provider_groups", {"provider_groups", "covey.v1.ProviderGroups", "ListProviderGroups"}},
                  {"identities", {"identities", "covey.v1.Identities", "ListIdentities"}}};
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+    for (size_t i = 0; i < countof(kinds); i++) {
         json_t *records = json_array();
         json_object_set_new(configuration, kinds[i].field, records);
         const int status = read_list(&kinds[i].list, "default", "", records, err);
@@ -224,7 +225,7 @@ static int remove_rehearsals(json_t *configuration, struct error *err)
         const char *list, *project_field;
     } lists_by_project[] = {
         {"projects", "name"}, {"project_ids", "name"}, {"instances", "project"}, {"volumes", "project"}};
-    for (size_t i = 0; i < sizeof lists_by_project / sizeof *lists_by_project; i++) {
+    for (size_t i = 0; i < countof(lists_by_project); i++) {
         json_t *records = json_object_get(configuration, lists_by_project[i].list);
         for (size_t k = json_array_size(records); k-- > 0;) {
             const char *project = backup_text(json_array_get(records, k), lists_by_project[i].project_field);
@@ -256,7 +257,7 @@ static int build_configuration(json_t *configuration, struct error *err)
     if (status == STATUS_OK && daemon_clustered(the_daemon)) {
         status = read_list(&groups, "default", "", json_object_get(configuration, "groups"), err);
     }
-    for (size_t i = 0; i < sizeof lists / sizeof *lists && status == STATUS_OK; i++) {
+    for (size_t i = 0; i < countof(lists) && status == STATUS_OK; i++) {
         status = read_lists(&lists[i], configuration, err);
     }
     if (status == STATUS_OK) {

@@ -4,6 +4,7 @@
 
 #include "earlier_project.h"
 #include "server/model/networks/zone_keys.h"
+#include <stdcountof.h>
 #include <string.h>
 
 struct selection {
@@ -90,7 +91,7 @@ static void select_network(struct selection *in, const char *project, const char
         const char *own = backup_text(network, "project");
         select_member_config(in, network);
         select_listed(in, "acls", own, backup_text(config, "security.acls"));
-        for (size_t i = 0; i < sizeof zones / sizeof *zones; i++) {
+        for (size_t i = 0; i < countof(zones); i++) {
             select_listed(in, "zones", own, backup_text(config, zones[i]));
         }
         network = select_record(in, "networks", "default", backup_text(config, "network")); /* its uplink */
@@ -132,7 +133,7 @@ static void select_named_acls(struct selection *in)
     size_t i = 0, k = 0;
     json_array_foreach(json_object_get(in->out, "acls"), i, acl)
     {
-        for (size_t d = 0; d < sizeof directions / sizeof *directions; d++) {
+        for (size_t d = 0; d < countof(directions); d++) {
             json_array_foreach(json_object_get(acl, directions[d]), k, rule)
             {
                 select_listed(in, "acls", backup_text(acl, "project"), backup_text(rule, "source"));

@@ -8,6 +8,7 @@
 #include "server/core/base/timestamp.h"
 #include "server/services/instances/create/disk_source.h"
 #include <jansson.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -22,7 +23,7 @@ static ProtobufCMessage *read_message(const ProtobufCMessageDescriptor *descript
                                       struct error *err)
 {
     static const char *const numbers[] = {"status_code", "status", "size"};
-    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+    for (size_t i = 0; i < countof(numbers); i++) {
         json_object_del(object, numbers[i]);
     }
     ProtobufCMessage *message = codec_from_written(descriptor, object, arena, err);

@@ -11,6 +11,7 @@
 #include "server/model/storage/volume_contents.h"
 #include "stored.h"
 #include "superseded.h"
+#include <stdcountof.h>
 #include <string.h>
 
 enum {
@@ -26,7 +27,7 @@ struct retention retention_override(const struct retention *base, const struct s
 {
     struct retention rule = *base;
     int64_t *const fields[] = {&rule.last, &rule.daily, &rule.weekly, &rule.monthly};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         const char *value = settings_get(config, keys[i]);
         int64_t number = 0;
         if (value != NULL && parse_i64(value, 0, INT64_MAX, &number) == 0) {
@@ -43,7 +44,7 @@ struct retention retention_of_config(const struct settings *config, const struct
 
 bool retention_is_set(const struct settings *config)
 {
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         if (settings_get(config, keys[i]) != NULL) {
             return true;
         }

@@ -8,6 +8,7 @@
 #include "stored.h"
 #include "superseded.h"
 #include "target.h"
+#include <stdcountof.h>
 
 static const struct rpc_binding bindings[] = {
     RPC_METHOD(Api_Backups, ListInstanceBackups, list_instance_backups),
@@ -64,11 +65,11 @@ static void bind(struct daemon *daemon)
     superseded_bind();
     restic_maintenance_register();
     restic_watch_register();
-    rpc_bind("covey.v1.BackupRepositories", of_repositories, sizeof of_repositories / sizeof *of_repositories, NULL);
+    rpc_bind("covey.v1.BackupRepositories", of_repositories, countof(of_repositories), NULL);
     backup_rehearsals_bind();
-    rpc_bind("covey.v1.BackupTargets", of_targets, sizeof of_targets / sizeof *of_targets, NULL);
-    rpc_bind("covey.v1.Backups", bindings, sizeof bindings / sizeof *bindings, NULL);
-    rpc_bind("covey.internal.v1.Backups", between_members, sizeof between_members / sizeof *between_members, NULL);
+    rpc_bind("covey.v1.BackupTargets", of_targets, countof(of_targets), NULL);
+    rpc_bind("covey.v1.Backups", bindings, countof(bindings), NULL);
+    rpc_bind("covey.internal.v1.Backups", between_members, countof(between_members), NULL);
 }
 
 const struct noun backups_noun = {.bind = bind, .ready = restic_start};

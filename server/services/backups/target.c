@@ -10,6 +10,7 @@
 #include "server/model/backups/encryption_keys.h"
 #include "server/model/keys/spelling.h"
 #include "server/services/config/retry.h"
+#include <stdcountof.h>
 #include <string.h>
 
 typedef Covey__V1__BackupTarget Target;
@@ -221,6 +222,6 @@ void backup_targets_bind(void)
         RPC_METHOD(Api_BackupTargetSettings, DeleteBackupTarget, delete_backup_target),
     };
     static const struct rpc_binding of_members[] = {RPC_METHOD(Internal_BackupTargetAgent, Probe, probe_backup_target)};
-    rpc_bind("covey.v1.BackupTargetSettings", bindings, sizeof bindings / sizeof *bindings, NULL);
-    rpc_bind("covey.internal.v1.BackupTargetAgent", of_members, sizeof of_members / sizeof *of_members, NULL);
+    rpc_bind("covey.v1.BackupTargetSettings", bindings, countof(bindings), NULL);
+    rpc_bind("covey.internal.v1.BackupTargetAgent", of_members, countof(of_members), NULL);
 }

@@ -12,6 +12,7 @@
 #include "server/services/volumes/admission.h"
 #include "target_checks.h"
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <string.h>
 
 enum { KEY_BYTES = 32 };
@@ -106,7 +107,7 @@ static int apply_keys(struct draft *draft, const struct settings *before, void *
         }
     }
     static const char *const of_s3[] = {"url", "bucket", "access_key", "secret_key"};
-    for (size_t i = 0; i < sizeof of_s3 / sizeof *of_s3 && settings_get(&draft->keys, "directory") == NULL; i++) {
+    for (size_t i = 0; i < countof(of_s3) && settings_get(&draft->keys, "directory") == NULL; i++) {
         if (settings_get(&draft->keys, of_s3[i]) == NULL) {
             return error_set(
                 err, STATUS_INVALID_ARGUMENT,

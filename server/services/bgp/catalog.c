@@ -10,6 +10,7 @@
 #include "server/services/networks/delivery/rules.h"
 
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -26,7 +27,7 @@ static const struct family_keys {
     {"ipv6.address", "ipv6.nat", "ipv6.nat.address", "bgp.ipv6.nexthop", "volatile.network.ipv6.address",
      "ipv6.routes.external"},
 };
-enum { FAMILIES = sizeof families / sizeof *families, HOP_KEY_BYTES = 48 };
+enum { FAMILIES = countof(families), HOP_KEY_BYTES = 48 };
 
 struct loader {
     struct sql *sql;

@@ -8,6 +8,7 @@
 #include "speaker.h"
 
 #include <stdatomic.h>
+#include <stdcountof.h>
 
 enum {
     WATCH_MS = 60 * 1000, /* then the member gets its plan again, and looks up its own addresses again */
@@ -159,7 +160,7 @@ static void bind_methods(struct daemon *daemon)
     };
     static const struct table_watch watch = {bgp_catalog_tables, tables_changed};
     arena_init(&cache.arena);
-    rpc_bind("covey.internal.v1.Bgp", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.Bgp", bindings, countof(bindings), NULL);
     table_watch_add(&watch);
     network_check_register(bgp_routers_check);
     bgp_speaker_start(daemon);

@@ -7,6 +7,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 
 #define TIB (1024.0 * 1024 * 1024 * 1024) /* the unit of CRUSH weights */
@@ -629,7 +630,7 @@ static int run_change(struct op *op, struct error *err)
     int status = STATUS_OK;
     arena_init(&change.arena);
     change.started = xcalloc(change.task->n_add + 1, sizeof *change.started);
-    for (size_t i = 0; i < sizeof steps / sizeof *steps && status == STATUS_OK; i++) {
+    for (size_t i = 0; i < countof(steps) && status == STATUS_OK; i++) {
         status = steps[i](&change, err);
     }
     if (status != STATUS_OK && !err->not_leader) {

@@ -10,6 +10,7 @@
 #include "server/cluster/join.h"
 #include "server/cluster/members.h"
 #include <pthread.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <sys/sysinfo.h>
 
@@ -224,7 +225,7 @@ void ceph__bind_agent(void)
         RPC_METHOD(Internal_CephAgent, StartOsd, start_osd),
         RPC_METHOD(Internal_CephAgent, Retire, retire),
     };
-    rpc_bind("covey.internal.v1.CephAgent", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.CephAgent", bindings, countof(bindings), NULL);
 }
 
 /* ---- joining: the pool cannot be created on this host without the files ---- */

@@ -4,6 +4,7 @@
 #include "server/agent/ceph/daemons.h"
 #include "server/agent/ceph/disks.h"
 #include "server/model/network_rules.h"
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/socket.h>
 
@@ -181,7 +182,7 @@ static bool is_stable(const char *path)
 {
     static const char *const directories[] = {"by-id/", "by-path/", "by-uuid/", "by-partuuid/"};
     bool found = false;
-    for (size_t i = 0; i < sizeof directories / sizeof *directories; i++) {
+    for (size_t i = 0; i < countof(directories); i++) {
         found = found || (str_prefix(path, "/dev/disk/") && str_prefix(path + strlen("/dev/disk/"), directories[i]));
     }
     return found && strstr(path, "/..") == NULL;

@@ -11,6 +11,7 @@
 #include "server/cluster/noun.h"
 #include "server/model/sql_values.h"
 #include "server/services/volumes/admission.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -320,8 +321,8 @@ static void bind_methods(struct daemon *daemon)
                                              RPC_METHOD(Api_Ceph, ChangeCeph, change_ceph)};
     static const struct rpc_binding joining[] = {RPC_METHOD(Internal_CephJoining, PlanWithHosts, plan_with_hosts),
                                                  RPC_METHOD(Internal_CephJoining, GetAccess, get_access)};
-    rpc_bind("covey.v1.Ceph", api, sizeof api / sizeof *api, NULL);
-    rpc_bind("covey.internal.v1.CephJoining", joining, sizeof joining / sizeof *joining, NULL);
+    rpc_bind("covey.v1.Ceph", api, countof(api), NULL);
+    rpc_bind("covey.internal.v1.CephJoining", joining, countof(joining), NULL);
     ceph__bind_agent();
     op_register(&ceph__change_kind);
 }

@@ -3,6 +3,7 @@
 
 #include "proto/core/hint.h"
 #include "server/model/backups/encryption_keys.h"
+#include <stdcountof.h>
 #include <string.h>
 
 #define TARGET_PREFIX "backups.target."
@@ -23,7 +24,7 @@ static bool lacks_key(const json_t *config, const char *target, struct arena *ar
 {
     static const char *const of_bucket[] = {"url", "bucket", "access_key", "secret_key"};
     bool is_bucket = true;
-    for (size_t i = 0; i < sizeof of_bucket / sizeof *of_bucket; i++) {
+    for (size_t i = 0; i < countof(of_bucket); i++) {
         is_bucket = is_bucket && *field_of(config, target, of_bucket[i], arena) != '\0';
     }
     return (is_bucket || *field_of(config, target, "directory", arena) != '\0') &&

@@ -7,6 +7,7 @@
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/run/power.h"
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 
 enum {
@@ -169,7 +170,7 @@ static int split_record(struct sql *sql, struct batch *batch, size_t index, bool
     json_t *record = json_loads(batch->record, 0, NULL), *kept = new_record(), *rest = new_record(), *value = NULL;
     const char *name = NULL;
     size_t bytes = 0;
-    for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
+    for (size_t i = 0; i < countof(sections); i++) {
         json_object_foreach(json_object_get(record, sections[i]), name, value)
         {
             const struct spec before = part_of(&batch->users.before[index].expanded, i == 1, name, &batch->arena),

@@ -9,6 +9,7 @@
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/run/ready.h"
+#include <stdcountof.h>
 #include <string.h>
 
 static bool is_enabled(const struct settings *config, const char *key)
@@ -114,7 +115,7 @@ static const struct rpc_binding bindings[] = {
 static void bind(struct daemon *daemon)
 {
     deferred_events_register();
-    rpc_bind("covey.internal.v1.Guests", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.Guests", bindings, countof(bindings), NULL);
 }
 
 const struct noun guest_noun = {.bind = bind};

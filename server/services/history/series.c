@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <math.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -26,7 +27,7 @@ int series_range_parse(const char *name, int64_t now_s, struct series_range *out
         int64_t step_s;
         size_t steps;
     } ranges[] = {{"1h", 60, 60}, {"24h", 300, 288}, {"7d", 1800, 336}, {"30d", 7200, SERIES_STEPS_MAX}};
-    for (size_t i = 0; i < sizeof ranges / sizeof *ranges; i++) {
+    for (size_t i = 0; i < countof(ranges); i++) {
         if (str_empty(name) || str_eq(name, ranges[i].name)) {
             const int64_t step_s = ranges[i].step_s, first = now_s / step_s + 1 - (int64_t)ranges[i].steps;
             *out = (struct series_range){first * step_s, step_s, ranges[i].steps};

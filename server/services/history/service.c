@@ -10,6 +10,7 @@
 #include "server/services/instances/instance.h"
 
 #include <stdatomic.h>
+#include <stdcountof.h>
 
 enum { READ_MS = 5000, NS_PER_S = 1000000000 };
 
@@ -170,8 +171,8 @@ static void bind_methods(struct daemon *daemon)
     };
     static const struct rpc_binding member_methods[] = {RPC_METHOD(Internal_HistoryAgent, ReadHistory, read_history)};
     history__observe_pools();
-    rpc_bind("covey.v1.UsageHistories", public_methods, sizeof public_methods / sizeof *public_methods, NULL);
-    rpc_bind("covey.internal.v1.HistoryAgent", member_methods, sizeof member_methods / sizeof *member_methods, NULL);
+    rpc_bind("covey.v1.UsageHistories", public_methods, countof(public_methods), NULL);
+    rpc_bind("covey.internal.v1.HistoryAgent", member_methods, countof(member_methods), NULL);
 }
 
 static void start_sampling(struct daemon *daemon)

@@ -8,6 +8,7 @@
 #include "server/core/base/project.h"
 
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <sys/utsname.h>
 
 enum { LIST_MS = 25000, LISTS_MAX = 4 /* at a time; each can need several hundred MiB */ };
@@ -85,7 +86,7 @@ static int get_image_catalog(struct rpc_call *call, const Covey__V1__GetImageCat
 static void bind_methods(struct daemon *daemon)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Api_ImageCatalogs, GetImageCatalog, get_image_catalog)};
-    rpc_bind("covey.v1.ImageCatalogs", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.ImageCatalogs", bindings, countof(bindings), NULL);
 }
 
 const struct noun image_catalog_noun = {.bind = bind_methods};

@@ -6,6 +6,7 @@
 #include "server/core/base/daemon.h"
 #include "server/services/config/watch.h"
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -73,7 +74,7 @@ static void add_authorization(struct buf *out, const char *api_key)
     random_hex(nonce, NONCE_BYTES);
     buf_puts(out, "OAuth realm=\"MAAS+API\", oauth_version=\"1.0\", oauth_signature_method=\"PLAINTEXT\", ");
     const char *part = api_key;
-    for (size_t i = 0; i < sizeof openings / sizeof *openings; i++) {
+    for (size_t i = 0; i < countof(openings); i++) {
         const size_t length = strcspn(part, ":");
         buf_puts(out, openings[i]);
         maas_add_key_part(out, part);

@@ -10,6 +10,7 @@
 #include "server/core/warnings/warnings.h"
 #include "server/services/config/watch.h"
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <string.h>
 
 enum { RETRY_MS = 15000, GAP_MS = 250 };
@@ -163,5 +164,5 @@ void maas__member_bind(void)
     static const struct config_watcher watcher = {.prefix = "maas.", .check = check_keys, .changed = keys_changed};
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_Maas, ReportMachine, report_machine)};
     config_watch(&watcher);
-    rpc_bind("covey.internal.v1.Maas", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.Maas", bindings, countof(bindings), NULL);
 }

@@ -11,6 +11,7 @@
 #include "server/core/base/view.h"
 #include "server/model/instances/metrics.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -128,7 +129,7 @@ static int get_metrics(struct rpc_call *call, const Covey__V1__GetMetricsRequest
 static void bind_methods(struct daemon *daemon)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Api_Metrics, GetMetrics, get_metrics)};
-    rpc_bind("covey.v1.Metrics", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Metrics", bindings, countof(bindings), NULL);
 }
 
 const struct noun metrics_noun = {.bind = bind_methods};

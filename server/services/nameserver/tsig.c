@@ -3,6 +3,7 @@
 
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -19,7 +20,7 @@ static const struct {
 static size_t compute_mac(const struct tsig_key *key, const struct dns_name *algorithm, const struct buf *input,
                           uint8_t mac[TSIG_MAC_BYTES_MAX])
 {
-    for (size_t i = 0; i < sizeof algorithms / sizeof *algorithms; i++) {
+    for (size_t i = 0; i < countof(algorithms); i++) {
         struct dns_name name;
         size_t size = 0;
         if (dns_name_parse(algorithms[i].name, &name) && dns_name_compare(&name, algorithm) == 0 &&

@@ -4,6 +4,7 @@
 #include "server/model/keys/key_table.h"
 
 #include <cjose/cjose.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -155,7 +156,7 @@ static bool has_audience(const json_t *claims, const struct jwt_expectation *exp
         return claim_has(claims, "aud", expected->audience);
     }
     bool found = false;
-    for (size_t i = 0; i < sizeof expected->clients / sizeof *expected->clients; i++) {
+    for (size_t i = 0; i < countof(expected->clients); i++) {
         const char *client = expected->clients[i];
         found = found || claim_has(claims, "aud", client) || claim_has(claims, "azp", client) ||
                 claim_has(claims, "client_id", client);

@@ -7,6 +7,7 @@
 #include "server/services/config/watch.h"
 #include "tokens.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 enum { TICK_MS = 5000 };
@@ -127,7 +128,7 @@ static void bind_oidc(struct daemon *daemon)
     provider_load();
     bearer_set_verifier(&verifier);
     config_watch(&watcher);
-    rpc_bind("covey.v1.Oidc", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Oidc", bindings, countof(bindings), NULL);
 }
 
 const struct noun oidc_noun = {.bind = bind_oidc};

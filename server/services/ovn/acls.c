@@ -7,6 +7,7 @@
 #include "server/lib/ovsdb/ovsdb_values.h"
 #include "server/model/networks/acl_rules.h"
 #include "server/model/syntax.h"
+#include <stdcountof.h>
 
 enum priority {
     PRIORITY_DEFAULT = 100,
@@ -31,7 +32,7 @@ static const struct action {
 
 static const struct action *find_action(const char *name)
 {
-    for (size_t i = 0; i < sizeof actions / sizeof *actions; i++) {
+    for (size_t i = 0; i < countof(actions); i++) {
         if (str_eq(actions[i].name, name)) {
             return &actions[i];
         }

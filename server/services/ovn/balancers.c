@@ -8,6 +8,7 @@
 #include "server/model/networks/named_targets.h"
 #include "server/model/networks/port_lists.h"
 #include "withdrawals.h"
+#include <stdcountof.h>
 
 struct listener {
     const struct logical_network *network;
@@ -183,7 +184,7 @@ static void want_health_check(const struct listener *listener, struct ovn_rows *
     static const char *const keys[] = {"healthcheck.interval", "healthcheck.timeout", "healthcheck.failure_count",
                                        "healthcheck.success_count"};
     json_t *options = ovsdb_map();
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         ovsdb_map_add(options, strchr(keys[i], '.') + 1, setting(listener, keys[i]));
     }
     const char *key = arena_printf(listener->network->arena, "%s %s", balancer, vip);

@@ -4,6 +4,7 @@
 
 #include "covey/internal/v1/placement.pb-c.h"
 #include "proto/rpc/roles.h"
+#include <stdcountof.h>
 #include <string.h>
 
 typedef Covey__Internal__V1__PlacementDecision Decision;
@@ -123,7 +124,7 @@ static const char *reason_text(uint32_t reason)
                                         [REASON_REBALANCE] = "rebalance",
                                         [REASON_RESTORATION] = "restoration",
                                         [REASON_FAILOVER] = "failover"};
-    return reason < sizeof texts / sizeof *texts ? texts[reason] : "";
+    return reason < countof(texts) ? texts[reason] : "";
 }
 
 /* `others` explains the members that were not chosen when the choice was made without comparing them. */
@@ -141,7 +142,7 @@ static const struct {
 /* A later version may have stored a value that this one does not know. */
 static size_t decider_index(const Decision *decision)
 {
-    return decision->decided_by < sizeof deciders / sizeof *deciders ? decision->decided_by : DECIDER_RULES;
+    return decision->decided_by < countof(deciders) ? decision->decided_by : DECIDER_RULES;
 }
 
 static const char busier_text[] = "has more instances";

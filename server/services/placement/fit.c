@@ -1,6 +1,7 @@
 /* See fit.h. */
 #include "fit.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 bool architecture_runs(const char *member, const char *wanted)
@@ -11,7 +12,7 @@ bool architecture_runs(const char *member, const char *wanted)
     if (strcmp(member, wanted) == 0) {
         return true;
     }
-    for (size_t i = 0; i < sizeof also / sizeof *also; i++) {
+    for (size_t i = 0; i < countof(also); i++) {
         if (strcmp(also[i][0], member) == 0 && strcmp(also[i][1], wanted) == 0) {
             return true;
         }
@@ -140,7 +141,7 @@ static const char *describe_source(const struct fit *fit, struct arena *arena)
                        {TRAIT_CHARACTER, "character device"},
                        {TRAIT_BLOCK, "block device"}};
     const char *noun = fit->lacking == TRAIT_TPM_PROXY ? "kernel module tpm_vtpm_proxy" : nouns[fit->need->kind];
-    for (size_t i = 0; i < sizeof refinements / sizeof *refinements; i++) {
+    for (size_t i = 0; i < countof(refinements); i++) {
         if ((fit->lacking & refinements[i].trait) != 0) {
             noun = refinements[i].noun;
             break;

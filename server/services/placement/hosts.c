@@ -5,6 +5,7 @@
 #include "server/model/network_rules.h"
 #include "server/services/networks/read/nic_networks.h"
 #include "server/services/pools/pools.h"
+#include <stdcountof.h>
 #include <string.h>
 
 /* The conditions of a pool or a network that count against the member that has them. */
@@ -64,7 +65,7 @@ static int apply_fault_rule(const struct loading *in, struct need *need, const s
 static int load_faults(const struct loading *in, struct need *need, const struct condition *object, struct error *err)
 {
     const char *url = condition_url(object, in->arena);
-    for (size_t i = 0; i < sizeof fault_rules / sizeof *fault_rules; i++) {
+    for (size_t i = 0; i < countof(fault_rules); i++) {
         if (fault_rules[i].object == object->object &&
             apply_fault_rule(in, need, &fault_rules[i], url, err) != STATUS_OK) {
             return (int)err->code;

@@ -4,6 +4,7 @@
 
 #include "server/model/devices/device_options.h"
 #include "server/model/devices/proxy_rules.h"
+#include <stdcountof.h>
 #include <string.h>
 
 enum { KEY_NEEDS_MAX = 4 }; /* the needs that come from configuration keys */
@@ -118,7 +119,7 @@ static void select_hardware(const struct subject *in, enum source_kind kind, str
     static const char *const keys[] = {"address", "pci", "id", "vendorid", "productid"};
     out->kind = kind;
     out->name = "";
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         const char *value = option(in->device, keys[i]);
         if (value != NULL) {
             out->name = arena_printf(in->arena, "%s%s%s=%s", out->name, *out->name != '\0' ? " " : "", keys[i], value);
@@ -220,7 +221,7 @@ static const struct device_rules {
 
 static const struct device_rules *find_rules(const char *type)
 {
-    for (size_t i = 0; i < sizeof rules / sizeof *rules; i++) {
+    for (size_t i = 0; i < countof(rules); i++) {
         if (str_eq(rules[i].type, type)) {
             return &rules[i];
         }

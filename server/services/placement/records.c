@@ -3,6 +3,7 @@
 #include "google/protobuf/timestamp.pb-c.h"
 #include "proto/rpc/registry.h"
 #include "server/helpers/scriptlet/values.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -189,7 +190,7 @@ void record_begin(struct buf *out, const ProtobufCMessage *message)
 {
     const struct message_info *info = registry_message(message->descriptor);
     const struct record *record = NULL;
-    for (size_t i = 0; i < sizeof(records) / sizeof(records[0]) && record == NULL; i++) {
+    for (size_t i = 0; i < countof(records) && record == NULL; i++) {
         record = strcmp(records[i].message, message->descriptor->name) == 0 ? &records[i] : NULL;
     }
     value_object_begin(out, record != NULL ? record->type : message->descriptor->short_name);

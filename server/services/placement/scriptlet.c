@@ -17,6 +17,7 @@
 #include "server/model/sql_values.h"
 #include "wanted.h"
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -231,7 +232,7 @@ static int get_resources(const struct decision *decision, const char *name, stru
     record_begin(value, found);
     value_key(value, "load");
     value_object_begin(value, "ResourcesLoad");
-    for (size_t i = 0; i < sizeof(averages) / sizeof(averages[0]); i++) {
+    for (size_t i = 0; i < countof(averages); i++) {
         value_key(value, averages[i]);
         value_float(value, system != NULL && i < system->n_load_averages ? system->load_averages[i] : 0);
     }

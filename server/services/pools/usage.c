@@ -13,6 +13,7 @@
 #include "sizes.h"
 #include "users.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -230,7 +231,7 @@ static int largest_first(const void *left, const void *right)
     const char *const texts[][2] = {
         {a->project, b->project}, {a->name, b->name}, {a->snapshot, b->snapshot}, {a->type, b->type}};
     int order = (a->bytes < b->bytes) - (a->bytes > b->bytes);
-    for (size_t i = 0; i < sizeof texts / sizeof *texts && order == 0; i++) {
+    for (size_t i = 0; i < countof(texts) && order == 0; i++) {
         order = strcmp(texts[i][0], texts[i][1]);
     }
     return order;
@@ -278,5 +279,5 @@ void pool_usage_bind(void)
 {
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Api_StorageUsage, GetStoragePoolUsage, get_storage_pool_usage)};
-    rpc_bind("covey.v1.StorageUsage", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.StorageUsage", bindings, countof(bindings), NULL);
 }

@@ -5,6 +5,7 @@
 #include "server/model/sql_values.h"
 #include "server/model/storage/volume_kinds.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -90,7 +91,7 @@ int pool_users_load(struct sql *sql, int64_t pool, const struct caller *caller, 
                     struct pool_users *out, struct error *err)
 {
     *out = (struct pool_users){0};
-    for (size_t i = 0; i < sizeof queries / sizeof *queries; i++) {
+    for (size_t i = 0; i < countof(queries); i++) {
         struct sql_stmt *row = sql_query(sql, queries[i], "i", pool);
         while (sql_next(row)) {
             if (caller == NULL || rpc_sees(caller, sql_text(row, PROJECT))) {

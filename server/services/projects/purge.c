@@ -10,6 +10,7 @@
 #include "server/services/instances/instance.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/zones/zones.h"
+#include <stdcountof.h>
 
 enum { PURGE_FIELDS_MAX = 4 };
 
@@ -206,7 +207,7 @@ int projects__purge(const char *project, struct arena *arena, struct error *err)
             return (int)err->code;
         }
     }
-    for (size_t k = 0; k < sizeof kinds / sizeof *kinds; k++) {
+    for (size_t k = 0; k < countof(kinds); k++) {
         purge.kind = &kinds[k];
         if (daemon_read(the_daemon, DB_LINEARIZABLE, read_requests, &purge, NULL, err) != STATUS_OK) {
             return (int)err->code;

@@ -18,6 +18,7 @@
 #include "server/services/networks/read/ovn_networks.h"
 #include "tokens.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -203,7 +204,7 @@ int projects__create(struct rpc_call *call, const Covey__V1__CreateProjectReques
         check_profiles(&in.config, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < sizeof written / sizeof *written; i++) {
+    for (size_t i = 0; i < countof(written); i++) {
         if (settings_get(&in.config, written[i]) == NULL) {
             settings_set(&in.config, written[i], key_value(&project_keys, written[i], NULL), in.arena);
         }
@@ -252,7 +253,7 @@ static int switch_profiles(struct sql *sql, int64_t id, const char *name, bool h
 static bool changes_network_rules(const struct settings *before, const struct settings *after)
 {
     static const char *const keys[] = {"restricted", "restricted.networks.uplinks", "restricted.networks.subnets"};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         if (!str_eq(settings_get(before, keys[i]), settings_get(after, keys[i]))) {
             return true;
         }

@@ -6,6 +6,7 @@
 #include "server/core/base/list_window.h"
 #include "server/core/base/project.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 typedef Covey__V1__AuthGroup auth_group;
@@ -55,8 +56,8 @@ static int read_members(struct sql *sql, int64_t id, auth_group *group, struct a
         {"tls", "SELECT fingerprint FROM identities_auth_groups JOIN identities i ON i.id = identity_id"
                 " JOIN certificates c ON c.id = certificate_id WHERE auth_group_id = ?1 ORDER BY 1"},
     };
-    group->identities = arena_alloc(arena, sizeof methods / sizeof *methods * sizeof(void *));
-    for (size_t i = 0; i < sizeof methods / sizeof *methods; i++) {
+    group->identities = arena_alloc(arena, countof(methods) * sizeof(void *));
+    for (size_t i = 0; i < countof(methods); i++) {
         Covey__V1__StringList *ids = arena_alloc(arena, sizeof *ids);
         covey__v1__string_list__init(ids);
         if (roles__read_texts(sql_query(sql, methods[i][1], "i", id), &ids->values, &ids->n_values, arena, err) !=
@@ -341,5 +342,5 @@ void roles__bind_groups(void)
         RPC_METHOD(Api_AuthGroups, GetProjectAccess, roles__get_project_access),
         RPC_METHOD(Api_AuthGroups, GetInstanceAccess, roles__get_instance_access),
     };
-    rpc_bind("covey.v1.AuthGroups", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.AuthGroups", bindings, countof(bindings), NULL);
 }

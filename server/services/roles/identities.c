@@ -8,6 +8,7 @@
 #include "server/core/base/etag.h"
 #include "server/core/base/list_window.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 typedef Covey__V1__AuthIdentity auth_identity;
@@ -64,7 +65,7 @@ const char *roles__identity_type(bool is_user, bool restricted)
 
 static int find_authentication(const char *method, const struct authentication **out, struct error *err)
 {
-    for (size_t i = 0; i < sizeof authentications / sizeof *authentications; i++) {
+    for (size_t i = 0; i < countof(authentications); i++) {
         if (str_eq(method, authentications[i].method)) {
             *out = &authentications[i];
             return STATUS_OK;
@@ -158,7 +159,7 @@ static int read_identities(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     work->count = 0;
-    for (size_t i = 0; i < sizeof authentications / sizeof *authentications; i++) {
+    for (size_t i = 0; i < countof(authentications); i++) {
         if (only != NULL && only != &authentications[i]) {
             continue;
         }
@@ -360,5 +361,5 @@ void roles__bind_identities(void)
         RPC_METHOD(Api_Identities, UpdateIdentityState, update_state),
         RPC_METHOD(Api_Identities, DeleteIdentity, delete_identity),
     };
-    rpc_bind("covey.v1.Identities", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Identities", bindings, countof(bindings), NULL);
 }

@@ -2,6 +2,7 @@
 #include "private.h"
 
 #include "server/core/base/etag.h"
+#include <stdcountof.h>
 
 typedef Covey__V1__ProviderGroup provider_group;
 
@@ -154,5 +155,5 @@ void roles__bind_provider_groups(void)
         RPC_METHOD(Api_ProviderGroups, RenameProviderGroup, rename_provider_group),
         RPC_METHOD(Api_ProviderGroups, DeleteProviderGroup, delete_provider_group),
     };
-    rpc_bind("covey.v1.ProviderGroups", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.ProviderGroups", bindings, countof(bindings), NULL);
 }

@@ -8,6 +8,7 @@
 #include "server/core/base/background_task.h"
 #include "server/core/base/cluster_calls.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -143,7 +144,7 @@ int roles__create_user(struct sql *sql, struct rpc_call *call, const Covey__V1__
     if (!str_eq(request->authentication_method, "oidc") || str_empty(request->id)) {
         return error_invalid(err, "issuer", "issuer: needs the subject of an OIDC user as the ID");
     }
-    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+    for (size_t i = 0; i < countof(texts); i++) {
         if (strlen(texts[i]) > TEXT_BYTES_MAX || !str_plain(texts[i])) {
             return error_set(err, STATUS_INVALID_ARGUMENT,
                              "id, issuer and name must be single lines of at most %d bytes", TEXT_BYTES_MAX);
@@ -192,5 +193,5 @@ void roles__bind_records(void)
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Internal_IdentityRecords, RecordIdentities, record_identities),
     };
-    rpc_bind("covey.internal.v1.IdentityRecords", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.IdentityRecords", bindings, countof(bindings), NULL);
 }

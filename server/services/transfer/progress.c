@@ -3,6 +3,7 @@
 
 #include "server/core/operations/typed.h"
 
+#include <stdcountof.h>
 #include <stdio.h>
 
 /* "12.34MB", as LXD shows sizes. */
@@ -11,7 +12,7 @@ static void size_text(int64_t bytes, char *out, size_t size)
     static const char *const units[] = {"kB", "MB", "GB", "TB", "PB"};
     double value = (double)bytes / 1000;
     size_t unit = 0;
-    while (value >= 1000 && unit + 1 < sizeof units / sizeof *units) {
+    while (value >= 1000 && unit + 1 < countof(units)) {
         value /= 1000;
         unit++;
     }

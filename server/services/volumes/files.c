@@ -16,6 +16,7 @@
 #include "server/core/base/restrictions.h"
 #include "server/services/pools/rules.h"
 #include "server/services/transfer/file_calls.h"
+#include <stdcountof.h>
 
 #define VISITS_SERVICE "covey.internal.v1.VolumeVisits"
 
@@ -335,6 +336,6 @@ void volume_files_bind(void)
         RPC_METHOD(Internal_VolumeVisits, RecordChange, content_change_serve),
     };
     holder_register("covey.v1.StorageVolumeFiles", find_holder);
-    rpc_bind("covey.v1.StorageVolumeFiles", for_clients, sizeof for_clients / sizeof *for_clients, NULL);
-    rpc_bind(VISITS_SERVICE, for_members, sizeof for_members / sizeof *for_members, NULL);
+    rpc_bind("covey.v1.StorageVolumeFiles", for_clients, countof(for_clients), NULL);
+    rpc_bind(VISITS_SERVICE, for_members, countof(for_members), NULL);
 }

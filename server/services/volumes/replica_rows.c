@@ -3,6 +3,7 @@
 #include "proto/core/cleanup.h"
 #include "replica_parts.h"
 #include "server/model/backups/consistency.h"
+#include <stdcountof.h>
 
 /* The condition for a struct replica_filter. The range lets SQLite use the index. */
 #define CHOSEN                                                                                                         \
@@ -72,7 +73,7 @@ int replicas_drop_copy(struct sql *sql, int64_t instance, const char *volume, st
     static const char *const steps[] = {
         NOTE "r.volume = ?1", DROP "r.volume = ?1",
         "UPDATE instances_replicas_parts SET storage_volume_id = -1 WHERE volume = ?1"}; /* which makes it an orphan */
-    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+    for (size_t i = 0; i < countof(steps); i++) {
         if (sql_exec(sql, err, steps[i], "s", volume) != STATUS_OK) {
             return (int)err->code;
         }

@@ -6,6 +6,7 @@
 #include "server/model/keys/key_hints.h"
 #include "server/model/storage/nfs_rules.h"
 #include "server/model/storage/storage_keys.h"
+#include <stdcountof.h>
 #include <string.h>
 
 int volume_name_check(const char *name, struct error *err)
@@ -26,7 +27,7 @@ int volume_name_check(const char *name, struct error *err)
 int volume_type_check(const char *type, struct error *err)
 {
     static const char *const types[] = {"", "container", "virtual-machine", "image", "custom"};
-    for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
+    for (size_t i = 0; i < countof(types); i++) {
         if (strcmp(types[i], type) == 0) {
             return STATUS_OK;
         }

@@ -7,6 +7,7 @@
 #include "server/services/pools/pools.h"
 #include "snapshots.h"
 #include "volumes.h"
+#include <stdcountof.h>
 
 static const struct rpc_binding bindings[] = {
     RPC_METHOD(Api_StorageVolumes, ListStorageVolumes, list_storage_volumes),
@@ -33,8 +34,8 @@ static void bind(struct daemon *daemon)
     volume_offer_register();
     volume_receive_register();
     remote_volumes_register();
-    rpc_bind("covey.internal.v1.Control", between_members, sizeof between_members / sizeof *between_members, NULL);
-    rpc_bind("covey.v1.StorageVolumes", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.Control", between_members, countof(between_members), NULL);
+    rpc_bind("covey.v1.StorageVolumes", bindings, countof(bindings), NULL);
 }
 
 static int secure(struct daemon *daemon, uint64_t member, bool force, struct error *err)

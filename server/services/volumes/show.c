@@ -14,6 +14,7 @@
 #include "server/model/instances/instance_type.h"
 #include "server/services/pools/pools.h"
 #include "server/services/pools/sizes.h"
+#include <stdcountof.h>
 #include <string.h>
 
 typedef Covey__V1__StorageVolume StorageVolume;
@@ -182,7 +183,7 @@ static int add_stored(struct sql *sql, struct listing *in, bool with_custom, str
         }
         return with_custom && wants_type(in, "custom") ? list_of_custom(sql, in, err) : STATUS_OK;
     }
-    for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
+    for (size_t i = 0; i < countof(types); i++) {
         if (wants_type(in, types[i]) && (with_custom || !str_eq(types[i], "custom")) &&
             add_page_of_type(sql, in, types[i], err) != STATUS_OK) {
             return (int)err->code;

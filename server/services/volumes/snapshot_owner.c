@@ -8,6 +8,7 @@
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/model/sql_values.h"
+#include <stdcountof.h>
 
 /* ---- hooks ---- */
 
@@ -307,5 +308,5 @@ void volume_snapshots_bind(void)
         RPC_METHOD(Api_StorageVolumes, DeleteStorageVolumeSnapshot, delete_snapshot),
     };
     snapshot_owner_register(&volume_snapshot_owner);
-    rpc_bind("covey.v1.StorageVolumes", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.StorageVolumes", bindings, countof(bindings), NULL);
 }

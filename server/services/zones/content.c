@@ -8,6 +8,7 @@
 #include "server/services/networks/networks.h"
 
 #include <netinet/in.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -44,7 +45,7 @@ static void put_soa(struct build *build, struct buf *out)
     buf_add(&data, primary.bytes, primary.size);
     buf_add(&data, contact.bytes, contact.size);
     const uint32_t numbers[] = {0, REFRESH_S, RETRY_S, EXPIRE_S, NEGATIVE_TTL_S};
-    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+    for (size_t i = 0; i < countof(numbers); i++) {
         dns_put32(&data, numbers[i]);
     }
     dns_put_record(out, &build->origin, LDNS_RR_TYPE_SOA, SOA_TTL_S, data.data, data.len);

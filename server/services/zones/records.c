@@ -12,6 +12,7 @@
 #include "server/services/nameserver/wire.h"
 #include "zones.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 enum {
@@ -381,5 +382,5 @@ void zone_records_bind(void)
         RPC_METHOD(Api_NetworkZones, UpdateNetworkZoneRecord, update_record),
         RPC_METHOD(Api_NetworkZones, DeleteNetworkZoneRecord, delete_record),
     };
-    rpc_bind("covey.v1.NetworkZones", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.NetworkZones", bindings, countof(bindings), NULL);
 }

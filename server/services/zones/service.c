@@ -16,6 +16,7 @@
 #include "server/model/syntax.h"
 #include "zones.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -348,7 +349,7 @@ static void bind_zones(struct daemon *daemon)
         RPC_METHOD(Api_NetworkZones, UpdateNetworkZone, update_zone),
         RPC_METHOD(Api_NetworkZones, DeleteNetworkZone, delete_zone),
     };
-    rpc_bind("covey.v1.NetworkZones", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.NetworkZones", bindings, countof(bindings), NULL);
     zone_records_bind();
     zone_users_bind();
     zone_source_bind();

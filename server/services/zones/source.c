@@ -6,6 +6,7 @@
 #include "server/core/scheduler/scheduler.h"
 
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <string.h>
 
 enum {
@@ -209,6 +210,6 @@ void zone_source_bind(void)
         RPC_METHOD(Internal_ZoneSource, ListPublishedZones, list_published),
         RPC_METHOD(Internal_ZoneSource, GetZoneContent, get_content),
     };
-    rpc_bind("covey.internal.v1.ZoneSource", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.ZoneSource", bindings, countof(bindings), NULL);
     scheduler_add(&job);
 }

@@ -5,6 +5,7 @@
 #include "server/services/networks/networks.h"
 #include "zones.h"
 
+#include <stdcountof.h>
 #include <sys/socket.h>
 
 static const struct zone_key {
@@ -64,7 +65,7 @@ static int check_key(struct sql *sql, const struct network_change *network, cons
 
 static int check_network(struct sql *sql, const struct network_change *network, struct arena *arena, struct error *err)
 {
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         if (check_key(sql, network, &keys[i], arena, err) != STATUS_OK) {
             return error_prefix(err, "Invalid value for network \"%s\" option \"%s\"", network->name, keys[i].name);
         }

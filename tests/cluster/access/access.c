@@ -8,6 +8,7 @@
  * sends malformed messages, and the second, by restricted clients only, names projects but no object. */
 #include "proto/rpc/rpc_private.h"
 
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -92,7 +93,7 @@ static bool may_call(const struct method *method, int caller)
 
 static bool by_handler(const struct method *method, int caller)
 {
-    for (size_t i = 0; i < sizeof handlers / sizeof *handlers; i++) {
+    for (size_t i = 0; i < countof(handlers); i++) {
         if (handlers[i].caller == caller && strcmp(handlers[i].method, method->path) == 0) {
             return true;
         }

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 #define LISTEN "198.51.100.1"
 #define CHECKED "{\"healthcheck\":\"true\",\"healthcheck.failure_count\":\"2\",\"healthcheck.success_count\":\"2\"}"
@@ -93,7 +94,7 @@ static void health_checks_count_results_in_a_row(void **unused)
     } steps[] = {{false, "online"}, {true, "online"},   {false, "online"}, {false, "offline"},
                  {true, "offline"}, {false, "offline"}, {true, "offline"}, {true, "online"}};
     start_online(CHECKED);
-    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+    for (size_t i = 0; i < countof(steps); i++) {
         probe(1, steps[i].answered);
         assert_string_equal(backend_status(backend(1)), steps[i].status);
         assert_int_equal(backend(1)->due_ms, now_ms + 10000);

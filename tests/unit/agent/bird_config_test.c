@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 struct inputs {
     const char *peer, *password, *prefix, *next_hop;
@@ -52,7 +53,7 @@ static void invalid_texts_are_refused(void **state)
         {"192.0.2.9", "hidden", "10.0.0.0/8 via", ""},    {"192.0.2.9", "hidden", "10.0.0.0/8", "1.1.1.1; }"},
         {"192.0.2.9", "hidden", "10.0.0.0/8", "fd00::1"},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct buf text = {0};
         struct error err = ERROR_INIT;
         assert_int_equal(generate(cases[i], &text, &err), STATUS_INVALID_ARGUMENT);

@@ -1,6 +1,7 @@
 /* Unlocking an idle Ceph volume. A script replaces `rbd`, and a tmpfs the image's file system. It needs root. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdint.h>
 /* cmocka needs the four headers above */
@@ -44,7 +45,7 @@ static void create_volume(const struct host *host)
     static const char *const directories[] = {"disks", "volume", "volume/rootfs", "other"};
     struct ceph_disk disk = {.image = {.cluster = "ceph", .user = "admin", .pool = "osd"},
                              .mount = {NULL, "tmpfs", ""}};
-    for (size_t i = 0; i < sizeof directories / sizeof *directories; i++) {
+    for (size_t i = 0; i < countof(directories); i++) {
         assert_int_equal(mkdir(path_of(directories[i]), 0700), 0);
     }
     write_program("rbd", rbd_script);

@@ -9,6 +9,7 @@
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
@@ -247,7 +248,7 @@ static void test_target_refuses_range_outside(void **state)
     frames[1].offset = DISK_BYTES - 1;
     frames[2].data = (ProtobufCBinaryData){2, (uint8_t *)"ab"};
     struct rpc_call *call = rpc_open(world.channel, SERVICE, "CopyDisk", NULL, NULL, &err);
-    for (size_t i = 0; i < sizeof frames / sizeof *frames; i++) {
+    for (size_t i = 0; i < countof(frames); i++) {
         assert_int_equal(rpc_send(call, &frames[i].base, &err), STATUS_OK);
     }
     rpc_half_close(call);
@@ -262,7 +263,7 @@ static int set_up(void **state)
                                                   RPC_METHOD(Internal_MachineStreams, DigestDisk, digest_disk)};
     registry_init();
     rpc_init();
-    rpc_bind(SERVICE, bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind(SERVICE, bindings, countof(bindings), NULL);
     assert_non_null(mkdtemp(world.directory));
     char *path = xasprintf("%s/socket", world.directory);
     world.server = rpc_server_listen_unix(path, -1, ERROR_IGNORED);

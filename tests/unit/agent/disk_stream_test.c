@@ -2,6 +2,7 @@
 #include "server/agent/transfer/disk_stream.h"
 #include "world.h"
 #include <endian.h>
+#include <stdcountof.h>
 
 enum { KIB = 1024, DISK_BYTES = 4096 * KIB };
 
@@ -103,7 +104,7 @@ static void test_damaged_extents(void **state)
                  {2, {UINT64_MAX, 0}},     /* beyond any file */
                  {2, {INT64_MAX, 8}},      /* likewise */
                  {3, {DISK_BYTES, 0, 1}}}; /* data after the end */
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         reset_wire(KIB);
         for (size_t k = 0; k < cases[i].count; k++) {
             buf_add(&wire.bytes, &(uint64_t){htobe64(cases[i].numbers[k])}, sizeof(uint64_t));

@@ -3,6 +3,7 @@
 #include "server/agent/network/neighbor_frames.h"
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 /* clang-format off */
 #include <cmocka.h>
@@ -112,7 +113,7 @@ static void set_priorities(enum election_priority priority)
 static void test_power_loss(void **state)
 {
     static const int sizes[] = {2, 3, MEMBERS_MAX};
-    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
+    for (size_t i = 0; i < countof(sizes); i++) {
         for (int priority = PRIORITY_ISOLATED_EVACUATED; priority <= PRIORITY_NORMAL; priority++) {
             struct member *first = form(sizes[i]);
             set_priorities((enum election_priority)priority);

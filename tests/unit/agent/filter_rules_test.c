@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 typedef Covey__V1__NetworkForwardPort Port;
 
@@ -51,7 +52,7 @@ static void ports_that_overlap(void **state)
         {"tcp", "80-90", "1,85", false},    {"tcp", "80-90", "91", true}, {"tcp", "80,80", "81", true},
         {"tcp", "1-65535", "65535", false}, {"tcp", "65536", "1", false},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct error err = ERROR_INIT;
         Port first = port_of("tcp", cases[i].first, ""), second = port_of(cases[i].protocol, cases[i].second, "");
         if ((check(&first, &second, &err) == STATUS_OK) != cases[i].good) {
@@ -72,7 +73,7 @@ static void a_rule_for_a_whole_list(void **state)
         {"80,90-91", "1-3", "dnat ip to 10.0.0.5:tcp dport map { 80 : 1, 90 : 2, 91 : 3 }\n"},
         {"0-10,080,9-9", "010", "dport { 0-10, 80, 9 } dnat ip to 10.0.0.5:10\n"},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct buf out = {0};
         Port port = port_of("tcp", cases[i].listen, cases[i].target);
         chains(&port, &out);
@@ -110,7 +111,7 @@ static void refusals_name_field_and_rule(void **state)
         {"udp", "80", "9-1", "Invalid target_port \"9-1\""},
         {"sctp", "80", "", "Invalid port specification 0: Invalid protocol \"sctp\""},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct error err = ERROR_INIT;
         Port port = port_of(cases[i].protocol, cases[i].listen, cases[i].target);
         assert_int_equal(check(&port, NULL, &err), STATUS_INVALID_ARGUMENT);

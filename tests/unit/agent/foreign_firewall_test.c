@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 static struct arena arena;
 
@@ -69,7 +70,7 @@ static void only_certain_drops_are_found(void **state)
         {"accept", "ip saddr 192.0.2.7 drop", "", false},
         {"accept", "", "tcp dport 80 return\n\t\tdrop", false},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const char *listing = arena_printf(
             &arena,
             "table ip filter {\n\tchain INPUT {\n\t\ttype filter hook input priority 0; policy drop;\n\t}\n"
@@ -105,7 +106,7 @@ static void legacy_rules_are_read_in_the_same_way(void **state)
         {"ACCEPT", "-A FORWARD -s 192.0.2.7/32 -j DROP", false},
         {"ACCEPT", "-A FORWARD -m recent --rcheck --name seen -j DROP", false},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const char *listing = arena_printf(&arena,
                                            "*filter\n:INPUT DROP [0:0]\n:FORWARD %s [0:0]\n:user - [0:0]\n"
                                            "-A FORWARD -m state --state ESTABLISHED -j ACCEPT\n"
@@ -139,7 +140,7 @@ static void ports_and_addresses_are_compared(void **state)
     needs.peer_count = 1;
     needs.member_port = 8443;
     needs.tunnel_port = 4789;
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const char *listing = arena_printf(
             &arena,
             "table inet own {\n\tchain in {\n\t\ttype filter hook input priority 0; policy drop;\n\t\t%s\n\t}\n}\n",
@@ -167,7 +168,7 @@ static const char *firewalld_listing(const char *trusted, const char *public_rul
 {
     const char *listing = "table inet firewalld {\n";
     static const char *const hooks[] = {"input", "forward"};
-    for (size_t i = 0; i < sizeof hooks / sizeof *hooks; i++) {
+    for (size_t i = 0; i < countof(hooks); i++) {
         listing = arena_printf(&arena,
                                "%s\tchain filter_%s {\n\t\ttype filter hook %s priority filter + 10; policy accept;\n"
                                "\t\tct state { established, related } accept\n\t\tct status dnat accept\n"

@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 #include <fcntl.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -72,7 +73,7 @@ static void only_equal_files_of_the_volume_are_linked(void **state)
     assert_int_equal(links_of("rootfs/c") + links_of("rootfs/d"), 1);
 
     unlink("rootfs/d");
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         unlink(names[i]);
     }
     assert_true(rmdir("rootfs") == 0 && chdir("/") == 0 && rmdir(volume) == 0);

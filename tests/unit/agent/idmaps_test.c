@@ -6,6 +6,7 @@
 
 #include <linux/capability.h>
 #include <sched.h>
+#include <stdcountof.h>
 #include <sys/file.h>
 #include <sys/mount.h>
 #include <sys/xattr.h>
@@ -296,7 +297,7 @@ static void test_allowed(void **state)
                  {2000, 5, "root:2000:5"}, {5000, 1, "root:5000:1"}, {3004, 1, NULL},          {0, 1, NULL},
                  {0, 2, "root:0:2"}};
     OK(file_write_atomic(file, lines, strlen(lines), 0600, &w.err));
-    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct id_range range = {.host = cases[i].first, .size = cases[i].size};
         if (cases[i].missing)
             FAILS(STATUS_FAILED_PRECONDITION, cases[i].missing, idmap__check_allowed(file, false, &range, &w.err));
@@ -325,7 +326,7 @@ static void test_lines(void **state)
         {"uid 7 5\nuid 7 6", NULL},
         {"uid 4294967295 5", NULL},
     };
-    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct id_ranges ids, read;
         struct buf text = {0};
         id_ranges_plain(&ids, 100000, 100000, 65536);

@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "tests/unit/error_text.h"
+#include <stdcountof.h>
 
 /* Each key with a value that is taken, and one that is refused with this reason ("" = any text is fine). */
 static const struct {
@@ -108,7 +109,7 @@ static const struct {
 
 static void every_key_is_known(void **state)
 {
-    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         struct error err = ERROR_INIT;
         char text[300];
         assert_int_equal(instance_key_check(keys[i].key, keys[i].good, true, &err), STATUS_OK);
@@ -126,7 +127,7 @@ static void others_are_unknown(void **state)
     static const char *const unknown[] = {
         "limits.kernel.files", "limits.kernel.", "linux.sysctl.a b",     "environment.a=b", "environment.", "user.",
         "limits.memory.",      "limits",         "limits.hugepages.4KB", "volatile.uuid",   "image.os"};
-    for (size_t i = 0; i < sizeof(unknown) / sizeof(unknown[0]); i++) {
+    for (size_t i = 0; i < countof(unknown); i++) {
         struct error err = ERROR_INIT;
         char text[100];
         assert_int_equal(instance_key_check(unknown[i], "1", true, &err), STATUS_INVALID_ARGUMENT);
@@ -146,7 +147,7 @@ static void allowances(void **state)
     assert_true(out.percent == 50 && out.run_ms == 0);
     assert_int_equal(cpu_allowance_parse("250ms/100ms", &out), 0);
     assert_true(out.percent == 0 && out.run_ms == 250 && out.of_ms == 100);
-    for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++)
+    for (size_t i = 0; i < countof(wrong); i++)
         assert_int_equal(cpu_allowance_parse(wrong[i], &out), -1);
 }
 

@@ -6,6 +6,7 @@
 #include <stddef.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 static void one_group_reports(void **state)
 {
@@ -19,7 +20,7 @@ static void one_group_reports(void **state)
         {{1, 1, false}, {1, 2, false}, STANDING_TIED, STANDING_TIED_REPORTED},
         {{1, 2, true}, {0, 0, false}, STANDING_UNKNOWN, STANDING_UNKNOWN},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         assert_int_equal(lan_compare_groups(cases[i].first, cases[i].second), cases[i].of_first);
         assert_int_equal(lan_compare_groups(cases[i].second, cases[i].first), cases[i].of_second);
     }

@@ -3,6 +3,7 @@
 #include "world.h"
 
 #include "server/agent/system/group_limits.h"
+#include <stdcountof.h>
 
 /* ---- both versions, on a directory that imitates a host's cgroups ---- */
 
@@ -45,7 +46,7 @@ static void test_values(void **state)
     shell(arena_printf(&w.arena, "touch %s/memory/memory.memsw.limit_in_bytes", v1));
     shell(
         arena_printf(&w.arena, "for size in 64KB 1MB 1GB; do touch %s/hugetlb/hugetlb.$size.limit_in_bytes; done", v1));
-    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++)
+    for (size_t i = 0; i < countof(cases); i++)
         for (int version = 1; version <= 2; version++) {
             struct host_groups groups = {version == 2 ? v2 : v1, version == 2};
             struct group_value values[GROUP_VALUES_MAX];

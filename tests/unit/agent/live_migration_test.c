@@ -5,6 +5,7 @@
 #include "server/model/machines/move_pace.h"
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <string.h>
 /* cmocka needs the headers above */
@@ -46,7 +47,7 @@ static void test_validation(void **state)
         {"{\"parts\": [" ROOT ", \"bus\": \"other\"}]}", "invalid"},
         {"{\"modules\": [{\"slot\": 0, \"addr\": 4096, \"size\": 401}]}", "invalid"},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct error err = ERROR_INIT;
         json_t *layout = make_layout(cases[i].changes);
         if ((layout__check(layout, false, &err) == STATUS_OK) != (*cases[i].refusal == '\0') ||

@@ -11,6 +11,7 @@
 #include "server/model/machines/machine_time.h"
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
@@ -34,7 +35,7 @@ static void test_drive_ids(void **state)
         {"incus", LONG_NAME, "incus_6HV9gzR5daYjC2Y_cqCkQ76Zi", "incus_6HV9gzR5daYjC2"},
         {"incus-short", LONG_NAME, "incus_pvc--postgres-", "incus_pvc--postgres-"},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct drive_ids ids;
         drive_ids__derive(drive_ids__find_scheme(cases[i].scheme), cases[i].device, true, &ids);
         assert_string_equal(ids.scsi, cases[i].scsi);

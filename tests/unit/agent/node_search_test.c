@@ -1,6 +1,7 @@
 /* Hardware found in a copy of /sys. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdint.h>
 /* cmocka wants the four above first */
@@ -93,7 +94,7 @@ static void test_search(void **state)
         {"", {{"type", "gpu"}, {"vendorid", "10de"}}},
     };
     (void)state;
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct device device = {"d", cases[i].options, 0};
         struct buf found = {0};
         size_t count = 0;
@@ -125,7 +126,7 @@ static void test_infiniband(void **state)
     };
     size_t count = 0;
     (void)state;
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+    for (size_t i = 0; i < countof(files); i++) {
         write_file(arena_printf(&arena, "%s/ibdev", files[i].path), files[i].ibdev);
         write_file(arena_printf(&arena, "%s/dev", files[i].path), files[i].dev);
         if (files[i].port != NULL) {
@@ -161,7 +162,7 @@ static void test_functions(void **state)
     struct virtual_function found;
     struct function_search search = {.root = root, .parent = "pf0", .taken = is_taken, .ud = "v3"};
     (void)state;
-    for (size_t i = 0; i < sizeof interfaces / sizeof *interfaces; i++) {
+    for (size_t i = 0; i < countof(interfaces); i++) {
         write_file(arena_printf(&arena, "/sys/class/net/%s/flags", interfaces[i][0]), interfaces[i][1]);
         write_file(arena_printf(&arena, "/sys/class/net/%s/dev_port", interfaces[i][0]), interfaces[i][2]);
         write_file(arena_printf(&arena, "/sys/class/net/pf0/device/virtfn%zu/net/%s/mtu", i, interfaces[i][0]), "1500");

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 #define HEAD "2026-01-02T03:04:05.678Z|00012|acl_log(ovn_pinctrl0)|INFO|"
 #define TCP                                                                                                            \
@@ -37,7 +38,7 @@ static void other_lines_are_skipped(void **state)
         HEAD "name=\"acl10-ingress-0\", verdict=drop: ip,nw_src=a,nw_dst=b",
         HEAD "name=\"acl1-ingress-0\", verdict=drop, severity=info: arp,arp_spa=10.0.0.2",
         HEAD "Dropped 3 log messages in last 1 seconds"};
-    for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
+    for (size_t i = 0; i < countof(lines); i++) {
         assert_null(ovn__parse_acl_log_line(lines[i], "acl1-", &arena));
     }
 }

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 #define SCHEMA "/usr/share/ovn/ovn-nb.ovsschema"
 #define DATABASE "OVN_Northbound"
@@ -259,7 +260,7 @@ static void addresses_are_tried_in_turn(void **state)
                                          {"tcp:[::1]1", "host and a port"},
                                          {"tcp:::1", "host and a port"},
                                          {"tcp:127.0.0.1:65536", "host and a port"}};
-    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+    for (size_t i = 0; i < countof(bad); i++) {
         expect_refusal((struct ovsdb_target){.addresses = bad[i][0]}, bad[i][1]);
     }
     const char *dead = arena_printf(&arena, "unix:%s/a, unix:%s/b", directory, directory);
@@ -467,7 +468,7 @@ static void values_compare_by_content(void **state)
                  {"[\"set\",[1,2]]", "[\"set\",[1,\"2\"]]", false},
                  {"\"\"", "[\"set\",[]]", false},
                  {"true", "false", false}};
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         json_t *a = json_loads(cases[i].a, JSON_DECODE_ANY, NULL);
         json_t *b = json_loads(cases[i].b, JSON_DECODE_ANY, NULL);
         assert_true(a != NULL && b != NULL);

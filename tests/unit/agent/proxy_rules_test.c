@@ -1,6 +1,7 @@
 /* Rules of proxy devices: pure. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdint.h>
 /* cmocka wants the four above first */
@@ -45,7 +46,7 @@ static void test_addresses(void **state)
         {"sctp:127.0.0.1:80", "does not begin with"},
     };
     (void)state;
-    for (size_t i = 0; i < sizeof good / sizeof *good; i++) {
+    for (size_t i = 0; i < countof(good); i++) {
         struct proxy_address address;
         struct error err = ERROR_INIT;
         if (proxy_address_parse(good[i].text, &address, &err) != STATUS_OK) {
@@ -61,7 +62,7 @@ static void test_addresses(void **state)
         }
         assert_int_equal(last, good[i].last);
     }
-    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+    for (size_t i = 0; i < countof(bad); i++) {
         struct proxy_address address;
         struct error err = ERROR_INIT;
         assert_int_equal(proxy_address_parse(bad[i].text, &address, &err), STATUS_INVALID_ARGUMENT);
@@ -94,7 +95,7 @@ static void test_devices(void **state)
         {"NAT needs", {{"listen", "tcp:10.0.0.1:1"}, {"connect", "unix:/x"}, {"nat", "true"}}},
     };
     (void)state;
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct device device = {"d", cases[i].options, 0};
         struct error err = ERROR_INIT;
         while (cases[i].options[device.option_count].key != NULL) {

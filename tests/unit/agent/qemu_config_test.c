@@ -3,6 +3,7 @@
 #include "server/model/machines/raw_qemu.h"
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,7 +24,7 @@ static void test_arguments(void **state)
         {"'open", NULL},
         {"end\\", NULL},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct error err = ERROR_INIT;
         json_t *words = raw_qemu_arguments(cases[i].text, &err);
         char *text = json_dumps(words, JSON_COMPACT);
@@ -59,10 +60,10 @@ static void test_overrides(void **state)
         {"[global]\nn", NULL},
         {"[global]\nn = \"a\" \"b\"", NULL},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct error err = ERROR_INIT;
         json_t *sections = json_array();
-        for (size_t n = 0; n < sizeof headers / sizeof *headers; n++) {
+        for (size_t n = 0; n < countof(headers); n++) {
             json_object_set_new(raw_qemu_add_section(sections, headers[n]), "n", json_sprintf("%zu", n));
         }
         assert_int_equal(raw_qemu_override(sections, cases[i].text, &err),

@@ -4,6 +4,7 @@
 #include "proto/core/core.h"
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 /* cmocka wants the three above first */
 #include <cmocka.h>
@@ -44,7 +45,7 @@ static void due(void **state)
         {"5 1,2 * * *, 30 9 * * *", true},
     };
     const uint64_t who = 9 * 60 + 30; /* whose minute and hour these are */
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct error err = ERROR_INIT;
         assert_int_equal(schedule_check(cases[i].schedule, &err), STATUS_OK);
         if (schedule_due_in(NULL, cases[i].schedule, THURSDAY, who) != cases[i].due) {
@@ -64,10 +65,10 @@ static void never_due(void **state)
     static const char *const never[] = {"@NEVER", "@never, @startup", "0 0 30 2 *", "0 0 31 apr,jun ?"};
     static const char *const others[] = {"0 0 29 2 *",         "0 0 31 2 mon", "0 0 31 2-3 *",
                                          "0 0 31 2 *, @daily", "* * * * *",    "61"};
-    for (size_t i = 0; i < sizeof never / sizeof *never; i++) {
+    for (size_t i = 0; i < countof(never); i++) {
         assert_true(schedule_never_due(never[i]));
     }
-    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
+    for (size_t i = 0; i < countof(others); i++) {
         assert_false(schedule_never_due(others[i]));
     }
 }
@@ -85,10 +86,10 @@ static void warning(void **state)
     static const char *const harmless[] = {"", "@never", "@startup", "0 0 29 2 *", "0 0 31 4 mon", "61"};
     struct arena arena;
     arena_init(&arena);
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         assert_non_null(schedule_warning(keys[i], "0 0 31 4 *", &arena));
     }
-    for (size_t i = 0; i < sizeof harmless / sizeof *harmless; i++) {
+    for (size_t i = 0; i < countof(harmless); i++) {
         assert_null(schedule_warning("snapshots.schedule", harmless[i], &arena));
     }
     assert_null(schedule_warning("user.schedule", "0 0 31 4 *", &arena));
@@ -113,7 +114,7 @@ static void refused(void **state)
     static const char *const cases[] = {
         "",          "* * * *",   "* * * * * *", "60 * * * *",  "* 24 * * *", "* * 0 * *",  "* * * 13 *",
         "* * * * 8", "a * * * *", "5-1 * * * *", "*/0 * * * *", "@often",     "1, * * * *", "@daily,@soon"};
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct error err = ERROR_INIT;
         assert_int_equal(schedule_check(cases[i], &err), STATUS_INVALID_ARGUMENT);
         assert_false(schedule_due_in(NULL, cases[i], THURSDAY, 0) && cases[i][0] != '@');

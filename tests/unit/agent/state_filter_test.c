@@ -2,6 +2,7 @@
 #include "server/agent/qemu/state/state_filter.h"
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -110,7 +111,7 @@ static void *filter(void *ud)
 static void expect_output(void)
 {
     static const int steps[] = {1, 7, 4099, 100000};
-    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+    for (size_t i = 0; i < countof(steps); i++) {
         int in[2], out[2];
         pthread_t feeder, worker;
         struct buf output = {0};

@@ -1,6 +1,8 @@
 /* The agent stops while the handler of a cancelled call still runs. */
 #include "world.h"
 
+#include <stdcountof.h>
+
 enum { LINGER_US = 500 * 1000 };
 
 static atomic_bool began, ended;
@@ -24,7 +26,7 @@ static void stop_waits_for_handlers(void **state)
     static const struct rpc_binding bindings[] = {{"GetHostState", linger}};
     const struct rpc_options options = {.timeout_ms = -1, .wait_for_ready = true};
     NEEDS_ROOT();
-    rpc_bind(AGENT, bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind(AGENT, bindings, countof(bindings), NULL);
     const struct method *method = registry_method_by_name(AGENT, "GetHostState");
     struct rpc_unary *call = rpc_unary_start(w.channel, method, NULL, &options, ignore_result, NULL);
     WAIT_FOR(atomic_load(&began));

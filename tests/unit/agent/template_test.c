@@ -2,6 +2,8 @@
  * the root. */
 #include "world.h"
 
+#include <stdcountof.h>
+
 static const char *volume(const char *name)
 {
     return arena_printf(&w.arena, "%s/storage-pools/default/containers/%s", w.dir, name);
@@ -79,7 +81,7 @@ static void check_triggers(const char *name, bool privileged)
     assert_int_equal(stat(arena_printf(&w.arena, "%s/rootfs", volume(name)), &root), 0);
     assert_true(privileged == (root.st_uid == 0));
     static const char *const made[] = {"made", "made/by", "made/by/create"};
-    for (size_t i = 0; i < sizeof(made) / sizeof(*made); i++) {
+    for (size_t i = 0; i < countof(made); i++) {
         assert_int_equal(lstat(arena_printf(&w.arena, "%s/rootfs/%s", volume(name), made[i]), &st), 0);
         assert_int_equal(st.st_uid, root.st_uid);
         assert_int_equal(st.st_gid, root.st_gid);
@@ -136,7 +138,7 @@ static void test_refused(void **state)
         {"/b: {when: [start], template: t}", "a\n{% if 1 %}", "t: line 2: a block is not closed"},
         {"/b: 7", "x", "template \"/b\" is not a map"},
     };
-    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const char *metadata =
             arena_printf(&w.arena, "templates:\n  /a: {when: [start], template: a}\n  %s\n", cases[i].second);
         Spec *spec = instance("t4", false, metadata, cases[i].template);

@@ -5,6 +5,7 @@
 #include "server/model/schedule.h"
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <time.h>
@@ -41,7 +42,7 @@ static void offsets_match_the_c_library(void **state)
                                         "America/Nuuk", "Australia/Lord_Howe", "Asia/Tokyo",    "Asia/Jerusalem",
                                         "Etc/GMT+5",    "Africa/Casablanca"};
     struct zone *library = load("host");
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         struct zone *zone = load(names[i]);
         setenv("TZ", names[i], 1);
         compare_year(zone, library, 2026);
@@ -56,7 +57,7 @@ static void other_names_are_refused(void **state)
     static const char *const names[] = {"",          "Europe",     "Europe/",        "Mars/Olympus",  "europe/berlin",
                                         "localtime", "right/UTC",  "/etc/localtime", "Europe/../UTC", "zone.tab",
                                         "CET-1CEST", "Asia/Tokyo "};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         struct error err = ERROR_INIT;
         assert_int_equal(timezone_check(names[i], &err), STATUS_INVALID_ARGUMENT);
     }
@@ -75,7 +76,7 @@ static void schedules_follow_daylight_saving_time(void **state)
         {"@daily", 10, 25, 1, 30},     {"@daily", 3, 29, 1, 60},      {"5/2147483647 3 * * *", 3, 30, 1, 65},
     };
     struct zone *zone = load("Europe/Berlin");
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const int64_t midnight = utc(2026, cases[i].month, cases[i].day, 0, 0) / 60;
         int times = 0, first = -1;
         for (int minute = 0; minute < 240; minute++) {

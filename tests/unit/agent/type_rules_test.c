@@ -5,6 +5,7 @@
 #include <stdarg.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 /* `text` is a part of the expected error, or "" for success. */
 static void expect(int status, const struct error *err, const char *text)
@@ -33,7 +34,7 @@ static void devices(void **state)
         {"", "nat=true", {{"type", "proxy"}, {"nat", "false"}}},
         {"", "", {{"type", "proxy"}, {"nat", "true"}}},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct device device = {"d", cases[i].options, 0};
         struct error container = ERROR_INIT, machine = ERROR_INIT;
         while (device.option_count < 4 && device.options[device.option_count].key != NULL) {
@@ -49,11 +50,11 @@ static void sizes(void **state)
     static const char *const memory[][2] = {
         {"64MiB", ""}, {"64MB", "at least 64MiB"}, {"100%", ""}, {"101%", "at most 100%"}, {NULL, ""}};
     static const char *const cpus[][2] = {{"255", ""}, {"256", "at most 255"}, {"0-3", ""}, {NULL, ""}};
-    for (size_t i = 0; i < sizeof memory / sizeof *memory; i++) {
+    for (size_t i = 0; i < countof(memory); i++) {
         struct error err = ERROR_INIT;
         expect(machine_check_memory(memory[i][0], &err), &err, memory[i][1]);
     }
-    for (size_t i = 0; i < sizeof cpus / sizeof *cpus; i++) {
+    for (size_t i = 0; i < countof(cpus); i++) {
         struct error err = ERROR_INIT;
         expect(machine_check_cpus(cpus[i][0], &err), &err, cpus[i][1]);
     }

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 static void words_are_distinct(void **state)
 {
@@ -34,7 +35,7 @@ static void proof_covers_every_field(void **state)
     assert_false(passphrase_verify(key, PROVER_FIRST, &handshake, proof));
     assert_false(passphrase_verify(key, PROVER_JOINER, &handshake, ""));
     assert_false(passphrase_verify(key, PROVER_JOINER, &(struct handshake){"ab", "", "c", "d", "e", "f"}, proof));
-    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+    for (size_t i = 0; i < countof(fields); i++) {
         const char *original = *fields[i];
         *fields[i] = "x";
         assert_false(passphrase_verify(key, PROVER_JOINER, &handshake, proof));
@@ -55,11 +56,11 @@ static void addresses_are_parsed(void **state)
     union ip_address ip;
     struct arena arena;
     arena_init(&arena);
-    for (size_t i = 0; i < sizeof valid / sizeof *valid; i++) {
+    for (size_t i = 0; i < countof(valid); i++) {
         assert_true(ip_parse(valid[i][0], 7, &ip));
         assert_string_equal(ip_text(&ip, ip_port(&ip), &arena), valid[i][1]);
     }
-    for (size_t i = 0; i < sizeof invalid / sizeof *invalid; i++)
+    for (size_t i = 0; i < countof(invalid); i++)
         assert_false(ip_parse(invalid[i], 7, &ip));
     arena_clear(&arena);
 }
@@ -93,7 +94,7 @@ static void preseed_ignores_how_it_was_typed(void **state)
     };
     json_t *expected =
         json_pack("{s:i,s:[{s:s,s:s,s:b}]}", "timeout", 5, "hosts", "name", "101", "disk", "/dev/sdb", "wipe", 1);
-    for (size_t i = 0; i < sizeof spellings / sizeof *spellings; i++) {
+    for (size_t i = 0; i < countof(spellings); i++) {
         struct error err = ERROR_INIT;
         json_t *preseed = parse_preseed(spellings[i], &err);
         if (!json_equal(preseed, expected))
@@ -127,7 +128,7 @@ static void preseed_names_its_mistakes(void **state)
          "line 4: found character that cannot start any token (indent with spaces, not tabs)"},
         {"# caf\xe9 au lait", "line 3: invalid trailing UTF-8 octet (the text must be UTF-8)"},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct error err = ERROR_INIT;
         char *text = xasprintf("hosts:\n- name: a\n%s\n", cases[i][0]);
         if (parse_preseed(text, &err) || !strstr(err.text, cases[i][1]))

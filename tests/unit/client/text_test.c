@@ -8,6 +8,7 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 /* cmocka wants those above first */
@@ -95,7 +96,7 @@ static void how_far(void **state)
         {2000, 0, 1000, "2.00kB (2.00kB/s)"},
         {1000, 1000, 1000, "100% (1.00kB/s)"},
     };
-    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct buf out = {0};
         progress_text(cases[i].done, cases[i].total, cases[i].elapsed_ms, &out);
         assert_string_equal(out.data, cases[i].text);
@@ -144,7 +145,7 @@ static void aliases_expand(void **state)
         {"list", "list|-f|csv"}, /* once */
         {"info c1", "info|c1"},
     };
-    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         char *words = expanded(aliases, cases[i].line);
         assert_string_equal(words, cases[i].words);
         free(words);
@@ -162,7 +163,7 @@ static void patterns_have_perl_syntax(void **state)
         {"c[\\]1]2", true}, {"(?i)C12", true},   {"C12", false},      {"x|c1.", true},      {"1.", false},
         {"c(12", false}};
     json_t *instance = json_pack("{s:s}", "name", "c12");
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         if (filters_match_instance(instance, (char *[]){cases[i].filter}, 1) != cases[i].matches) {
             fail_msg("%s", cases[i].filter);
         }

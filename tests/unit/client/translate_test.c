@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 #define GROUP(project, name, policy, rigor)                                                                            \
     json_pack("{s:s, s:s, s:{s:s, s:s}}", "project", project, "name", name, "config", "policy", policy, "rigor", rigor)
@@ -23,7 +24,7 @@ static void placement_groups_become_keys(void **state)
     run.source.placement_groups = migrate_own(&run, json_pack("[o, o, o]", GROUP("team", "web", "spread", "strict"),
                                                               GROUP("team", "shop", "compact", "permissive"),
                                                               GROUP("default", "foreign", "compact", "strict")));
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const json_t *config = migrate_own(&run, json_pack("{s:s}", "placement.group", cases[i][0]));
         char *text = json_dumps(translate_config(&run, &instance, config), JSON_COMPACT | JSON_SORT_KEYS);
         assert_string_equal(text, cases[i][1]);

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 #define KEY "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f"
 #define OTHER "ff0102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f"
@@ -49,8 +50,8 @@ static void any_size_and_split(void **state)
 {
     const size_t chunk = CIPHER_PLAIN_BYTES, sizes[] = {0, 1, chunk - 1, chunk, chunk + 1, 3 * chunk};
     const size_t steps[] = {1021, CIPHER_HEADER_BYTES + CIPHER_CHUNK_BYTES, CIPHER_CHUNK_BYTES, 1 << 20};
-    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
-        for (size_t k = 0; k < sizeof steps / sizeof *steps; k++) {
+    for (size_t i = 0; i < countof(sizes); i++) {
+        for (size_t k = 0; k < countof(steps); k++) {
             struct buf plain = {0}, sealed = {0};
             encrypt_random(sizes[i], steps[k], &plain, &sealed);
             assert_int_equal(decrypt(KEY, "name", &sealed, sealed.len, &plain), STATUS_OK);
@@ -69,7 +70,7 @@ static void damage_is_noticed(void **state)
     assert_int_equal(decrypt(KEY, "renamed", &sealed, sealed.len, &plain), STATUS_DATA_LOSS);
     const size_t second = CIPHER_HEADER_BYTES + CIPHER_CHUNK_BYTES;
     const size_t cuts[] = {CIPHER_HEADER_BYTES, second, second + 5, second + 100, sealed.len - 1};
-    for (size_t i = 0; i < sizeof cuts / sizeof *cuts; i++) {
+    for (size_t i = 0; i < countof(cuts); i++) {
         assert_int_equal(decrypt(KEY, "name", &sealed, cuts[i], &plain), STATUS_DATA_LOSS);
     }
     for (size_t at = 0; at < sealed.len; at += at < CIPHER_HEADER_BYTES ? 1 : 997) {

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 #define A "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
 #define B "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb"
@@ -97,7 +98,7 @@ static void test_list(void **state)
         {"debian/12/arm64", "https://images.test", 1}, {"debian", "https://images.test", 0},
         {"22.04", "https://images.test", 0},           {"22.04", "https://cloud-images.ubuntu.com/releases", 1},
         {"bbbbbbbb", "https://images.test", 1},        {"", "https://images.test", 0}};
-    for (size_t i = 0; i < sizeof named / sizeof *named; i++) {
+    for (size_t i = 0; i < countof(named); i++) {
         json_t *wish = json_pack("{s:s, s:s}", "alias", named[i].name, "server", named[i].server);
         images = json_array();
         streams_newest(all, wish, images);
@@ -133,7 +134,7 @@ static void test_machines(void **state)
                  {B, "", B, "virtual-machine"},
                  {A, "virtual-machine", A, "container"}};
     json_t *all = json_loads(text, 0, NULL), *images = json_array();
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         json_t *wish =
             json_pack("{s:s, s:s, s:[s]}", "alias", cases[i].name, "type", cases[i].type, "architectures", "x86_64");
         json_t *found = streams_choose(all, wish);
@@ -155,7 +156,7 @@ static void test_nonsense(void **state)
         "{\"products\":{\"a\":{\"aliases\":\"x\",\"arch\":\"amd64\",\"versions\":7}}}",
         "{\"products\":{\"a\":{\"aliases\":\",,x\",\"arch\":\"amd64\",\"versions\":{\"\":{\"items\":{\"i\":[]}}}}}}"};
     json_t *wish = json_pack("{s:s, s:[s]}", "alias", "x", "architectures", "x86_64");
-    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+    for (size_t i = 0; i < countof(texts); i++) {
         json_t *all = json_loads(texts[i], 0, NULL);
         assert_non_null(all);
         assert_null(streams_choose(all, wish));

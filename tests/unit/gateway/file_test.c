@@ -1,6 +1,8 @@
 /* Container files: attribute headers in both directions, and directory listings. */
 #include "world.h"
 
+#include <stdcountof.h>
+
 #define FILES "/1.0/instances/c1/files?path="
 
 static void headers_reach_the_daemon(void **state)
@@ -25,7 +27,7 @@ static void headers_of_incus(void **state)
     EXPECT_SEEN("\"uid\":9");
     EXPECT_SEEN("\"mode\":384");
     const char *const clients[] = {"User-Agent: Incus 6.0.4 (Linux)\r\n", "User-Agent: Go-http-client/1.1\r\n", NULL};
-    for (size_t i = 0; i < sizeof clients / sizeof *clients; i++) {
+    for (size_t i = 0; i < countof(clients); i++) {
         struct answer answer = ask("GET", FILES "/file", clients[i], NULL);
         assert_string_equal(answer_header(&answer, "X-Incus-type"), "file");
         assert_string_equal(answer_header(&answer, "X-Incus-uid"), "7");

@@ -2,6 +2,7 @@
  * events. */
 #include "covey/internal/v1/guest.pb-c.h"
 #include "world.h"
+#include <stdcountof.h>
 
 static atomic_int watched;
 static atomic_bool stranger, closed;
@@ -62,7 +63,7 @@ static const struct rpc_binding guest_bindings[] = {
 static int setup(void **state)
 {
     int rc = world_setup(state);
-    rpc_bind("covey.internal.v1.Guests", guest_bindings, sizeof(guest_bindings) / sizeof(guest_bindings[0]), NULL);
+    rpc_bind("covey.internal.v1.Guests", guest_bindings, countof(guest_bindings), NULL);
     return rc;
 }
 
@@ -105,7 +106,7 @@ static void pages(void **state)
     expect_page("GET", "/1.0/meta-data", 200, "#cloud-config\ninstance-id: id1\nlocal-hostname: c1\nx: y\n");
     expect_page("GET", "/1.0/images/one/export", 403, "not authorized\n");
     static const char *const unknown[] = {"/1.0/", "/1.1", "/1.0/config/", "/1.0/config/a/b", "//1.0", "/1.0/profiles"};
-    for (size_t i = 0; i < sizeof(unknown) / sizeof(unknown[0]); i++)
+    for (size_t i = 0; i < countof(unknown); i++)
         expect_page("GET", unknown[i], 404, "404 page not found\n");
 }
 
@@ -124,7 +125,7 @@ static void closed_doors(void **state)
 static void connection_limit(void **state)
 {
     int fds[GATEWAY_GUESTS_OF_ONE_MAX + 5];
-    size_t count = sizeof(fds) / sizeof(fds[0]);
+    size_t count = countof(fds);
     int before = atomic_load(&watched);
     for (size_t i = 0; i < count; i++) {
         fds[i] = guest_connect();

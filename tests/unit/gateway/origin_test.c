@@ -1,6 +1,7 @@
 /* Which requests come from a page of another origin. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdint.h>
 /* cmocka wants the four above first */
@@ -33,7 +34,7 @@ static void foreign_origins_are_recognized(void **state)
         {{"null", NULL, "a:8443", true}, true},
         {{NULL, "same-site", "a:8443", true}, true},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         if (origin_is_foreign(&cases[i].headers) != cases[i].foreign) {
             fail_msg("case %zu", i);
         }

@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "server/helpers/machine/guest_reports.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -58,7 +59,7 @@ static void test_errors_have_a_harmless_code(void **state)
                  {"{'error':'x','code':0}", STATUS_INTERNAL},
                  {"{'error':'x','code':16}", STATUS_INTERNAL},
                  {"{'error':1}", STATUS_INTERNAL}};
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct error err = ERROR_INIT;
         json_t *answer = parse(cases[i].answer);
         assert_int_equal(guest_reports__status(answer, &err), cases[i].status);

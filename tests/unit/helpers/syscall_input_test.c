@@ -12,6 +12,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -84,7 +85,7 @@ static void test_every_cgroup_is_joined(void **state)
         name = arena_printf(&arena, "%s/%0200d", name, 0);
     }
     static const char *const hierarchies[] = {"systemd", "pids", "cpu,cpuacct", "memory", "unified"};
-    for (size_t i = 0; i < sizeof hierarchies / sizeof *hierarchies; i++) {
+    for (size_t i = 0; i < countof(hierarchies); i++) {
         put_file(arena_printf(&arena, "%s/%s/cgroup.procs", hierarchies[i], name), "");
     }
     put_file(
@@ -93,7 +94,7 @@ static void test_every_cgroup_is_joined(void **state)
                      "5:name=systemd:/%s\n4:pids:/%s\n3:cpu,cpuacct:/%s\n2:name=unmounted:/\n1:memory:/%s\n0::/%s\n",
                      name, name, name, name, name));
     assert_true(syscall_join_groups(process, directory));
-    for (size_t i = 0; i < sizeof hierarchies / sizeof *hierarchies; i++) {
+    for (size_t i = 0; i < countof(hierarchies); i++) {
         assert_true(is_joined(arena_printf(&arena, "%s/%s", hierarchies[i], name)));
     }
 }
@@ -169,7 +170,7 @@ static void test_mount_options_name_no_host_file(void **state)
     static const char *const refused[] = {"rtdev=/dev/a",       "logdev=/dev/a",    "device=/dev/a",
                                           "journal_path=dev/a", "journal_dev=2049", "lowerdir=etc"};
     assert_true(set_options("noatime,,subvol=/a=b,logdev=/dev/own"));
-    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
+    for (size_t i = 0; i < countof(refused); i++) {
         errno = 0;
         assert_false(set_options(refused[i]));
         assert_int_equal(errno, EPERM);

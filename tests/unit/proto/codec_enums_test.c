@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 static void texts_become_values(void **state)
 {
@@ -19,7 +20,7 @@ static void texts_become_values(void **state)
     assert_int_equal(codec_enum_of(&covey__v1__address_family__descriptor, "inet6"),
                      COVEY__V1__ADDRESS_FAMILY__ADDRESS_FAMILY_INET6);
     const char *const unknown[] = {NULL, "", "contain", "containers", "unspecified"};
-    for (size_t i = 0; i < sizeof unknown / sizeof *unknown; i++) {
+    for (size_t i = 0; i < countof(unknown); i++) {
         assert_int_equal(codec_enum_of(type, unknown[i]), 0);
     }
 }

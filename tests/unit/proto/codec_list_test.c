@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 enum { ROUNDS = 60, MUTATIONS = 8, DEPTH_MAX = 5 };
 
@@ -42,7 +43,7 @@ static void add_text(struct buf *out, uint32_t id, unsigned position)
     struct buf text = {0};
     *buf_grow(&text, 1) = (char)('a' + position);
     for (unsigned left = pick(pick(4) == 0 ? 140 : 24); left > 0; left--) {
-        buf_puts(&text, pick(60) == 0 ? special[pick(sizeof special / sizeof *special)] : "x");
+        buf_puts(&text, pick(60) == 0 ? special[pick(countof(special))] : "x");
     }
     add_bytes(out, id, text.data, text.len);
     buf_free(&text);
@@ -66,7 +67,7 @@ static void add_message(struct buf *out, uint32_t id, const struct message_info 
                 add_text(&body, field->field->id, position);
             } else if (type != PROTOBUF_C_TYPE_DOUBLE && type != PROTOBUF_C_TYPE_FLOAT) {
                 add_varint(&body, field->field->id << 3 | PROTOBUF_C_WIRE_TYPE_VARINT);
-                add_varint(&body, numbers[pick(sizeof numbers / sizeof *numbers)]);
+                add_varint(&body, numbers[pick(countof(numbers))]);
             }
         }
     }

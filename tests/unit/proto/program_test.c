@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 static void test_find(void **state)
 {
@@ -75,7 +76,7 @@ static void test_cause(void **state)
         {"\nUsage: tool FILE", "Usage: tool FILE"},
     };
     char cause[PROGRAM_CAUSE_BYTES];
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         assert_string_equal(program_cause(cases[i][0], cause), cases[i][1]);
     }
     char *flood = xasprintf("%01000d\nerror: full", 0);

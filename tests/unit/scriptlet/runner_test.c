@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 #define HEAD "def instance_placement(request, candidate_members):\n"
 
@@ -279,7 +280,7 @@ static void misbehaving_children(void **state)
     assert_true(fd >= 0 && fchmod(fd, 0700) == 0 && close(fd) == 0);
     write_lines(path);
     setenv("COVEY_SCRIPTLET", path, 1);
-    for (size_t i = 0; i < sizeof(children) / sizeof(children[0]); i++) {
+    for (size_t i = 0; i < countof(children); i++) {
         FILE *file = fopen(path, "w");
         assert_non_null(file);
         // NOLINTNEXTLINE(clang-analyzer-nullability.*): a failed assertion does not return

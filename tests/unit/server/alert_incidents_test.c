@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 enum { CONDITIONS_MAX = 128, MESSAGES_MAX = 16, START_S = 1000000, STEP_S = 5, MANY = 20 };
 #define MINUTE INT64_C(60)
@@ -299,7 +300,7 @@ static void each_cause_is_one_incident_under_one_subject(void **state)
         host_is_off(instances);
         start_over();
         pool_fills(instances);
-        for (size_t i = 0; i < sizeof faults / sizeof *faults; i++) {
+        for (size_t i = 0; i < countof(faults); i++) {
             start_over();
             lose_object(faults[i].cause, faults[i].url, faults[i].effect, faults[i].culprit, instances);
             expect_messages(faults[i].labels, faults[i].subject);

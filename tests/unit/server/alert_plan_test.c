@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 enum { CONDITIONS_MAX = 3000, START_S = 1000000 };
 #define MINUTE INT64_C(60)
@@ -153,7 +154,7 @@ static void filters_by_severity(void **state)
 static void flapping_does_not_flood(void **state)
 {
     static const int periods[][2] = {{1, 1}, {2, 20}, {5, 100}, {MINUTE, 5 * MINUTE}, {20, 30 * MINUTE}};
-    for (size_t i = 0; i < sizeof periods / sizeof *periods; i++) {
+    for (size_t i = 0; i < countof(periods); i++) {
         tear_down(state);
         set_up(state);
         for (int seconds = 0; seconds < 12 * HOUR; seconds += periods[i][0] + periods[i][1]) {

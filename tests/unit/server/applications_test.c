@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 #define DIGEST "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 
@@ -22,7 +23,7 @@ static void references(void **state)
     assert_int_equal(oci_reference_parse("app:1.2@" DIGEST, &found, ERROR_IGNORED), STATUS_OK);
     assert_string_equal(found.repository, "app");
     assert_string_equal(found.digest, DIGEST);
-    for (size_t i = 0; i < sizeof invalid / sizeof *invalid; i++) {
+    for (size_t i = 0; i < countof(invalid); i++) {
         assert_int_equal(oci_reference_parse(invalid[i], &found, ERROR_IGNORED), STATUS_INVALID_ARGUMENT);
     }
 }

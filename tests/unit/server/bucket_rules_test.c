@@ -5,6 +5,7 @@
 #include <stdarg.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 static const struct stored_name volume = {"id", STORED_VOLUME, "a b", "..", "ü/~41", 1700000000123, 2, 7, true, true};
 
@@ -46,7 +47,7 @@ static void other_objects_are_no_backups(void **state)
     struct stored_name read;
     arena_init(&arena);
     assert_true(stored_parse("id/database/20231114T221320.123Z_1_0.scheduled", &arena, &read));
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         if (stored_parse(keys[i], &arena, &read)) {
             fail_msg("accepted: %s", keys[i]);
         }
@@ -71,10 +72,10 @@ static void directories_are_absolute(void **state)
 {
     static const char *const good[] = {"/mnt", "/mnt/my backups/", "/a/.b"};
     static const char *const bad[] = {"", "/", "//", "mnt", "/a//", "/a/../b", "/a\n"};
-    for (size_t i = 0; i < sizeof good / sizeof *good; i++) {
+    for (size_t i = 0; i < countof(good); i++) {
         assert_int_equal(bucket_directory_check(good[i], ERROR_IGNORED), STATUS_OK);
     }
-    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+    for (size_t i = 0; i < countof(bad); i++) {
         assert_int_equal(bucket_directory_check(bad[i], ERROR_IGNORED), STATUS_INVALID_ARGUMENT);
     }
 }
@@ -86,7 +87,7 @@ static void bandwidth_has_bytes_or_bits(void **state)
     assert_int_equal(bucket_bandwidth("10MiB"), 10 << 20);
     assert_int_equal(bucket_bandwidth("2MB/s"), 2000000);
     assert_int_equal(bucket_bandwidth("100Mbit"), 12500000);
-    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+    for (size_t i = 0; i < countof(bad); i++) {
         assert_int_equal(bucket_bandwidth_check(bad[i], ERROR_IGNORED), STATUS_INVALID_ARGUMENT);
     }
 }

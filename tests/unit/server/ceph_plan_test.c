@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 #define GIB (INT64_C(1) << 30)
 
@@ -322,7 +323,7 @@ static void an_outage_counts_everywhere(void **state)
                                            {"POOL_FULL", NULL, "set-quota"},
                                            {NULL, "pauserd,pausewr", "unpause"}};
     const uint64_t without_daemons = 4;
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         f.check = cases[i][0];
         f.flags = cases[i][1];
         f.pool_flags = str_eq(f.check, "POOL_FULL") ? "hashpspool,full,full_quota" : NULL;

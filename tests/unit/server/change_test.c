@@ -10,6 +10,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -340,7 +341,7 @@ static int fill(struct sql *sql, void *ud, struct buf *result, struct error *err
         "INSERT INTO networks (id, name, state, project_id) VALUES (1, 'net', 1, 1)",
         "INSERT INTO networks_nodes (network_id, node_id, state) VALUES (1, 1, 1)"};
     int status = STATUS_OK;
-    for (size_t i = 0; i < sizeof rows / sizeof rows[0] && status == STATUS_OK; i++) {
+    for (size_t i = 0; i < countof(rows) && status == STATUS_OK; i++) {
         status = sql_exec(sql, err, rows[i], "");
     }
     return status;
@@ -369,7 +370,7 @@ static void waiting_takes_no_thread(void **state)
     mask.n_paths = 1;
     network.update_mask = &mask;
     first.name = (char *)"first";
-    for (size_t i = 0; i < sizeof requests / sizeof requests[0]; i++) {
+    for (size_t i = 0; i < countof(requests); i++) {
         atomic_store(&test.answered, 0);
         atomic_store(&test.returned, 0);
         atomic_store(&test.hold, true);
@@ -416,7 +417,7 @@ static void refusal_needs_the_database(void **state)
         const char *name;
         int status;
     } cases[] = {{"open", STATUS_NOT_FOUND}, {"closed", STATUS_UNAVAILABLE}};
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         Covey__V1__DeleteProfileRequest request = COVEY__V1__DELETE_PROFILE_REQUEST__INIT;
         ProtobufCMessage *response;
         struct arena arena;

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 struct daemon *the_daemon; /* main.c is not linked */
 
@@ -48,7 +49,7 @@ static void entries_keep_their_meaning(void **state)
         {"HTTPS", "1 . ipv6hint=0000:0000:0000:0000:0000:0000:192.168.100.100 port=1",
          "HTTPS\t1 . port=1 ipv6hint=::192.168.100.100"},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct buf wire = {0};
         struct error err = ERROR_INIT;
         ldns_rr *parsed = NULL;
@@ -77,7 +78,7 @@ static void long_text_is_split(void **state)
         {"", "a", "", 600, {255, 255, 90}},      {"\"", "\\065", "\"", 300, {255, 45}},
         {"\"x", "\\\"; ", "\"", 100, {255, 46}},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct buf value = {0};
         struct buf wire = {0};
         struct error err = ERROR_INIT;
@@ -120,7 +121,7 @@ static void records_that_secondaries_refuse_are_left_out(void **state)
         {{{"*.z", LDNS_RR_TYPE_NS, 1, 1}, {"*.z", LDNS_RR_TYPE_A, 1, 1}}, 1, "*.z"},
         {{{"z", LDNS_RR_TYPE_DS, 1, 1}, {"a.z", LDNS_RR_TYPE_DS, 1, 1}}, 1, "z"},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct buf records = {0};
         struct buf selected = {0};
         struct dns_name name;
@@ -189,7 +190,7 @@ static void bad_entries_are_refused(void **state)
         {"SVCB", "1 . key6=\"0000:0000:0000:0000:0000:0000:192.168.100.1000\"", "too long"},
         {"HTTPS", "1 . port=1 alpn=h2 port=2", "only once"},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct buf wire = {0};
         struct error err = ERROR_INIT;
         encode(cases[i][0], cases[i][1], &wire, &err);
@@ -212,7 +213,7 @@ static void bad_keys_are_refused_without_their_values(void **state)
         {"dns.nameservers", "a.test., b..test", "empty label"},
         {"dns.nameservers", "192.0.2.1", "not by its address"},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct error err = ERROR_INIT;
         zone_key_check("z.test", cases[i][0], cases[i][1], &err);
         assert_says(&err, cases[i][2]);
@@ -336,7 +337,7 @@ static void only_peers_get_the_zone(void **state)
         {"2001:db8::3", .type = LDNS_RR_TYPE_SOA, .rcode = LDNS_RCODE_NXDOMAIN},
         {NON_PEER, KEY_NAME, KEY, .type = LDNS_RR_TYPE_AXFR, .clock_offset_s = 3600, .rcode = LDNS_RCODE_NOTAUTH},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         check_exchange(&cases[i]);
     }
 }

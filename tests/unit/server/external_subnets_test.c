@@ -5,6 +5,7 @@
 #include <setjmp.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 enum { UPLINK = 1, OWN = 3, NEIGHBOUR = 4, ON_OTHER_UPLINK = 5 };
 
@@ -91,7 +92,7 @@ static void only_visible_addresses_of_the_same_uplink_conflict(void **state)
 {
     const char *const taken[] = {"198.18.0.1", "198.18.0.4", "203.0.113.4", "2001:db8:4::9", "203.0.113.40"};
     const char *const usable[] = {"198.18.0.3", "10.4.0.9", "198.18.0.5", "10.5.0.9", "203.0.113.50"};
-    for (size_t i = 0; i < sizeof taken / sizeof *taken; i++) {
+    for (size_t i = 0; i < countof(taken); i++) {
         assert_false(can_listen(taken[i]));
         assert_true(can_listen(usable[i]));
     }

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 static const struct placement_machines no_machines;
 
@@ -34,7 +35,7 @@ static struct host_facts *some_facts(void)
         {SOURCE_USB, 0, "vendorid=1234"},
         {SOURCE_TPM, TRAIT_PRESENT, ""},
     };
-    return host_facts_create(facts, sizeof facts / sizeof *facts);
+    return host_facts_create(facts, countof(facts));
 }
 
 static void every_type_has_rules(void **state)
@@ -83,7 +84,7 @@ static void answers_for_devices(void **state)
     struct arena arena;
     arena_init(&arena);
     assert_int_equal(facts->count, 7);
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const struct fit_instance instance = {.needs = needs_of(cases[i].options, &arena)};
         const struct fit fit = fit_check(&instance, &(struct fit_host){.machines = &no_machines, .facts = facts});
         if (fit.answer != cases[i].answer ||
@@ -141,7 +142,7 @@ static void bound_cpus(void **state)
     struct host_facts *facts = host_facts_create(&(struct host_fact){SOURCE_CPUS, TRAIT_PRESENT, "0-3,6"}, 1);
     struct arena arena;
     arena_init(&arena);
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct settings config = {0};
         settings_set(&config, "limits.cpu", cases[i].limit, &arena);
         const struct needs needs = needs_of_instance(&config, &(struct device_set){0}, INSTANCE_TYPE_CONTAINER, &arena);

@@ -1,6 +1,7 @@
 /* The guest socket: recognizing a container's root user. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdint.h>
 /* cmocka wants the four above first */
@@ -16,7 +17,7 @@ static void root_inside(void **state)
     assert_true(guest_root_uid("1000 5 1\n0 0 4294967295\n", &uid));
     assert_int_equal(uid, 0);
     static const char *const nobody[] = {"", "1 0 5\n", "0 3 0\n", "x"};
-    for (size_t i = 0; i < sizeof nobody / sizeof *nobody; i++) {
+    for (size_t i = 0; i < countof(nobody); i++) {
         assert_false(guest_root_uid(nobody[i], &uid));
     }
 }

@@ -1,6 +1,7 @@
 /* A pool that does not answer, and a check that fails. The surveys and the checks' result are mocked. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdint.h>
 /* cmocka needs the four headers above */
@@ -88,7 +89,7 @@ static void only_a_pool_that_never_answers_is_reported(void **state)
         {HUNG, 0, 1}, {HUNG, HUNG, 1}, {0, HUNG, 2}, {0, 0, 0}, /* an answer ends it */
         {0, SLOW, 0},                                           /* and no earlier result returns */
     };
-    for (size_t i = 0; i < sizeof rounds / sizeof *rounds; i++) {
+    for (size_t i = 0; i < countof(rounds); i++) {
         struct findings findings = {.arena = &arena};
         if (requested != NULL) {
             requested->run(NULL);
@@ -114,7 +115,7 @@ static void a_late_answer_does_not_end_a_shortage(void **state)
         bool lacks_inodes;
     } rounds[] = {{0, true}, {3000, true}, {3000, true}, {0, false}, {3000, false}};
     answer_ms[1] = 0;
-    for (size_t i = 0; i < sizeof rounds / sizeof *rounds; i++) {
+    for (size_t i = 0; i < countof(rounds); i++) {
         struct findings findings = {.arena = &arena};
         answer_ms[0] = rounds[i].answer_ms;
         lacks_inodes = rounds[i].lacks_inodes;

@@ -4,6 +4,7 @@
 #include <stdarg.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 static const char own[] = "small=c1-m2, my:t2.micro=c3\nn1-standard-1=m1";
 
@@ -42,7 +43,7 @@ static void names_of_sizes(void **state)
     expect("azure:Standard_B2s", "2", NULL, "4096MB");
     expect("n1-standard-1", NULL, NULL, "1024MB");
     assert_int_equal(instance_types_check(own, &err), STATUS_OK);
-    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+    for (size_t i = 0; i < countof(bad); i++) {
         assert_int_equal(instance_types_check(bad[i], &err), STATUS_INVALID_ARGUMENT);
     }
 }
@@ -52,7 +53,7 @@ static void other_names_are_refused(void **state)
     static const char *const bad[] = {"t2.pico", "gce:t2.micro", "aws:", "small=c1-m2", "t2.micro=c3", "c",   "c-m1",
                                       "c2-",     "c2-x4",        "cnan", "c1e3",        "c0x4",        "c-1", "c1.2.3",
                                       "c99999",  "cinf",         "c2 ",  "c0.001",      "m0.0001"};
-    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+    for (size_t i = 0; i < countof(bad); i++) {
         struct arena arena;
         struct settings limits = {0};
         struct error err = ERROR_INIT;

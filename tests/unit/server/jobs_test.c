@@ -2,6 +2,7 @@
  * unless a test advances it. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdint.h>
 /* cmocka wants the four above first */
@@ -279,12 +280,12 @@ static void waiters_are_served_in_order(void **state)
 {
     struct waiter waiters[8] = {0};
     struct job *holder = hold(JOB_SNAPSHOT, ID);
-    for (size_t i = 0; i < sizeof waiters / sizeof *waiters; i++) {
+    for (size_t i = 0; i < countof(waiters); i++) {
         waiters[i].claims[0] = (struct job_claim){.kind = JOB_UPDATE, .id = ID};
         assert_true(arrive(&waiters[i]));
     }
     job_end(&holder);
-    for (size_t i = 0; i < sizeof waiters / sizeof *waiters; i++) {
+    for (size_t i = 0; i < countof(waiters); i++) {
         expect_turn(&waiters[i]); /* it would never come if a later waiter had the instance */
     }
 }

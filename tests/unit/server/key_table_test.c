@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 static int check_not_seven(const char *value, struct error *err)
 {
@@ -55,7 +56,7 @@ static void verdicts(void **state)
         {NULL, "user.12345", "123456", KEY_TOO_LONG},
         {NULL, "user.123456", "1", KEY_UNKNOWN},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const struct config_key *key = NULL;
         struct error err = ERROR_INIT;
         const enum key_verdict verdict =

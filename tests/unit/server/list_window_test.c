@@ -6,6 +6,7 @@
 #include <stddef.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 struct daemon *the_daemon;
 
@@ -21,7 +22,7 @@ static void only_rows_in_the_window_are_selected(void **state)
     struct arena arena;
     struct list_window window = window_of_two(LIST_KEY("b"), &arena);
     struct buf selected = {0};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         buf_puts(&selected, list_window_select(&window, LIST_KEY(names[i])) ? names[i] : "-");
     }
     assert_string_equal(selected.data, "-bcdd--");

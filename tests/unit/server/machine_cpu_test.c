@@ -2,6 +2,7 @@
 #include "server/model/machines/machine_cpu.h"
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 /* cmocka needs the headers above */
 #include <cmocka.h>
@@ -19,7 +20,7 @@ static void test_both_hosts_run_the_intersection(void **state)
     arena_init(&arena);
     const struct machine_model results[] = {machine_model_intersect(old_host, new_host, &arena),
                                             machine_model_intersect(new_host, old_host, &arena)};
-    for (size_t i = 0; i < sizeof results / sizeof *results; i++) {
+    for (size_t i = 0; i < countof(results); i++) {
         assert_string_equal(results[i].cpu, COMMON);
         assert_string_equal(results[i].versions, "pc-q35-7.2,pc-q35-7.1");
     }
@@ -47,7 +48,7 @@ static void test_misfits_are_named(void **state)
     };
     struct arena arena;
     arena_init(&arena);
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const char *reason = machine_model_misfit(old_host, cases[i].cpu, cases[i].version, &arena);
         assert_non_null(reason);
         assert_string_equal(reason, cases[i].reason);
@@ -59,7 +60,7 @@ static void test_lists_are_plain_words(void **state)
 {
     static const char *const refused[] = {NULL, "", "aes,,avx", "aes avx", "aes;type=pc", "aes\n"};
     assert_true(machine_list_valid(NEW));
-    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
+    for (size_t i = 0; i < countof(refused); i++) {
         assert_false(machine_list_valid(refused[i]));
     }
 }
@@ -87,7 +88,7 @@ static void test_baseline_restricts_flags(void **state)
     };
     struct arena arena;
     arena_init(&arena);
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         assert_string_equal(machine_cpu_restrict(cpu, cases[i].baseline, cases[i].changes, &arena), cases[i].result);
     }
     arena_clear(&arena);
@@ -98,7 +99,7 @@ static void test_hidden_flags(void **state)
     static const char *const refused[] = {"pmu=on",        "phys-bits=35", "phys-bits=53",
                                           "phys-bits=39x", "phys-bits=",   "phys-bits=39,pmu=on"};
     assert_true(machine_hidden_flags_valid("avx2") && machine_hidden_flags_valid("avx2,phys-bits=39,aes"));
-    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
+    for (size_t i = 0; i < countof(refused); i++) {
         assert_false(machine_hidden_flags_valid(refused[i]));
     }
 }

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 enum { RELEASED_REQUESTS = 22 };
 
@@ -81,7 +82,7 @@ static void malformed_paths(void **state)
 {
     static const char *const paths[] = {"*",         "config.",       "config.*", "config.`a",       "config.``",
                                         "configure", "description.a", ".",        "devices.eth0.mtu"};
-    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+    for (size_t i = 0; i < countof(paths); i++) {
         assert_refused(&covey__v1__update_profile_request__descriptor, paths[i]);
     }
 }

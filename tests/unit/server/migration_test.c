@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 /* ---- a connection between the two ends ---- */
 
@@ -235,7 +236,7 @@ static void settings_arrive_and_are_answered(void **state)
 static void nonsense_is_refused(void **state)
 {
     static const char *const texts[] = {"\xff\xff\xff", "", "GET / HTTP/1.1"};
-    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+    for (size_t i = 0; i < countof(texts); i++) {
         struct ends ends = connected();
         struct migration_offer heard;
         struct error err = ERROR_INIT;
@@ -309,7 +310,7 @@ static void urls_are_checked(void **state)
                                        "https://a:123456789/x",
                                        "https://a:1/x\r\nEvil: yes",
                                        ""};
-    for (size_t i = 0; i < sizeof urls / sizeof *urls; i++) {
+    for (size_t i = 0; i < countof(urls); i++) {
         struct migration_stream *stream = migration_stream_new();
         struct error err = ERROR_INIT;
         assert_int_equal(migration_dial(stream, urls[i], "s", "", &err), STATUS_INVALID_ARGUMENT);

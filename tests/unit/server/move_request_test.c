@@ -5,6 +5,7 @@
 #include <stdarg.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 struct daemon *the_daemon;
 
@@ -23,7 +24,7 @@ static void reads_the_earlier_form(void **state)
                                {"7", "p", "web", "0", "1", "0", "fast"},
                                {"7", "p", "web", "0", "0", "0", "", "1"}};
     struct error err = ERROR_INIT;
-    for (size_t i = 0; i < sizeof forms / sizeof *forms; i++) {
+    for (size_t i = 0; i < countof(forms); i++) {
         MoveRequest old = COVEY__INTERNAL__V1__MOVE_REQUEST__INIT, read;
         old.values = forms[i];
         old.n_values = 6 + i;

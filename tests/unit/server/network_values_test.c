@@ -6,6 +6,7 @@
 #include <stdarg.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 static void assert_routes(const char *list, const char *announced)
 {
@@ -28,7 +29,7 @@ static void routes_are_pairs_that_fit_in_an_option(void **state)
                                           "192.0.2.0/24,,10.0.0.5", "192.0.2.0/24,10.0.0.0/8", "fd00::/64,fd00::1",
                                           "192.0.2.0/24 10.0.0.5",  "192.0.2.0/24,10.0.0.5,"};
     struct buf list = {0};
-    for (size_t i = 0; i < sizeof invalid / sizeof *invalid; i++) {
+    for (size_t i = 0; i < countof(invalid); i++) {
         if (dhcp_routes_valid(invalid[i])) {
             fail_msg("accepted: %s", invalid[i]);
         }
@@ -67,7 +68,7 @@ static void malformed_ports_are_refused(void **state)
                                           "v/-x/5",
                                           "v/eth0/five",
                                           "v/sixteen--letters/5"};
-    for (size_t i = 0; i < sizeof invalid / sizeof *invalid; i++) {
+    for (size_t i = 0; i < countof(invalid); i++) {
         if (bridge_ports_valid(invalid[i])) {
             fail_msg("accepted: %s", invalid[i]);
         }

@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 struct daemon *the_daemon;
 
@@ -18,7 +19,7 @@ static void test_quotes(void **state)
         {"NAME=Fedora\nID=fedora\n", "Fedora"},
         {"ID=none\n", ""},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         char name[32];
         os_value(cases[i][0], "NAME", name, sizeof name);
         assert_string_equal(name, cases[i][1]);

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 #define CLUSTER "0123abcd-0000-4000-8000-000000000000"
 #define P "covey_0123abcd_net7"
@@ -91,7 +92,7 @@ static void subjects(void **state)
                         " && ip && (ip4.src == $" P "_peer9_ip4 || ip6.src == $" P "_peer9_ip6)");
     /* Without its subjects, these rules would match everything. */
     const char *const absent[] = {"gone", "@net/pending", "@other/friend", ","};
-    for (size_t i = 0; i < sizeof absent / sizeof *absent; i++) {
+    for (size_t i = 0; i < countof(absent); i++) {
         assert_string_equal(match_field("", "source", absent[i]), "never");
     }
 }
@@ -99,7 +100,7 @@ static void subjects(void **state)
 static void text_never_reaches_a_match(void **state)
 {
     const char *const texts[] = {"1)||(1", "1||1", "\"", "10.0.0.1/*", "$set", "1;drop", "80//", "1}"};
-    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+    for (size_t i = 0; i < countof(texts); i++) {
         assert_string_equal(match_field("", "source", texts[i]), "invalid");
         assert_string_equal(match_field("tcp", "destination_port", texts[i]), "invalid");
         assert_string_equal(match_field("icmp4", "icmp_type", texts[i]), "invalid");

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 struct daemon *the_daemon;
 
@@ -34,7 +35,7 @@ static void keys_belong_to_types(void **state)
         {NETWORK_PHYSICAL, "dns.nameservers", "192.0.2.1, 2001:db8::1", true},
         {NETWORK_PHYSICAL, "ovn.ingress_mode", "other", false},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         struct error err = ERROR_INIT;
         if ((network_key_check(cases[i].type, "n", cases[i].key, cases[i].value, &err) == STATUS_OK) !=
             cases[i].valid) {
@@ -63,7 +64,7 @@ static void router_ranges_avoid_dhcp(void **state)
         {"10.0.0.2-10.0.0.3, 10.0.0.99-10.0.0.120", "10.0.0.10-10.0.0.99", "cannot overlap"},
         {"10.0.0.200-10.0.1.9", "10.0.0.10-10.0.0.99", "does not fall within"},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const struct device_option config[] = {
             {"ipv4.address", "10.0.0.1/24"}, {"ipv4.ovn.ranges", cases[i].ovn}, {"ipv4.dhcp.ranges", cases[i].dhcp}};
         struct error err = ERROR_INIT;
@@ -91,7 +92,7 @@ static void subjects_are_classified(void **state)
         {"10.0.0.256", SUBJECT_INVALID},
         {"", SUBJECT_INVALID},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         assert_int_equal(acl_subject_parse(cases[i].item).kind, cases[i].kind);
     }
     const struct acl_subject peer = acl_subject_parse("@net.1/peer");

@@ -17,6 +17,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 static void assert_unsupported(int status, const struct error *err, const char *name, const char *advice)
 {
@@ -66,7 +67,7 @@ static void options_of_each_device(void **state)
         {"whole GPUs", {{"type", "gpu"}, {"uid", "0"}, {"gid", "0"}, {"mig.uuid", "1"}}},
         {"", {{"type", "pci"}, {"address", "01:00.0"}, {"user.a", "0"}, {"firmware", "false"}}},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const struct device device = {.name = "d", .options = cases[i].options, .option_count = 4};
         struct error err = ERROR_INIT;
         const int status = device_check(&device, &err) == STATUS_OK ? device_supported(&device, &err) : (int)err.code;

@@ -4,6 +4,7 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdint.h>
 /* cmocka wants the four above first */
@@ -71,7 +72,7 @@ static const struct refusal refusals[] = {
 
 static void second_phase(void **state)
 {
-    for (size_t i = 0; i < sizeof refusals / sizeof *refusals; i++) {
+    for (size_t i = 0; i < countof(refusals); i++) {
         const struct refusal *one = &refusals[i];
         struct error err = ERROR_INIT;
         int status = phased_check(one->kind, &one->facts, one->type, one->has_config, &err);

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 struct daemon *the_daemon;
 
@@ -118,7 +119,7 @@ static void scheduler_modes(void **state)
                  {"", true, true, false},
                  {"group", false, true, false},
                  {"manual", false, false, false}};
-    for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
+    for (size_t i = 0; i < countof(table); i++) {
         struct placement_member one = member(7, 0);
         assert_int_equal(placement_mode_parse(table[i].mode, &one.mode), 0);
         assert_int_equal(choose(&one, 1, false, NULL, 0), table[i].none ? 7 : 0);
@@ -341,7 +342,7 @@ static void virtual_machines(void **state)
         {{.runs_now = true, .capacity_bytes = 2000, .wanted_bytes = 400, .assigned_bytes = 1600, .running_bytes = 1600},
          VERDICT_CHOSEN},
     };
-    enum { COUNT = sizeof cases / sizeof *cases };
+    enum { COUNT = countof(cases) };
     struct placement_member list[COUNT];
     for (size_t i = 0; i < COUNT; i++) {
         list[i] = member(i + 1, (int64_t)i);

@@ -1,6 +1,7 @@
 /* The transitions of the desired power state, and what a host's report or a daemon's start implies. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdint.h>
 /* cmocka wants the four above first */
@@ -91,7 +92,7 @@ static void reports(void **state)
          {.alive = true, .generation = 3},
          POWER_STARTED}, /* a restart has not reached the host */
     };
-    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+    for (size_t i = 0; i < countof(rows); i++) {
         if (power_observe(&rows[i].power, &rows[i].host) != rows[i].event) {
             fail_msg("row %zu", i);
         }
@@ -115,7 +116,7 @@ static void late_results(void **state)
         {{.state = POWER_STARTING, .pending = true}, POWER_GAVE_UP, false},
         {{.state = POWER_STOPPING, .pending = true}, POWER_STARTED, false},
     };
-    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+    for (size_t i = 0; i < countof(rows); i++) {
         if (power_late_result_counts(&rows[i].power, rows[i].result) != rows[i].counts) {
             fail_msg("row %zu", i);
         }
@@ -163,7 +164,7 @@ static void daemon_start(void **state)
          POWER_NO_EVENT},
         {{.power = {.state = POWER_STOPPED}, .origin = "n2", .location = "n2"}, POWER_NO_EVENT},
     };
-    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+    for (size_t i = 0; i < countof(rows); i++) {
         if (power_at_daemon_start(&rows[i].facts) != rows[i].event) {
             fail_msg("row %zu", i);
         }

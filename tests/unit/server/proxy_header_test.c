@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 struct daemon *the_daemon;
 
@@ -50,10 +51,10 @@ static void text(void **state)
         "PROXY \r\n",
     };
     char endless[200];
-    for (size_t i = 0; i < sizeof good / sizeof *good; i++) {
+    for (size_t i = 0; i < countof(good); i++) {
         whole_or_short(good[i][0], strlen(good[i][0]), good[i][1]);
     }
-    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+    for (size_t i = 0; i < countof(bad); i++) {
         expect(bad[i], strlen(bad[i]), PROXY_MALFORMED, "itself");
     }
     snprintf(endless, sizeof endless, "PROXY TCP4%180s", "");

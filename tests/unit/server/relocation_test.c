@@ -2,6 +2,7 @@
  * phase, and with every pair of them. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdint.h>
 /* cmocka wants the four above first */
@@ -201,7 +202,7 @@ static void every_pair_of_faults_ends_safely(void **state)
 {
     enum { FAULTS = (RELOCATION_END + 1) * FAULT_KINDS };
     bool injected[FAULTS] = {false};
-    for (size_t i = 0; i < sizeof requests / sizeof *requests; i++) {
+    for (size_t i = 0; i < countof(requests); i++) {
         for (unsigned pair = 0; pair < FAULTS * FAULTS; pair++) {
             const unsigned first = pair / FAULTS, second = pair % FAULTS;
             struct world world = world_of(requests[i], first / FAULT_KINDS, first % FAULT_KINDS);

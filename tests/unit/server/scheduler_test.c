@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 struct daemon *the_daemon; /* main.c is not linked */
 
@@ -95,7 +96,7 @@ static void jobs_run_when_due_and_never_twice_at_once(void **state)
         {.name = "blocked", .interval_ms = 3600000, .run = do_nothing, .while_blocked = true},
         {.name = "triggered", .is_due = is_triggered, .run = do_nothing},
     };
-    for (size_t i = 0; i < sizeof jobs / sizeof *jobs; i++) {
+    for (size_t i = 0; i < countof(jobs); i++) {
         scheduler_add(&jobs[i]);
     }
     daemon_set_phase(DAEMON_READY);

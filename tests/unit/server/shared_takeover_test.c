@@ -4,6 +4,7 @@
 #include "memory_database.h"
 #include "proto/rpc/registry.h"
 #include "server/services/instances/admission/nics.h"
+#include <stdcountof.h>
 
 struct daemon *the_daemon;
 
@@ -28,7 +29,7 @@ static void assert_location(struct sql *sql, int64_t instance, int64_t member)
 {
     static const char *const queries[] = {"SELECT node_id FROM instances WHERE id = ?1",
                                           "SELECT location FROM networks_addresses WHERE instance_id = ?1"};
-    for (size_t i = 0; i < sizeof queries / sizeof *queries; i++) {
+    for (size_t i = 0; i < countof(queries); i++) {
         int64_t found = 0;
         assert_int_equal(sql_get_int(sql, &found, ERROR_IGNORED, queries[i], "i", instance), STATUS_OK);
         assert_int_equal(found, member);

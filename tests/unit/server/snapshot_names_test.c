@@ -4,6 +4,7 @@
 #include "memory_database.h"
 #include "proto/rpc/registry.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 
 struct daemon *the_daemon; /* none: times are in UTC */
@@ -28,7 +29,7 @@ static int new_name(int64_t instance, const char *pattern, int64_t now_ns, const
 static void names_are_free_and_go_on(void **state)
 {
     const char *there[] = {"snap0", "snap7", "snap7x", "snap-9", "day", "day-3", "x2y", "n9", "n10"};
-    for (size_t i = 0; i < sizeof there / sizeof *there; i++) {
+    for (size_t i = 0; i < countof(there); i++) {
         add_snapshot(1, there[i], "");
     }
     static const struct {
@@ -44,7 +45,7 @@ static void names_are_free_and_go_on(void **state)
                  {"%d-end", "0-end"},
                  {"n%d", "n11"},
                  {"{{ creation_date|date:'15' }}", "12"}};
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const char *name = NULL;
         assert_int_equal(new_name(1, cases[i].pattern, NOON, &name), STATUS_OK);
         assert_string_equal(name, cases[i].expected);
@@ -74,7 +75,7 @@ static void patterns_know_the_layouts_of_go(void **state)
                  {"at-{{ creation_date.Unix() }}", "at-43200"},
                  {"{{ creation_date.Year() }}-{{ creation_date.YearDay }}-%d", "1970-1-0"},
                  {"A{{ creation_date|date:'Mon'|lower }}", "Athu"}};
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const char *name = NULL;
         assert_int_equal(snapshot_pattern_check(cases[i].pattern, ERROR_IGNORED), STATUS_OK);
         assert_int_equal(new_name(3, cases[i].pattern, NOON + 250000000, &name), STATUS_OK);
@@ -88,7 +89,7 @@ static void patterns_must_work_on_every_day(void **state)
         "{{ creation_date|date:'Jan_2' }}", /* a space before one digit */
         "{{ creation_date|date:'Monday-January' }}-01234567890123456789012345678901234567890123456",
         "012345678901234567890123456789012345678901234567890123456789012%d", "{{ creation_date|date:'2006 }}"};
-    for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++) {
+    for (size_t i = 0; i < countof(patterns); i++) {
         struct error err = ERROR_INIT;
         assert_int_equal(snapshot_pattern_check(patterns[i], &err), STATUS_INVALID_ARGUMENT);
     }

@@ -17,6 +17,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 #define LONG_LABEL "a234567890123456789012345678901234567890123456789012345678901234"
 
@@ -35,7 +36,7 @@ static void host_names(void **state)
                  {"a..b", false},        {".a", false},
                  {"a.b..", false},       {"a b!", false},
                  {"ü.net", false},       {LONG_LABEL ".net", false}};
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    for (size_t i = 0; i < countof(cases); i++) {
         const char *name = cases[i].name;
         char remote[128];
         snprintf(remote, sizeof remote, "tcp:%s:6641", name);
@@ -46,7 +47,7 @@ static void host_names(void **state)
                                  server_key_check("network.ovn.northbound_connection", remote, ERROR_IGNORED) ==
                                      STATUS_OK,
                                  zone_key_check("example.net", "dns.nameservers", name, ERROR_IGNORED) == STATUS_OK};
-        for (size_t k = 0; k < sizeof verdicts / sizeof *verdicts; k++) {
+        for (size_t k = 0; k < countof(verdicts); k++) {
             if (verdicts[k] != cases[i].valid) {
                 fail_msg("key %zu has the wrong verdict for \"%s\"", k, name);
             }

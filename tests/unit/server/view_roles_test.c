@@ -1,6 +1,7 @@
 /* After any change of the tables, the principals that were read as a difference equal those of a complete read. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdcountof.h>
 #include <stddef.h>
 #include <stdint.h>
 /* cmocka wants the four above first */
@@ -125,8 +126,7 @@ static void random_changes_are_followed(void **state)
     struct fixture *fixture = *state;
     for (int round = 0; round < ROUNDS; round++) {
         for (int64_t left = pick(STATEMENTS_PER_ROUND_MAX); left >= 0; left--) {
-            const char *text = pick(4) > 0 ? insertions[pick(sizeof insertions / sizeof *insertions)]
-                                           : updates[pick(sizeof updates / sizeof *updates)];
+            const char *text = pick(4) > 0 ? insertions[pick(countof(insertions))] : updates[pick(countof(updates))];
             const int64_t first = pick(NAMES), second = pick(NAMES);
             struct error err = ERROR_INIT;
             if (sql_exec(fixture->sql, &err, text, "ii", first, second) != STATUS_OK) {

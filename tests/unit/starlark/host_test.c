@@ -1,6 +1,8 @@
 /* The host's interface: providing functions and values, calling, and reading results and errors. */
 #include "run.h"
 
+#include <stdcountof.h>
+
 static struct starlark_error error;
 
 struct world {
@@ -199,13 +201,13 @@ static void texts_as_editors_save_them(void **state)
         {"x = 1\ry = z\r", "test:2:5: undefined: z"},
     };
     struct starlark_program *program;
-    for (size_t i = 0; i < sizeof(accepted) / sizeof(accepted[0]); i++) {
+    for (size_t i = 0; i < countof(accepted); i++) {
         if (starlark_compile(&program, "test", accepted[i], strlen(accepted[i]), NULL, 0, &error) != STARLARK_OK) {
             fail_msg("text %zu: %s", i, error.traceback);
         }
         starlark_program_free(program);
     }
-    for (size_t i = 0; i < sizeof(refused) / sizeof(refused[0]); i++) {
+    for (size_t i = 0; i < countof(refused); i++) {
         assert_int_equal(starlark_compile(&program, "test", refused[i][0], strlen(refused[i][0]), NULL, 0, &error),
                          STARLARK_REFUSED);
         assert_string_equal(error.traceback, refused[i][1]);

@@ -1,5 +1,6 @@
 /* Hostile programs end within their limits, with the limit's own error. */
 #include "run.h"
+#include <stdcountof.h>
 #include <time.h>
 
 static double now_ms(void)
@@ -84,7 +85,7 @@ static void deep(void **state)
         {"(", "1", ")"},   {"[", "", "]"},    {"{1:", "1", "}"},      {"-", "x", ""},
         {"not ", "1", ""}, {"f(", "", ")"},   {"lambda: ", "1", ""},  {"1 if 1 else ", "1", ""},
         {"", "1", "+1"},   {"", "''", "[0]"}, {"", "''", ".upper()"}, {"[x for x in ", "[]", "]"}};
-    for (size_t i = 0; i < sizeof(pairs) / sizeof(pairs[0]); i++) {
+    for (size_t i = 0; i < countof(pairs); i++) {
         /* The compiler's time limit is fixed, so a slow machine gets a shorter text. */
         char *text = nested(pairs[i][0], pairs[i][1], pairs[i][2], slowdown() > 1 ? 20000 : 100000);
         expect_limit(text, STARLARK_TOO_DEEP);

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 enum {
     MAX = 256,
@@ -135,7 +136,7 @@ static void who_writes_now_and_then_is_hardly_waited_for(void **state)
 static void many_go_by_halves(void **state)
 {
     static const size_t writers[] = {32, 64, 256};
-    for (size_t i = 0; i < sizeof writers / sizeof writers[0]; i++) {
+    for (size_t i = 0; i < countof(writers); i++) {
         struct load load = {0};
         const double mean = run(&load, writers[i]);
         assert_in_range((int64_t)mean, writers[i] * 2 / 5, writers[i] * 3 / 4);

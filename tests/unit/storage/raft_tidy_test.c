@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 static void only_segments_are_compared(void **state)
 {
@@ -22,13 +23,13 @@ static void only_segments_are_compared(void **state)
     struct arena arena;
     arena_init(&arena);
     assert_non_null(mkdtemp(dir));
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+    for (size_t i = 0; i < countof(files); i++) {
         const char *path = arena_printf(&arena, "%s/%s", dir, files[i].name);
         assert_int_equal(file_write_atomic(path, "", 0, 0600, ERROR_IGNORED), STATUS_OK);
     }
     assert_int_equal(raft_tidy(dir, ERROR_IGNORED), STATUS_OK);
     size_t wrong = 0;
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+    for (size_t i = 0; i < countof(files); i++) {
         wrong += (access(arena_printf(&arena, "%s/%s", dir, files[i].name), F_OK) == 0) != files[i].stays;
     }
     assert_int_equal(dir_remove_all(dir, ERROR_IGNORED), STATUS_OK);

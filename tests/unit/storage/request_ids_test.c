@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 #define ok(expr)                                                                                                       \
     do {                                                                                                               \
@@ -153,7 +154,7 @@ static void bytes_of_an_id(void **state)
 {
     static const int sizes[] = {1, 16, 256};
     enum { COUNT = 200000, BYTES_MAX = 100 };
-    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
+    for (size_t i = 0; i < countof(sizes); i++) {
         struct error err = ERROR_INIT;
         struct sql *sql = open_with(db_schema_version());
         struct request_ids ids, fresh;
@@ -193,7 +194,7 @@ static void bytes_of_an_id(void **state)
 static void damaged_rows(void **state)
 {
     static const char *const lists[] = {"x'04'", "x'0400000000616263'", "x'0105000000610102'", "x'01ffffffff61'"};
-    for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
+    for (size_t i = 0; i < countof(lists); i++) {
         struct error err = ERROR_INIT;
         struct sql *sql = open_with(db_schema_version());
         struct request_ids ids;

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include <cmocka.h>
+#include <stdcountof.h>
 
 enum {
     WAIT_MS = 20000,
@@ -213,7 +214,7 @@ static void kills_no_other_process(void **state)
     assert_true(has_ended(start_container("c1"), WAIT_MS));
     send_lease(0, "");
     assert_string_equal(query_watchdog("look"), "");
-    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
+    for (size_t i = 0; i < countof(others); i++) {
         assert_false(has_ended(others[i], 0));
         char *command = xasprintf("kill $(cat /proc/%d/task/%d/children)", (int)others[i], (int)others[i]);
         assert_int_equal(system(command), 0);
@@ -276,7 +277,7 @@ static void outlives_a_kill(void **state)
 {
     static const char *const names[] = {"covey-watchdog", "lease-guard", "covey-watchdog"};
     start_watchdog();
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         send_lease(boot_ms() + (int64_t)3 * LEASE_MS, "c1\n");
         char *command =
             xasprintf("for file in $(grep -ls %s /proc/[0-9]*/cmdline); do folder=${file%%/*}; "

@@ -5,6 +5,7 @@
 #include <ifaddrs.h>
 #include <net/if.h>
 #include <netdb.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -183,7 +184,7 @@ bool own_address_default(union ip_address *out)
     /* Addresses that are reserved for documentation select the default route. */
     static const char *const outside[] = {"203.0.113.1", "2001:db8:ffff::1"};
     union ip_address peer;
-    for (size_t i = 0; i < sizeof outside / sizeof *outside; i++) {
+    for (size_t i = 0; i < countof(outside); i++) {
         if (ip_parse(outside[i], DISCARD_PORT, &peer) && own_address_towards(&peer, out) && !is_link_local(out))
             return true;
     }

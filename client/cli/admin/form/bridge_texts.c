@@ -3,6 +3,7 @@
 
 #include "proto/core/cleanup.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 /* networkd gives an interface only the first file that matches it, in the order of their names. */
@@ -306,7 +307,7 @@ void bridge_config_write(const struct bridge_config *config, const char *manager
     size_t index = 0;
     while (!str_eq(formats[index].id, manager)) {
         index++;
-        covey_assert(index < sizeof formats / sizeof *formats);
+        covey_assert(index < countof(formats));
     }
     buf_printf(out,
                "# The bridge %s with the port %s, for %s. Nothing has been changed.\n"

@@ -9,6 +9,7 @@
 #include "proto/core/cleanup.h"
 #include "server/model/network_rules.h"
 #include <errno.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -35,7 +36,7 @@ add_problem(struct arena *arena, FormFacts *facts, const char *format, ...)
 static void inspect_programs(struct arena *arena, FormFacts *facts)
 {
     static const char *const needed[] = {"ip", "bridge", "nft", "dnsmasq"};
-    for (size_t i = 0; i < sizeof needed / sizeof *needed; i++) {
+    for (size_t i = 0; i < countof(needed); i++) {
         char *path = form_find_program(needed[i]);
         if (!path)
             append_string(arena, &facts->missing_programs, &facts->n_missing_programs, needed[i]);
@@ -137,7 +138,7 @@ int inspect_choose_address(struct form *form, const union ip_address *detected, 
         return STATUS_OK;
     if (client_call(form->daemon, "Server/GetServer", NULL, &server, err))
         return (int)err->code;
-    for (size_t i = 0; i < sizeof keys / sizeof *keys && !form->member_address; i++) {
+    for (size_t i = 0; i < countof(keys) && !form->member_address; i++) {
         if (ip_parse(json_text(json_object_get(server, "config"), keys[i]), FORM_MEMBER_PORT, &ip) &&
             own_address_find(&ip, NULL) && !ip_is_loopback(&ip))
             form->member_address = ip_text(&ip, ip_port(&ip), &form->arena);

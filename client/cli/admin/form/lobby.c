@@ -8,6 +8,7 @@
 #include "preseed_file.h"
 #include <errno.h>
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -122,7 +123,7 @@ int lobby_open(const struct form *form, struct error *err)
     if (identity_create(form->name, &service.identity, err) ||
         passphrase_key(form->passphrase, service.run_id, service.identity.fingerprint, service.key, err))
         return (int)err->code;
-    rpc_bind("covey.internal.v1.Formation", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.Formation", bindings, countof(bindings), NULL);
     service.server = rpc_server_listen_tls(form->first_address ? form->first_address : any, &service.identity, err);
     return service.server ? STATUS_OK
                           : error_prefix(err, "Cannot wait for other hosts (is the command already running?)");
@@ -260,7 +261,7 @@ static int wait_for_hosts(struct form *form, const json_t *members, struct lobby
         int status = check_complete(form, members, lobby, err);
         if (status == STATUS_OK || time_mono_ms() >= end)
             return status;
-        if (poll(inputs, sizeof inputs / sizeof *inputs, CHECK_MS) < 0 && errno != EINTR)
+        if (poll(inputs, countof(inputs), CHECK_MS) < 0 && errno != EINTR)
             return error_errno(err, errno, "Cannot wait for other hosts");
         for (size_t i = 0; i < DISCOVERY_FAMILIES; i++) {
             if (inputs[i].revents)

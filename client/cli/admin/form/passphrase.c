@@ -7,6 +7,7 @@
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -94,7 +95,7 @@ void passphrase_prove(const uint8_t key[PASSPHRASE_KEY_BYTES], enum prover prove
         handshake->first_fingerprint,
     };
     struct buf text = {0};
-    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
+    for (size_t i = 0; i < countof(fields); i++)
         buf_add(&text, fields[i], strlen(fields[i]) + 1); /* the NUL keeps the fields apart */
     uint8_t mac[PASSPHRASE_PROOF_SIZE / 2];
     if (!HMAC(EVP_sha256(), key, PASSPHRASE_KEY_BYTES, (const unsigned char *)text.data, text.len, mac, NULL))

@@ -7,6 +7,7 @@
 #include "preseed_file.h"
 #include "server/model/network_rules.h"
 #include "server/model/storage/mirror_source.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -289,7 +290,7 @@ static void describe_hosts(const struct plan *plan, struct buf *out)
     struct table table;
     const char *member;
     json_t *address;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     json_object_foreach(plan->members, member, address)
     {
         table_add(&table, member, json_string_value(address), plan->create_pool ? "new pool" : "existing pool",

@@ -6,6 +6,7 @@
 #include "disks.h"
 #include "inspect.h"
 #include "proto/core/cleanup.h"
+#include <stdcountof.h>
 #include <string.h>
 
 enum { TUNNEL_PORT_DEFAULT = 4789 };
@@ -358,7 +359,7 @@ int setup_apply(struct form *form, const struct plan *plan, struct error *err)
         {enable_clustering, "enable clustering", "form:enabled"},
     };
     cli_say(form->cli, "Setting up %s.\n", form->name);
-    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+    for (size_t i = 0; i < countof(steps); i++) {
         if (steps[i].run(form, plan, err))
             return error_prefix(err, "Failed to %s on %s", steps[i].what, form->name);
         crash_point(steps[i].crash_point);

@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <locale.h>
 #include <openssl/evp.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -152,7 +153,7 @@ static const char *disk_name(struct archive_entry *entry, struct arena *arena)
 {
     static const char *const owners[] = {"backup/virtual-machine", "backup/volume"};
     const char *path = archive_entry_pathname(entry), *suffix = path != NULL ? strrchr(path, '.') : NULL;
-    for (size_t i = 0; i < sizeof owners / sizeof *owners && str_eq(suffix, ".img"); i++) {
+    for (size_t i = 0; i < countof(owners) && str_eq(suffix, ".img"); i++) {
         const char *rest = str_prefix(path, owners[i]) ? path + strlen(owners[i]) : "";
         const char *snapshot = rest == suffix ? rest : str_prefix(rest, "-snapshots/") ? strchr(rest, '/') + 1 : NULL;
         if (snapshot != NULL && strchr(snapshot, '/') == NULL && archive_entry_filetype(entry) == AE_IFREG) {

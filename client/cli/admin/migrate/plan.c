@@ -3,6 +3,7 @@
 #include "client/cli/core/remote.h"
 #include "server/model/storage/storage_keys.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -223,7 +224,7 @@ static void require_dependencies(struct migration *run, struct item *item)
     require_each(run, item, ITEM_PROFILE, json_object_get(item->record, "profiles"));
     require_each(run, item, ITEM_PROJECT, json_object_get(item->record, "projects"));
     require_listed(run, item, ITEM_ACL, item_setting(item, "security.acls"));
-    for (size_t i = 0; i < sizeof zone_keys / sizeof *zone_keys; i++) {
+    for (size_t i = 0; i < countof(zone_keys); i++) {
         require_listed(run, item, ITEM_ZONE, item_setting(item, zone_keys[i]));
     }
     if (item->kind == ITEM_ZONE && !str_eq(item->project, "default")) {

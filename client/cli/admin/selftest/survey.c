@@ -3,6 +3,7 @@
 #include "selftest.h"
 
 #include "proto/core/cleanup.h"
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/utsname.h>
 
@@ -178,7 +179,7 @@ static json_t *copy_nic(const json_t *nic)
 {
     static const char *const keys[] = {"network", "nictype", "parent", "vlan", "mtu"};
     json_t *copy = json_pack("{s:s, s:s}", "type", "nic", "name", "eth0");
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         if (*json_text(nic, keys[i]) != '\0') {
             json_object_set_new(copy, keys[i], json_string(json_text(nic, keys[i])));
         }

@@ -7,6 +7,7 @@
 #include "client/cli/core/typed_time.h"
 #include <string.h>
 
+#include <stdcountof.h>
 #include <stdlib.h>
 
 /* Records hold what any client has sent, which must not control the terminal. */
@@ -52,7 +53,7 @@ static int print_records(struct cli *cli, const json_t *records, struct error *e
     struct table table;
     struct arena arena;
     arena_init(&arena);
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     for (size_t i = 0; i < json_array_size(records); i++) {
         const json_t *record = json_array_get(records, i);
         const char *name = json_text(record, "name");

@@ -5,6 +5,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -113,7 +114,7 @@ int run_login_list(struct cli *cli, struct error *err)
     struct covey_client *client;
     struct columns columns;
     json_t *reply = NULL;
-    if (columns_choose(all, sizeof all / sizeof *all, "iosae", &columns, err) != STATUS_OK ||
+    if (columns_choose(all, countof(all), "iosae", &columns, err) != STATUS_OK ||
         cli_list(cli, "Logins/ListLogins", &client, &reply, err) != STATUS_OK) {
         return err->code;
     }

@@ -8,6 +8,7 @@
 #include "proto/core/hint.h"
 #include "server/model/keys/alert_rules.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -186,7 +187,7 @@ int run_alert_list(struct cli *cli, struct error *err)
     const json_t *list = json_object_get(response, "receivers");
     struct table table;
     size_t i = 0;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     json_array_foreach(list, i, one)
     {
         char *queued = xasprintf("%" JSON_INTEGER_FORMAT, json_integer_value(json_object_get(one, "queued")));

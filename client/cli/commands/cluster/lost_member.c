@@ -10,6 +10,7 @@
 #include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
 
+#include <stdcountof.h>
 #include <string.h>
 #include <strings.h>
 
@@ -31,7 +32,7 @@ static const char *outcome_text(const char *outcome)
                                            {"fails-over", "continues from a replica"},
                                            {"deleted", "is deleted from the cluster"},
                                            {"blocks", "prevents the removal"}};
-    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+    for (size_t i = 0; i < countof(texts); i++) {
         if (str_eq(outcome, texts[i][0])) {
             return texts[i][1];
         }

@@ -8,6 +8,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -79,7 +80,7 @@ static int print_table(struct cli *cli, const json_t *outcomes, const json_t *of
     if (json_array_size(outcomes) == 0 && prints_table(cli)) {
         return STATUS_OK;
     }
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     for (size_t i = 0; i < json_array_size(outcomes); i++) {
         const json_t *one = json_array_get(outcomes, i);
         const char *why = json_text(one, "why");

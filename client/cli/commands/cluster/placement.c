@@ -6,6 +6,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -15,7 +16,7 @@ static int print_members(struct cli *cli, const json_t *placement, struct error 
     struct table table;
     size_t index;
     const json_t *member;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     json_array_foreach(json_object_get(placement, "members"), index, member)
     {
         char *instances = xasprintf("%lld", (long long)json_number_value(json_object_get(member, "instances")));
@@ -68,7 +69,7 @@ static const char *in_words(const char *value)
         {"home", "its place before the evacuation"},
         {"upload", "the member that received its backup"},
     };
-    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
+    for (size_t i = 0; i < countof(words); i++) {
         if (str_eq(value, words[i][0])) {
             return words[i][1];
         }
@@ -108,7 +109,7 @@ static void print_balance(const json_t *members)
     struct buf text = {0};
     size_t index;
     const json_t *member;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     json_array_foreach(members, index, member)
     {
         char *instances = change_text(member, "instances", "instances_after", "");
@@ -136,7 +137,7 @@ static int print_plan(struct cli *cli, struct covey_client *client, struct error
     if (status) {
         return status;
     }
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     json_array_foreach(json_object_get(plan, "moves"), index, move)
     {
         table_add(&table, json_text(move, "instance"), json_text(move, "project"), json_text(move, "from"),

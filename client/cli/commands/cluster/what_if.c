@@ -6,6 +6,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 
 static long long json_number(const json_t *object, const char *key)
@@ -110,8 +111,8 @@ int run_cluster_what_if(struct cli *cli, struct error *err)
     const char *letters = cli_flag(cli, "columns");
     char *first = NULL;
     if (cli_check_format(cli, err) != STATUS_OK ||
-        columns_choose(all_columns, sizeof all_columns / sizeof *all_columns, letters != NULL ? letters : "enLtdr",
-                       &columns, err) != STATUS_OK ||
+        columns_choose(all_columns, countof(all_columns), letters != NULL ? letters : "enLtdr", &columns, err) !=
+            STATUS_OK ||
         cli_resolve(cli, cli->argc > 0 ? cli->argv[0] : NULL, &client, &first, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -5,6 +5,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/terminal.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 
 json_t *backup_file_request(struct cli *cli, struct covey_client **client, struct error *err)
@@ -67,7 +68,7 @@ int run_backup_files(struct cli *cli, struct error *err)
     if (status == STATUS_OK) {
         struct table table;
         size_t i = 0;
-        table_init(&table, headers, sizeof headers / sizeof *headers);
+        table_init(&table, headers, countof(headers));
         json_array_foreach(files, i, one)
         {
             add_file(&table, one);

@@ -9,6 +9,7 @@
 #include "server/model/backups/bucket_rules.h"
 #include "server/model/backups/consistency.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -134,7 +135,7 @@ static void fill_with_keys(struct table *table, const json_t *backups)
     static const char *const headers[] = {"KIND", "PROJECT", "NAME", "CREATED AT", "SIZE", "KEY"};
     const json_t *one = NULL;
     size_t i = 0;
-    table_init(table, headers, sizeof headers / sizeof *headers);
+    table_init(table, headers, countof(headers));
     json_array_foreach(backups, i, one)
     {
         char created[CLI_SHORT_TIME_SIZE], size[CLI_DECIMAL_SIZE], *name = name_of(one);
@@ -196,7 +197,7 @@ static void fill_for_people(struct table *table, const json_t *backups)
         str_eq(first, json_text(json_array_get(backups, json_array_size(backups) - 1), "cluster"));
     const json_t *one = NULL;
     size_t i = 0;
-    table_init(table, headers, sizeof headers / sizeof *headers - has_one_cluster);
+    table_init(table, headers, countof(headers) - has_one_cluster);
     json_array_foreach(backups, i, one)
     {
         if (str_eq(json_text(one, "kind"), "configuration") && !is_damaged(one)) {

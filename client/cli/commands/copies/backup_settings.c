@@ -9,6 +9,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -95,8 +96,7 @@ static int read_config(struct cli *cli, json_t *config, struct error *err)
         }
     }
     static const char *const asked[][2] = {{"access_key", "Access key: "}, {"secret_key", "Secret key: "}};
-    for (size_t i = 0;
-         i < sizeof asked / sizeof *asked && *json_text(config, "url") != '\0' && cli_stdin_is_terminal(cli); i++) {
+    for (size_t i = 0; i < countof(asked) && *json_text(config, "url") != '\0' && cli_stdin_is_terminal(cli); i++) {
         if (json_object_get(config, asked[i][0]) == NULL &&
             ask_for_key(cli, config, asked[i][0], asked[i][1], err) != STATUS_OK) {
             return (int)err->code;
@@ -177,7 +177,7 @@ int run_backup_target_list(struct cli *cli, struct error *err)
     const json_t *list = json_object_get(response, "targets");
     struct table table;
     size_t i = 0;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     json_array_foreach(list, i, one)
     {
         char *users = xasprintf("%zu", json_array_size(json_object_get(one, "used_by")));
@@ -286,7 +286,7 @@ int run_backup_target_test(struct cli *cli, struct error *err)
     struct table table;
     size_t i = 0;
     bool has_failed = false;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     json_array_foreach(json_object_get(report, "members"), i, one)
     {
         const char *problem = json_text(one, "problem");

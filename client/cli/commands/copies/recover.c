@@ -15,6 +15,7 @@
 #include "covey/v1/backup_target.pb-c.h"
 #include "proto/core/hint.h"
 #include "server/model/backups/bucket_rules.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -119,10 +120,10 @@ static int add_recover_flags(const struct cli *cli, json_t *request, struct erro
     if (before != NULL) {
         json_object_set_new(request, "before", json_string(before));
     }
-    for (size_t i = 0; i < sizeof switches / sizeof *switches; i++) {
+    for (size_t i = 0; i < countof(switches); i++) {
         json_object_set_new(request, switches[i][1], json_boolean(cli_switch(cli, switches[i][0])));
     }
-    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+    for (size_t i = 0; i < countof(texts); i++) {
         const char *value = cli_flag(cli, texts[i][0]);
         if (value != NULL && json_object_set_new(request, texts[i][1], json_string(value)) != 0) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "The flags must be valid UTF-8");

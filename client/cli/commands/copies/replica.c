@@ -10,6 +10,7 @@
 #include "server/model/backups/copy_age.h"
 
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 
 enum { AGE_SIZE = 32, SECONDS_SHOWN_MAX = 2 * 60, MINUTES_SHOWN_MAX = 2 * 60, HOURS_SHOWN_MAX = 2 * 24 };
@@ -66,7 +67,7 @@ static void print_replicas(const json_t *replicas)
     struct buf text = {0};
     json_t *one = NULL;
     size_t index = 0;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     json_array_foreach(replicas, index, one)
     {
         char taken[CLI_SHORT_TIME_SIZE], age[AGE_SIZE];
@@ -175,7 +176,7 @@ static int print_rows(struct cli *cli, const json_t *rows, struct error *err)
                                       "csv"); /* scripts count its columns */
     const size_t skipped = cli_switch(cli, "all-projects") ? 0 : 1;
     struct table table;
-    table_init(&table, headers + skipped, sizeof headers / sizeof *headers - skipped - omitted);
+    table_init(&table, headers + skipped, countof(headers) - skipped - omitted);
     for (size_t i = 0; i < json_array_size(rows); i++) {
         const json_t *row = json_array_get(rows, i);
         const json_t *volumes = json_object_get(row, "volumes");

@@ -4,6 +4,7 @@
 
 #include "client/cli/commands/copies/recover.h"
 #include "client/cli/core/terminal.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -12,7 +13,7 @@ static bool can_rehearse(const char *method)
 {
     static const char *const others[] = {"UpdateClusterGroup", "UpdateNetworkZone", "UpdateNetworkZoneRecord",
                                          "UpdateServer"};
-    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
+    for (size_t i = 0; i < countof(others); i++) {
         if (str_eq(others[i], method)) {
             return false;
         }

@@ -2,6 +2,7 @@
 #include "client/cli/commands/copies/restore.h"
 
 #include "client/cli/commands/commands.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -79,7 +80,7 @@ static void publish(struct restore *run, const json_t *item)
          "NetworkLoadBalancers/ListNetworkLoadBalancers", "load_balancers"},
     };
     json_t *request = json_object_get(item, "request");
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+    for (size_t i = 0; i < countof(kinds); i++) {
         struct error err = ERROR_INIT;
         if (!str_eq(json_text(item, "kind"), kinds[i].kind) ||
             (kinds[i].list != NULL && is_published(run, kinds[i].list, kinds[i].field, request))) {

@@ -6,6 +6,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/typed_time.h"
 #include "proto/core/hint.h"
+#include <stdcountof.h>
 #include <string.h>
 
 /* ---- the backups ---- */
@@ -334,7 +335,7 @@ size_t restore_print_plan(struct restore *run)
                                            {"auth_groups", "Groups with roles"}};
     cli_say(run->cli, "Configuration: %s\n", json_text(run->state, "configuration"));
     restore_warn(run, "configuration", json_object_get(run->chosen, "notes"));
-    for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
+    for (size_t i = 0; i < countof(lists); i++) {
         const json_t *list = json_object_get(run->configuration, lists[i][0]);
         if (list != NULL) {
             cli_say(run->cli, "  %s: %zu\n", lists[i][1], json_array_size(list));

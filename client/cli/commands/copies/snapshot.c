@@ -11,6 +11,7 @@
 
 #include "server/model/backups/consistency.h"
 #include "server/model/expiry.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -257,7 +258,7 @@ static void fill_table(const json_t *snapshots, struct table *table)
     for (size_t i = 0; i < json_array_size(snapshots); i++) {
         has_notes = has_notes || !str_empty(note_of(json_array_get(snapshots, i)));
     }
-    table_init(table, headers, sizeof headers / sizeof *headers - !has_notes);
+    table_init(table, headers, countof(headers) - !has_notes);
     for (size_t i = 0; i < json_array_size(snapshots); i++) {
         const json_t *one = json_array_get(snapshots, i);
         char taken[CLI_SHORT_TIME_SIZE], expires[CLI_SHORT_TIME_SIZE];
@@ -356,7 +357,7 @@ static int run_verb(struct cli *cli, const struct verb *verb, struct error *err)
 
 int run_snapshot(struct cli *cli, struct error *err)
 {
-    for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++) {
+    for (size_t i = 0; i < countof(verbs); i++) {
         if (str_eq(cli->argv[0], verbs[i].word) && !names_instance(cli)) {
             return run_verb(cli, &verbs[i], err);
         }

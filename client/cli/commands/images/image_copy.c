@@ -11,6 +11,7 @@
 #include "client/cli/core/terminal.h"
 
 #include "covey/v1/image.pb-c.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -220,7 +221,7 @@ static json_t *wanted_aliases(struct cli *cli, const json_t *image)
 {
     const char *aliases[CLI_FLAGS_MAX];
     json_t *list = cli_switch(cli, "copy-aliases") ? alias_list(image) : json_array();
-    const size_t count = cli_flag_list(cli, "alias", aliases, sizeof(aliases) / sizeof(*aliases));
+    const size_t count = cli_flag_list(cli, "alias", aliases, countof(aliases));
     for (size_t i = 0; i < count; i++)
         json_array_append_new(list, json_pack("{s:s}", "name", aliases[i]));
     return list;

@@ -13,6 +13,7 @@
 #include "server/model/instances/oci_rules.h"
 
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -85,7 +86,7 @@ static int add_environment(struct launch *launch, json_t *config, struct arena *
     const char *values[CLI_FLAGS_MAX];
     json_t *variables = json_object();
     int status = STATUS_OK;
-    for (size_t k = 0; k < sizeof flags / sizeof *flags; k++) {
+    for (size_t k = 0; k < countof(flags); k++) {
         const size_t count = cli_flag_list(launch->cli, flags[k], values, CLI_FLAGS_MAX);
         for (size_t i = 0; i < count && status == STATUS_OK; i++) {
             status = (str_eq(flags[k], "env") ? variables_add : variables_read)(variables, values[i], err);
@@ -375,7 +376,7 @@ void launch_undo(struct launch *launch, const char *name, struct error *err)
     static const char *const flags[] = {"launch-volume", "launch-publish", "env", "env-file", "environment-file"};
     struct error why = ERROR_INIT;
     bool applies = false;
-    for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
+    for (size_t i = 0; i < countof(flags); i++) {
         applies = applies || cli_flag(launch->cli, flags[i]) != NULL;
     }
     if (!applies || (name == NULL && json_array_size(launch->created) == 0)) {

@@ -7,6 +7,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -20,7 +21,7 @@ static bool changes_instance(const struct cli *cli)
 {
     static const char *const flags[] = {"target", "storage", "target-project", "config",
                                         "device", "profile", "no-profiles"};
-    for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
+    for (size_t i = 0; i < countof(flags); i++) {
         if (cli_flag(cli, flags[i]) != NULL) {
             return true;
         }
@@ -159,7 +160,7 @@ static int carry_changes(struct cli *cli, const struct move *move, const json_t 
     }
     json_auto_t *request = json_pack("{s:s}", "name", new_name);
     bool has_changed = false;
-    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+    for (size_t i = 0; i < countof(fields); i++) {
         const json_t *was = json_object_get(before, fields[i]);
         json_t *now = json_object_get(after, fields[i]), *wanted = json_object_get(copy, fields[i]);
         if (json_is_object(wanted)) {

@@ -10,6 +10,7 @@
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -160,7 +161,7 @@ static void start_viewer(struct screen *screen)
 {
     char *uri = xasprintf("spice+unix://%s", screen->path), *option = xasprintf("--uri=%s", uri);
     const char *const viewers[][3] = {{"remote-viewer", uri, NULL}, {"spicy", option, NULL}};
-    for (size_t i = 0; i < sizeof viewers / sizeof *viewers && screen->viewer == 0; i++) {
+    for (size_t i = 0; i < countof(viewers) && screen->viewer == 0; i++) {
         pid_t pid = 0;
         if (program_start(&(struct program){.argv = viewers[i]}, &pid) == 0) {
             screen->viewer = pid;

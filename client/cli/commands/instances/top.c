@@ -9,6 +9,7 @@
 
 #include "server/model/keys/spelling.h"
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -139,7 +140,7 @@ static int print_sample(struct cli *cli, const struct sample *sample, size_t row
     json_t *raw = json_array();
     memcpy(sorted, sample->usages, sample->count * sizeof(*sorted));
     qsort(sorted, sample->count, sizeof(*sorted), by_use);
-    table_init(&table, headers, sizeof(headers) / sizeof(*headers));
+    table_init(&table, headers, countof(headers));
     table.row_lines = false;
     for (size_t i = 0; i < sample->count && (rows == 0 || i < rows); i++) {
         char *cpu = xasprintf("%.1f%%", sorted[i].percent), *memory = cli_bytes((double)sorted[i].memory);

@@ -6,10 +6,11 @@
 #include "client/cli/core/remote.h"
 
 #include "covey/v1/operation.pb-c.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 
 static const char *const stream_names[] = {"control", "fs"};
-enum { STREAMS = sizeof stream_names / sizeof *stream_names, SIDES = 2 };
+enum { STREAMS = countof(stream_names), SIDES = 2 };
 
 struct relay {
     /* By stream and side. A thread reads `stream` and writes to `other`. */

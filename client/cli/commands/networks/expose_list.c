@@ -7,6 +7,7 @@
 #include "client/cli/core/terminal.h"
 #include "proto/core/hint.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -89,7 +90,7 @@ static int print_exposures(struct cli *cli, struct covey_client *client, json_t 
     static const char *const headers[] = {"ADDRESS", "INSTANCE", "INSTANCE PORT", "NETWORK", "HEALTH", "PROJECT"};
     json_t *states = json_object();
     struct table table;
-    table_init(&table, headers, sizeof headers / sizeof *headers - !cli_switch(cli, "all-projects"));
+    table_init(&table, headers, countof(headers) - !cli_switch(cli, "all-projects"));
     for (size_t i = 0; i < json_array_size(exposures); i++) {
         json_t *one = json_array_get(exposures, i);
         const char *health = exposure_health(one, state_of(client, one, states));

@@ -4,6 +4,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 
 /* The caller frees the result. */
@@ -39,7 +40,7 @@ int run_network_list_failover(struct cli *cli, struct error *err)
     const json_t *address = NULL;
     struct table table;
     size_t i = 0;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     json_array_foreach(addresses, i, address)
     {
         char *holders = join_names(address, "holders");

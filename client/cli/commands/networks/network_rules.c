@@ -8,6 +8,7 @@
 #include "client/cli/core/terminal.h"
 #include "covey/v1/network_acl.pb-c.h"
 #include "proto/core/hint.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -289,7 +290,7 @@ int run_balancer_list(struct cli *cli, struct error *err)
     if (list_in_network(cli, "NetworkLoadBalancers/ListNetworkLoadBalancers", &client, &reply, err) != STATUS_OK) {
         return (int)err->code;
     }
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     const json_t *balancers = json_object_get(reply, "load_balancers");
     json_array_foreach(balancers, i, balancer)
     {
@@ -419,7 +420,7 @@ int run_peer_list(struct cli *cli, struct error *err)
     if (list_in_network(cli, "NetworkPeers/ListNetworkPeers", &client, &reply, err) != STATUS_OK) {
         return (int)err->code;
     }
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     const json_t *peers = json_object_get(reply, "peers");
     json_array_foreach(peers, i, peer)
     {

@@ -6,6 +6,7 @@
 #include "client/cli/core/output.h"
 
 #include "server/model/keys/spelling.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -37,7 +38,7 @@ int run_zone_list(struct cli *cli, struct error *err)
         return (int)err->code;
     }
     struct table table;
-    table_init(&table, headers + first, sizeof headers / sizeof *headers - first);
+    table_init(&table, headers + first, countof(headers) - first);
     const json_t *zones = json_object_get(reply, "zones");
     for (size_t i = 0; i < json_array_size(zones); i++) {
         const json_t *zone = json_array_get(zones, i);
@@ -79,7 +80,7 @@ int run_zone_record_list(struct cli *cli, struct error *err)
         return status;
     }
     struct table table;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     const json_t *records = json_object_get(reply, "records");
     for (size_t i = 0; i < json_array_size(records); i++) {
         const json_t *record = json_array_get(records, i);

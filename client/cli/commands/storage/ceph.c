@@ -6,6 +6,7 @@
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -80,7 +81,7 @@ int run_ceph_status(struct cli *cli, struct error *err)
     if (for_people) {
         print_summary(status);
     }
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     json_array_foreach(json_object_get(status, "osds"), i, osd)
     {
         char *used = size_of(osd, "used"), *size = size_of(osd, "size");
@@ -126,7 +127,7 @@ void ceph_describe_plan(const json_t *plan, struct buf *out)
     const json_t *one = NULL;
     struct table table;
     size_t i = 0;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, countof(headers));
     json_array_foreach(json_object_get(plan, "disks"), i, one)
     {
         const char *content = json_text(one, "content"), *osd = json_text(one, "osd");

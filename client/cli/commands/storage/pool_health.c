@@ -3,6 +3,7 @@
 
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
+#include <stdcountof.h>
 
 static json_t *describe_device(const json_t *device)
 {
@@ -13,7 +14,7 @@ static json_t *describe_device(const json_t *device)
     struct buf text = {0};
     buf_printf(&text, "%s (%s%s%s) %s", str_empty(path) ? "a device" : path, layer,
                str_empty(serial) ? "" : ", serial ", serial, str_empty(detail) ? "is ok" : detail);
-    for (size_t i = 0; i < sizeof counters / sizeof *counters; i++) {
+    for (size_t i = 0; i < countof(counters); i++) {
         const json_int_t count = json_integer_value(json_object_get(device, counters[i][0]));
         if (count > 0) {
             buf_printf(&text, "; %lld %s error%s", (long long)count, counters[i][1], count == 1 ? "" : "s");

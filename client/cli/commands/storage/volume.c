@@ -6,6 +6,7 @@
 #include "client/cli/core/remote.h"
 #include "proto/core/hint.h"
 #include "server/model/devices/volume_source.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -14,7 +15,7 @@ static char *split_volume_type(char *word, const char **type)
 {
     static const char *const types[] = {"custom", "container", "virtual-machine", "image"};
     *type = NULL;
-    for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
+    for (size_t i = 0; i < countof(types); i++) {
         size_t len = strlen(types[i]);
         if (strncmp(word, types[i], len) == 0 && word[len] == '/') {
             *type = types[i];

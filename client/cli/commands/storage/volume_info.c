@@ -8,6 +8,7 @@
 #include "client/cli/core/terminal.h"
 #include "proto/core/cleanup.h"
 #include "server/model/backups/consistency.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -87,7 +88,7 @@ static void print_snapshots(const json_t *snapshots)
     struct table table;
     json_t *one = NULL;
     size_t index = 0;
-    table_init(&table, headers, count_columns(snapshots, sizeof headers / sizeof *headers));
+    table_init(&table, headers, count_columns(snapshots, countof(headers)));
     json_array_foreach(snapshots, index, one)
     {
         char expires[CLI_SHORT_TIME_SIZE], note[NOTE_BYTES_MAX];
@@ -104,7 +105,7 @@ static void print_backups(const json_t *backups)
     struct table table;
     json_t *one = NULL;
     size_t index = 0;
-    table_init(&table, headers, count_columns(backups, sizeof headers / sizeof *headers));
+    table_init(&table, headers, count_columns(backups, countof(headers)));
     json_array_foreach(backups, index, one)
     {
         char taken[CLI_SHORT_TIME_SIZE], expires[CLI_SHORT_TIME_SIZE], note[NOTE_BYTES_MAX];

@@ -6,6 +6,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -129,7 +130,7 @@ static int choose_columns(struct cli *cli, struct covey_client *client, struct c
         letters = clustered ? "etndcuL" : "etndcu";
         letters += cli_switch(cli, "all-projects") ? 0 : 1;
     }
-    return columns_choose(columns, sizeof(columns) / sizeof(*columns), letters, chosen, err);
+    return columns_choose(columns, countof(columns), letters, chosen, err);
 }
 
 static int list_volumes(struct cli *cli, struct covey_client *client, const char *pool, const char *filter,

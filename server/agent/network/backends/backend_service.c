@@ -10,6 +10,7 @@
 #include "server/agent/runtime/abilities.h"
 #include "server/helpers/common/socket_states.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -209,7 +210,7 @@ void backends__bind(struct host *host)
         RPC_METHOD(Internal_BackendAgent, ListBackends, list_backends),
         RPC_METHOD(Internal_BackendAgent, InspectBackend, inspect_backend),
     };
-    rpc_bind("covey.internal.v1.BackendAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.BackendAgent", bindings, countof(bindings), host);
     address_probe__bind(host);
     firewall_checks__bind(host);
 }

@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <poll.h>
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -54,7 +55,7 @@ static int find_socket(int family, int index)
     }
     const int fd = neighbor_open(family, index, true);
     if (fd >= 0) {
-        covey_assert(runner.socket_count < sizeof runner.sockets / sizeof *runner.sockets);
+        covey_assert(runner.socket_count < countof(runner.sockets));
         runner.sockets[runner.socket_count++] = (struct link_socket){fd, family, index, true};
     }
     return fd;
@@ -311,7 +312,7 @@ static int64_t take_step(void)
 /* Frames are handled as they arrive, and can bring the step forward. */
 static void wait_for_step(int64_t next_ms)
 {
-    struct pollfd fds[1 + sizeof runner.sockets / sizeof *runner.sockets] = {{.fd = runner.wake_fd, .events = POLLIN}};
+    struct pollfd fds[1 + countof(runner.sockets)] = {{.fd = runner.wake_fd, .events = POLLIN}};
     for (size_t i = 0; i < runner.socket_count; i++) {
         fds[1 + i] = (struct pollfd){.fd = runner.sockets[i].fd, .events = POLLIN};
     }

@@ -6,6 +6,7 @@
 
 #include "server/agent/system/nftables.h"
 
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -132,7 +133,7 @@ static struct {
     bool has_fence, has_filters;
     char *installed; /* NULL if unknown */
 } tables[] = {{"ip", AF_INET, false, true}, {"arp", AF_INET, true, false}, {"ip6", AF_INET6, true, true}};
-enum { TABLE_COUNT = sizeof tables / sizeof *tables };
+enum { TABLE_COUNT = countof(tables) };
 
 /* Replacing a table empties its set. */
 static bool must_lift_fence(int family, int64_t now_ms)

@@ -6,6 +6,7 @@
 #include "server/agent/network/network_private.h"
 
 #include <errno.h>
+#include <stdcountof.h>
 
 static char *hwaddr_text(const uint8_t hwaddr[MAC_BYTES], struct arena *arena)
 {
@@ -89,5 +90,5 @@ void failover__bind(void)
         RPC_METHOD(Internal_Agent, ReportFailoverAddresses, report_addresses),
         RPC_METHOD(Internal_Agent, DrainFailoverAddresses, drain_addresses),
     };
-    rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.Agent", bindings, countof(bindings), NULL);
 }

@@ -5,6 +5,7 @@
 #include "server/agent/system/specs.h"
 #include <arpa/inet.h>
 #include <limits.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -121,7 +122,7 @@ static void add_acls(struct buf *out, const Covey__V1__NetworkAcl *const *acls, 
                      const struct acl_verdicts *verdicts, const char *ingress, const char *egress)
 {
     static const char *const actions[] = {"drop", "reject", "allow"}; /* in order of precedence */
-    for (size_t i = 0; i < sizeof actions / sizeof *actions; i++) {
+    for (size_t i = 0; i < countof(actions); i++) {
         for (size_t k = 0; k < count; k++) {
             add_action(out, verdicts, ingress, acls[k]->ingress, acls[k]->n_ingress, actions[i]);
             add_action(out, verdicts, egress, acls[k]->egress, acls[k]->n_egress, actions[i]);
@@ -155,7 +156,7 @@ static void add_gateway_guard(struct buf *out, const struct acl_target *target)
     const char *const addresses[] = {network_get(target->config, target->count, "ipv4.address"), target->own_ipv4,
                                      network_get(target->config, target->count, "ipv6.address"), target->own_ipv6};
     buf_puts(out, "  chain acl_to_gateway {\n");
-    for (size_t i = 0; i < sizeof addresses / sizeof *addresses; i++) {
+    for (size_t i = 0; i < countof(addresses); i++) {
         struct subnet own;
         char text[SUBNET_TEXT_MAX];
         if (str_empty(addresses[i]) ||
@@ -183,7 +184,7 @@ static void add_hooks(struct buf *out, const struct acl_target *target)
     static const char discovery[] = "icmpv6 type { nd-router-solicit, nd-router-advert, nd-neighbor-solicit, "
                                     "nd-neighbor-advert, mld2-listener-report } accept";
     buf_printf(out, "  chain acl_to_host {\n    %s\n", discovery);
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         const char *value = network_get(target->config, target->count, keys[i]);
         char text[SUBNET_TEXT_MAX];
         struct subnet own;

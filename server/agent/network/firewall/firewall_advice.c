@@ -6,6 +6,7 @@
 
 #include <ctype.h>
 #include <net/if.h>
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/socket.h>
 
@@ -370,7 +371,7 @@ static void examine_ports(struct inquiry *inquiry, const struct firewall_needs *
     }
     struct traffic traffic = {.packet = {.hook = FOREIGN_INPUT, .ipv6 = own.family == AF_INET6, .destination = own},
                               .uplinks = find_entrances(inquiry, &own)};
-    for (size_t i = 0; i < sizeof ports / sizeof *ports; i++) {
+    for (size_t i = 0; i < countof(ports); i++) {
         if (!ports[i].is_needed) {
             continue;
         }

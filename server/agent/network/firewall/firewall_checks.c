@@ -5,6 +5,7 @@
 #include "server/agent/network/overlay/overlay.h"
 #include "server/model/syntax.h"
 
+#include <stdcountof.h>
 #include <time.h>
 
 enum { LOCK_WAIT_S = 2, PEERS_MAX = 4096 };
@@ -148,5 +149,5 @@ void firewall_checks__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Internal_FirewallAgent, InspectFirewall, inspect_firewall)};
-    rpc_bind("covey.internal.v1.FirewallAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.FirewallAgent", bindings, countof(bindings), host);
 }

@@ -5,6 +5,7 @@
 #include "server/agent/system/tools.h"
 
 #include <ctype.h>
+#include <stdcountof.h>
 #include <string.h>
 
 enum { LIST_MS = 10000, TABLE_NAMES_BYTES_MAX = 4096 };
@@ -111,7 +112,7 @@ static bool translate_condition(struct buf *out, const char *option, bool negate
         {"-i", "iifname"},        {"-o", "oifname"},       {"-s", "saddr"},           {"-d", "daddr"},
         {"-p", "meta l4proto"},   {"--sport", "th sport"}, {"--sports", "th sport"},  {"--dport", "th dport"},
         {"--dports", "th dport"}, {"--state", "ct state"}, {"--ctstate", "ct state"}, {"--dst-type", "fib daddr type"}};
-    for (size_t i = 0; i < sizeof subjects / sizeof *subjects; i++) {
+    for (size_t i = 0; i < countof(subjects); i++) {
         if (!str_eq(option, subjects[i][0])) {
             continue;
         }

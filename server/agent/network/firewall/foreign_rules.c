@@ -3,6 +3,7 @@
 #include "foreign_firewall.h"
 
 #include <fnmatch.h>
+#include <stdcountof.h>
 #include <string.h>
 
 enum match { MATCH_NO, MATCH_MAYBE, MATCH_YES }; /* ordered, so that the minimum is "and", and the maximum "or" */
@@ -60,7 +61,7 @@ static enum match match_output(const struct search *search, const char *value)
 static enum match match_protocol(const struct search *search, const char *value)
 {
     static const char *const numbers[][2] = {{"6", "tcp"}, {"17", "udp"}, {"50", "esp"}};
-    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+    for (size_t i = 0; i < countof(numbers); i++) {
         value = str_eq(value, numbers[i][0]) ? numbers[i][1] : value;
     }
     if (search->packet->protocol == NULL) {
@@ -184,7 +185,7 @@ static const struct subject {
 /* Returns the subject with which the words begin, and moves *at past it; or NULL. */
 static const struct subject *take_subject(const char *const **at)
 {
-    for (size_t i = 0; i < sizeof subjects / sizeof *subjects; i++) {
+    for (size_t i = 0; i < countof(subjects); i++) {
         const char *const *words = subjects[i].words;
         size_t count = 0;
         while (count < SUBJECT_WORDS_MAX && words[count] != NULL && str_eq(words[count], (*at)[count])) {

@@ -5,6 +5,7 @@
 #include "server/agent/network/backends/backend_probes.h"
 #include "server/model/syntax.h"
 
+#include <stdcountof.h>
 #include <sys/socket.h>
 
 /* How long an idle connection is remembered. The long time is for open TCP connections, and is the kernel's own. */
@@ -38,7 +39,7 @@ static const struct family {
     {AF_INET6, "6", "ip6", "ipv6_addr", "icmpv6", "frag more-fragments 1", "frag frag-off != 0",
      "destination-unreachable, packet-too-big, time-exceeded, parameter-problem"},
 };
-enum { FAMILIES = sizeof families / sizeof *families };
+enum { FAMILIES = countof(families) };
 
 static const struct direction {
     const char *name, *hook;
@@ -70,7 +71,7 @@ static void add_sets(const struct family *family, struct buf *out)
                 {"closing", " . inet_proto . inet_service . inet_service"}, /* the flows that have had a FIN or RST */
                 {"portless", " . inet_proto"},                              /* pings and other protocols */
                 {"peers", ""}};                                             /* for fragments and ICMP errors */
-    for (size_t i = 0; i < sizeof sets / sizeof *sets; i++) {
+    for (size_t i = 0; i < countof(sets); i++) {
         buf_printf(out,
                    "  set %s%s { type %s . %s%s; flags dynamic, timeout; timeout " BRIEF
                    "; gc-interval 15s; size %d; }\n",
@@ -189,7 +190,7 @@ void nic_acl_return_filters(const char *interface, struct buf *out)
 {
     static const char *const matches[] = {"dst " REJECTED_DESTINATION, "src " ANSWER_SOURCE};
     buf_printf(out, "qdisc replace dev %s clsact\n", interface);
-    for (size_t i = 0; i < sizeof matches / sizeof *matches; i++) {
+    for (size_t i = 0; i < countof(matches); i++) {
         buf_printf(out,
                    "filter replace dev %s egress pref 1 protocol all handle 800::%zu u32 match ether %s"
                    " action mirred ingress redirect dev %s\n",

@@ -9,6 +9,7 @@
 
 #include <fcntl.h>
 #include <linux/if_bridge.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -27,7 +28,7 @@ static int set_up_namespace(void *ud, struct error *err)
                                               {"ipv4/conf/all/arp_ignore", "0"},
                                               {"ipv4/conf/default/arp_ignore", "0"}};
     const int bytes = RECEIVE_BUFFER_BYTES;
-    for (size_t i = 0; i < sizeof settings / sizeof *settings; i++) {
+    for (size_t i = 0; i < countof(settings); i++) {
         if (tool__sysctl(settings[i][0], settings[i][1], true, err) != STATUS_OK) {
             return (int)err->code;
         }

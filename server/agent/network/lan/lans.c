@@ -9,6 +9,7 @@
 #include "server/agent/system/sysfs.h"
 
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -43,7 +44,7 @@ struct lan *lan__find(const struct network *network)
 static bool is_for_ovn(const struct network *network)
 {
     static const char *const keys[] = {"ipv4.gateway", "ipv6.gateway", "ipv4.ovn.ranges", "ipv6.ovn.ranges"};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         if (network__get(network, keys[i]) != NULL) {
             return true;
         }
@@ -329,5 +330,5 @@ static int list_lans(struct rpc_call *call, const Covey__V1__Empty *request, Cov
 void lans__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_LanAgent, ListLans, list_lans)};
-    rpc_bind("covey.internal.v1.LanAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.LanAgent", bindings, countof(bindings), host);
 }

@@ -2,6 +2,7 @@
 #include "overlay.h"
 #include "server/agent/system/link.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 static const char *family_word(const char *address)
@@ -137,7 +138,7 @@ bool overlay__plan_firewall(const struct network *network, struct firewall_plan 
                                         .own_ipv4 = network->own_ipv4,
                                         .own_ipv6 = network->own_ipv6,
                                         .local_addresses = overlay__list_local_addresses(state)};
-    for (size_t i = 0; i < sizeof families / sizeof *families; i++) {
+    for (size_t i = 0; i < countof(families); i++) {
         overlay->subnet_count += network__subnet(network, families[i], &overlay->subnets[overlay->subnet_count]);
     }
     return true;

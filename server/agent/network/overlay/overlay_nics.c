@@ -10,6 +10,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -93,7 +94,7 @@ static int64_t stamp_directories(const struct network *network)
 {
     uint64_t stamp = 0;
     bool exist = true;
-    for (size_t i = 0; i < sizeof directories / sizeof *directories; i++) {
+    for (size_t i = 0; i < countof(directories); i++) {
         char *path = xasprintf("%s/%s", network->dir, directories[i].name);
         struct stat st = {0};
         exist = stat(path, &st) == 0 && exist;
@@ -289,7 +290,7 @@ int overlay__reconcile_nics(const struct network *network, struct error *err)
 {
     struct nic_changes changes = begin_changes(network);
     int status = STATUS_OK;
-    for (size_t i = 0; i < sizeof directories / sizeof *directories && status == STATUS_OK; i++) {
+    for (size_t i = 0; i < countof(directories) && status == STATUS_OK; i++) {
         status = reconcile_directory(&changes, &directories[i], err);
     }
     if (status == STATUS_OK) {
@@ -391,7 +392,7 @@ static int change_nic(struct nic_changes *changes, int64_t id, const Covey__Inte
         add_entry(changes, nic->hwaddr, NULL);
     }
     free(old);
-    for (size_t i = 0; i < sizeof directories / sizeof *directories; i++) {
+    for (size_t i = 0; i < countof(directories); i++) {
         if (update_file(changes, &directories[i], id, nic, err) != STATUS_OK) {
             return (int)err->code;
         }

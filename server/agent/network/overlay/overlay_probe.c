@@ -12,6 +12,7 @@
 #include <linux/filter.h>
 #include <netinet/udp.h>
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -90,7 +91,7 @@ static int attach_filter(const struct probe *probe)
         BPF_STMT(BPF_RET, PACKET_BYTES_MAX),
         BPF_STMT(BPF_RET, 0),
     };
-    const struct sock_fprog program = {.len = sizeof code / sizeof *code, .filter = code};
+    const struct sock_fprog program = {.len = countof(code), .filter = code};
     return setsockopt(probe->receiver, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof program);
 }
 

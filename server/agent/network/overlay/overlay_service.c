@@ -3,6 +3,7 @@
 
 #include "covey/internal/v1/overlay.rpc.h"
 #include "proto/rpc/rpc.h"
+#include <stdcountof.h>
 
 /* Takes the lock of the host's networks, unless it returns NULL. */
 static struct network *lock_overlay(struct host *host, const char *name, struct error *err)
@@ -139,5 +140,5 @@ void overlay__bind(struct host *host)
         RPC_METHOD(Internal_OverlayAgent, UseOverlayKey, use_overlay_key),
         RPC_METHOD(Internal_OverlayAgent, ProbeTunnel, overlay__probe_tunnel),
     };
-    rpc_bind("covey.internal.v1.OverlayAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.OverlayAgent", bindings, countof(bindings), host);
 }

@@ -7,6 +7,7 @@
 #include "ovn_private.h"
 
 #include <errno.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -65,7 +66,7 @@ static char *format_entry(const char *time, const char *rule, const char *packet
 char *ovn__parse_acl_log_line(const char *line, const char *prefix, struct arena *arena)
 {
     const char *fields[5] = {line}; /* time, serial number, module, level, message */
-    for (size_t i = 1; i < sizeof fields / sizeof *fields; i++) {
+    for (size_t i = 1; i < countof(fields); i++) {
         const char *bar = strchr(fields[i - 1], '|');
         if (bar == NULL) {
             return NULL;

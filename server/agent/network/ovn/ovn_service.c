@@ -4,6 +4,7 @@
 #include "covey/internal/v1/ovn.rpc.h"
 #include "proto/rpc/rpc.h"
 
+#include <stdcountof.h>
 #include <sys/socket.h>
 
 enum {
@@ -111,5 +112,5 @@ void ovn__bind(struct host *host)
         RPC_METHOD(Internal_OvnAgent, SetUplinks, set_uplinks),
         RPC_METHOD(Internal_OvnAgent, ReadAclLog, read_acl_log),
     };
-    rpc_bind("covey.internal.v1.OvnAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.OvnAgent", bindings, countof(bindings), host);
 }

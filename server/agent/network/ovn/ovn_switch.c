@@ -5,6 +5,7 @@
 #include "server/agent/system/step.h"
 
 #include <fcntl.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -130,7 +131,7 @@ int ovs__check(const struct local_switch *sw, const char *integration_bridge, st
         check_running("ovn-controller", "OVN_RUNDIR", OVN_RUNDIR, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < sizeof required / sizeof *required; i++) {
+    for (size_t i = 0; i < countof(required); i++) {
         if (str_empty(ovsdb_map_get(sw->external_ids, required[i]))) {
             return error_set(err, STATUS_NOT_FOUND,
                              "Open vSwitch is not configured for OVN: external_ids:%s is not set", required[i]);

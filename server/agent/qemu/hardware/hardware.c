@@ -11,6 +11,7 @@
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/step.h"
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -430,7 +431,7 @@ json_t *hardware__describe_server(const struct part_owner *owner, const json_t *
 {
     static const char *const files[] = {"lock", "log", "sock"};
     json_t *in = json_copy((json_t *)part);
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+    for (size_t i = 0; i < countof(files); i++) {
         char *path = hardware__file(owner, part, files[i]);
         json_object_set_new(in, files[i], json_string(path));
         free(path);

@@ -2,6 +2,7 @@
 #include "hardware_parts.h"
 #include "proto/core/passing.h"
 #include "server/agent/qemu/iso.h"
+#include <stdcountof.h>
 #include <string.h>
 
 #define EMPTY_CONFIG "#cloud-config\n{}\n"
@@ -39,7 +40,7 @@ static int write_files(const struct device_view *view, const char *directory, st
                  {"user-data", find_data(view, "user-data", EMPTY_CONFIG)},
                  {"vendor-data", find_data(view, "vendor-data", EMPTY_CONFIG)},
                  {"network-config", find_data(view, "network-config", NULL)}};
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+    for (size_t i = 0; i < countof(files); i++) {
         const char *path = arena_printf(view->arena, "%s/%s", directory, files[i].name);
         if (files[i].text != NULL &&
             file_write_passing(path, files[i].text, strlen(files[i].text), 0600, err) != STATUS_OK) {

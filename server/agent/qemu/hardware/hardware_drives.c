@@ -14,6 +14,7 @@
 #include "server/model/machines/machine_hardware.h"
 #include "server/model/machines/machine_identity.h"
 #include <errno.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -141,7 +142,7 @@ static void keep_root(const json_t *now, json_t *part)
     static const char *const kept[] = {"device",   "bus",  "cache",  "readonly", "source",     "directory",
                                        "port",     "slot", "sata",   "usb",      "ports",      "io_ports",
                                        "revision", "ids",  "queues", "sector",   DRIVE_OWN_IDS};
-    for (size_t i = 0; i < sizeof kept / sizeof *kept; i++) {
+    for (size_t i = 0; i < countof(kept); i++) {
         hardware__copy_field(part, now, kept[i]);
     }
 }

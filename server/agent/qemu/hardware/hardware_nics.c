@@ -6,6 +6,7 @@
 #include "server/agent/system/sysfs.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -39,7 +40,7 @@ static void add_choices(const struct device_view *view, const struct device *dev
     }
     if (json_equal(json_object_get(now, "nic"), json_object_get(part, "nic")) &&
         hardware__flag(now, "e1000e") == is_e1000e) {
-        for (size_t i = 0; i < sizeof kept / sizeof *kept; i++) {
+        for (size_t i = 0; i < countof(kept); i++) {
             json_object_set(part, kept[i], json_object_get(now, kept[i]));
         }
         return;

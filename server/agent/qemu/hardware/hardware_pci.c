@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -119,7 +120,7 @@ static json_t *describe_selection(const struct device *device)
 {
     static const char *const keys[] = {"type", "address", "pci", "id", "vendorid", "productid"};
     json_t *selection = json_object();
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         json_object_set_new(selection, keys[i], json_string(device_get(device, keys[i]))); /* ignores NULL */
     }
     return selection;

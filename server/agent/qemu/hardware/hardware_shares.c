@@ -7,6 +7,7 @@
 #include "server/agent/system/host_context.h"
 #include "server/helpers/machine/config_share.h"
 #include "server/model/keys/key_table.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -20,7 +21,7 @@ enum { LOG_BYTES_MAX = 64 << 10 };
 static const char *find_program(void)
 {
     static const char *const paths[] = {"/usr/libexec/virtiofsd", "/usr/lib/qemu/virtiofsd", "/usr/lib/virtiofsd"};
-    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+    for (size_t i = 0; i < countof(paths); i++) {
         if (access(paths[i], X_OK) == 0) {
             return paths[i];
         }

@@ -11,6 +11,7 @@
 #include "server/model/keys/key_table.h"
 #include "server/model/machines/machine_hardware.h"
 #include "server/model/machines/machine_identity.h"
+#include <stdcountof.h>
 #include <sys/stat.h>
 
 enum { PORTS_MAX = 24, CPUS_MAX = 255, MODULES_MAX = 16 };
@@ -71,10 +72,10 @@ static const char *bus_of(const json_t *drive)
 
 static void copy_part_fields(json_t *to, const json_t *from, bool is_root)
 {
-    for (size_t i = 0; i < sizeof part_fields / sizeof *part_fields; i++) {
+    for (size_t i = 0; i < countof(part_fields); i++) {
         hardware__copy_field(to, from, part_fields[i].name);
     }
-    for (size_t i = 0; i < sizeof root_fields / sizeof *root_fields && is_root; i++) {
+    for (size_t i = 0; i < countof(root_fields) && is_root; i++) {
         hardware__copy_field(to, from, root_fields[i]);
     }
     if (parts__kind(from) == &drive_part) {
@@ -132,7 +133,7 @@ static bool is_within(const json_t *object, const char *name, int64_t min, int64
 
 static bool is_valid_part(const json_t *part)
 {
-    for (size_t i = 0; i < sizeof part_fields / sizeof *part_fields; i++) {
+    for (size_t i = 0; i < countof(part_fields); i++) {
         const json_t *value = json_object_get(part, part_fields[i].name);
         if (value != NULL && !(part_fields[i].max > 0 ? is_within(part, part_fields[i].name, 0, part_fields[i].max)
                                                       : json_is_boolean(value))) {
@@ -182,7 +183,7 @@ int layout__check(const json_t *layout, bool emulated, struct error *err)
         return error_set(err, STATUS_FAILED_PRECONDITION, "The virtual machine ran %s, but this member %s",
                          emulated ? "under KVM" : "under emulation", emulated ? "emulates machines" : "uses KVM");
     }
-    for (size_t i = 0; i < sizeof modules / sizeof *modules; i++) {
+    for (size_t i = 0; i < countof(modules); i++) {
         if (hardware__flag(layout, modules[i].fact) && !machine__has_module(modules[i].module)) {
             return error_set(err, STATUS_FAILED_PRECONDITION,
                              "The virtual machine needs QEMU's module %s, which this member lacks", modules[i].module);
@@ -304,7 +305,7 @@ static json_t *repeat_board(const json_t *layout, const struct firmware *firmwar
         return NULL;
     }
     json_t *facts = json_object();
-    for (size_t i = 0; i < sizeof board_facts / sizeof *board_facts; i++) {
+    for (size_t i = 0; i < countof(board_facts); i++) {
         hardware__copy_field(facts, layout, board_facts[i]);
     }
     return facts;
@@ -322,7 +323,7 @@ json_t *layout__choose_board(const struct runtime_start *start, const struct fir
         add_generation(start, facts);
     }
     json_t *config = json_object();
-    for (size_t i = 0; i < sizeof board_keys / sizeof *board_keys; i++) {
+    for (size_t i = 0; i < countof(board_keys); i++) {
         json_object_set_new(config, board_keys[i], json_string(layout__key(start, board_keys[i]))); /* skips NULL */
     }
     json_object_update_new(facts, json_pack("{s:b, s:I, s:o}", "smm", firmware->needs_smm, "firmware_bytes",

@@ -11,6 +11,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -208,7 +209,7 @@ int state_file__discard(const char *volume, struct error *err)
     static const char *const names[] = {RECORD_NAME, NEW_RECORD_NAME, STREAM_NAME};
     const int directory = open_directory(volume, err);
     int status = directory >= 0 ? STATUS_OK : (int)err->code;
-    for (size_t i = 0; i < sizeof names / sizeof *names && status == STATUS_OK; i++) {
+    for (size_t i = 0; i < countof(names) && status == STATUS_OK; i++) {
         if (unlinkat(directory, names[i], 0) == 0 ? fsync(directory) < 0 : errno != ENOENT) {
             status = error_errno(err, errno, "Failed to delete the machine's saved state");
         }

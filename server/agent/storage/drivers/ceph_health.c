@@ -6,6 +6,7 @@
 #include "server/agent/system/tools.h"
 #include <fnmatch.h>
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <string.h>
 
 enum { FULL_QUERY_MS = 10 * 1000, NOT_FULL_MS = 2000 };
@@ -60,7 +61,7 @@ static struct ceph_complaint find_meaning(const PoolSpec *pool, const char *code
     if (str_eq(code, "OSDMAP_FLAGS") && message != NULL && strstr(message, "pause") != NULL) {
         return (struct ceph_complaint){"reads or writes are paused", CEPH_PAUSE_FIX, CEPH_STOPPED};
     }
-    for (size_t i = 0; i < sizeof meanings / sizeof *meanings; i++) {
+    for (size_t i = 0; i < countof(meanings); i++) {
         if (fnmatch(meanings[i].code, code, 0) == 0) {
             return meanings[i].complaint;
         }

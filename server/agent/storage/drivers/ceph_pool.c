@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdckdint.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -57,7 +58,7 @@ int ceph__usable(char **version, struct error *err)
     static const char *const programs[][2] = {
         {"rbd", "ceph-common"}, {"ceph", "ceph-common"}, {"mkfs.ext4", "e2fsprogs"}};
     struct buf text = {0};
-    for (size_t i = 0; i < sizeof(programs) / sizeof(programs[0]); i++)
+    for (size_t i = 0; i < countof(programs); i++)
         if (!host__has_tool(programs[i][0]))
             return error_set(
                 err, STATUS_FAILED_PRECONDITION,

@@ -5,6 +5,7 @@
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/tools.h"
 #include "server/model/storage/storage_keys.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/xattr.h>
@@ -17,12 +18,12 @@ enum { MOUNT_MS = 80 * 1000 };
 bool cephfs__unpack(struct share *fs, json_t *saved)
 {
     const char **fields[] = {&fs->ceph.cluster, &fs->ceph.user, &fs->ceph.name, &fs->path, &fs->member};
-    const char *values[sizeof fields / sizeof *fields] = {0};
+    const char *values[countof(fields)] = {0};
     int fscache = 0;
     const bool valid =
         json_unpack(saved, "{s:s,s:s,s:s,s:s,s:s,s:b}", "cluster", &values[0], "user", &values[1], "name", &values[2],
                     "path", &values[3], "member", &values[4], "fscache", &fscache) == 0;
-    for (size_t i = 0; i < sizeof fields / sizeof *fields && valid; i++) {
+    for (size_t i = 0; i < countof(fields) && valid; i++) {
         *fields[i] = arena_strdup(&fs->arena, values[i]);
     }
     fs->ceph.fscache = fscache != 0;

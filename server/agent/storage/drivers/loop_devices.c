@@ -7,6 +7,7 @@
 #include <fcntl.h>
 #include <linux/loop.h>
 #include <linux/magic.h>
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/statfs.h>
@@ -39,7 +40,7 @@ static unsigned find_direct_sector_bytes(const char *path)
     if (fd < 0 || fstatfs(fd, &fs) < 0 || (fs.f_type != EXT4_SUPER_MAGIC && fs.f_type != XFS_SUPER_MAGIC)) {
         return 0;
     }
-    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
+    for (size_t i = 0; i < countof(sizes); i++) {
         if (pread(fd, sector, sizes[i], 0) >= 0) {
             return sizes[i];
         }

@@ -11,6 +11,7 @@
 #include "server/agent/system/tools.h"
 #include "sizes.h"
 #include <errno.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -29,7 +30,7 @@ static int check_usable(char **version, struct error *err)
     if (kernel_modules_need("dm_thin_pool", false, ERROR_IGNORED))
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Storage driver \"lvm\" is not available on this host: the kernel lacks dm_thin_pool");
-    for (size_t i = 0; i < sizeof(programs) / sizeof(programs[0]); i++) {
+    for (size_t i = 0; i < countof(programs); i++) {
         why = (struct error)ERROR_INIT;
         if (tool__run_for((const char *const[]){programs[i][0], programs[i][1], NULL}, NULL, &text, HELPER_QUICK_MS_MAX,
                           &why)) {

@@ -8,6 +8,7 @@
 #include "server/model/storage/nfs_rules.h"
 #include "server/model/storage/storage_keys.h"
 #include <errno.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -43,10 +44,10 @@ json_t *nfs__pack(const struct share *fs)
 bool nfs__unpack(struct share *fs, json_t *saved)
 {
     const char **fields[] = {&fs->nfs.host, &fs->path, &fs->nfs.options, &fs->member};
-    const char *values[sizeof fields / sizeof *fields] = {0};
+    const char *values[countof(fields)] = {0};
     const bool valid = json_unpack(saved, "{s:s,s:s,s:s,s:s}", "host", &values[0], "path", &values[1], "options",
                                    &values[2], "member", &values[3]) == 0;
-    for (size_t i = 0; i < sizeof fields / sizeof *fields && valid; i++) {
+    for (size_t i = 0; i < countof(fields) && valid; i++) {
         *fields[i] = arena_strdup(&fs->arena, values[i]);
     }
     return valid;

@@ -4,6 +4,7 @@
 #include "server/agent/system/files.h"
 #include <errno.h>
 #include <limits.h>
+#include <stdcountof.h>
 #include <unistd.h>
 
 enum { SHUTDOWN_ANSWER_MS = 10 * 1000 };
@@ -26,7 +27,7 @@ const char *share__read_owner(struct share *fs)
 
 int share__create_directories(struct share *fs, struct error *err)
 {
-    for (size_t i = 0; i < sizeof directories / sizeof *directories; i++) {
+    for (size_t i = 0; i < countof(directories); i++) {
         if (dir_make(share__path(fs, directories[i], NULL), 0700, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -37,7 +38,7 @@ int share__create_directories(struct share *fs, struct error *err)
 /* Only empty directories are removed, so no data can be lost here. */
 int share__release_directories(struct share *fs, struct error *err)
 {
-    for (size_t i = 0; i < sizeof directories / sizeof *directories; i++) {
+    for (size_t i = 0; i < countof(directories); i++) {
         if (pool_dir__remove_empty(share__path(fs, directories[i], NULL), ERROR_IGNORED) != STATUS_OK) {
             return STATUS_OK;
         }

@@ -9,6 +9,7 @@
 #include "share.h"
 #include <errno.h>
 #include <pthread.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -21,7 +22,7 @@ extern const struct storage_driver driver_dir, driver_btrfs, driver_lvm, driver_
 
 static const struct storage_driver *const drivers[] = {&driver_cephfs, &driver_nfs,  &driver_btrfs, &driver_lvm,
                                                        &driver_zfs,    &driver_ceph, &driver_dir};
-enum { DRIVERS = sizeof(drivers) / sizeof(drivers[0]) };
+enum { DRIVERS = countof(drivers) };
 
 const struct storage_driver *driver__find(const char *name, struct error *err)
 {

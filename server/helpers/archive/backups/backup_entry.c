@@ -5,6 +5,7 @@
 #include "server/model/machines/machine_files.h"
 #include "server/model/machines/machine_state_keys.h"
 #include <endian.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -29,7 +30,7 @@ static void store_acls(struct archive_entry *entry, const char *path)
     }
     archive_entry_acl_clear(entry);
     archive_entry_set_perm(entry, st.st_mode & PERMISSIONS); /* setting the ACL changed the permissions */
-    for (size_t i = 0; i < sizeof(lists) / sizeof(*lists); i++) {
+    for (size_t i = 0; i < countof(lists); i++) {
         ssize_t size = lgetxattr(path, lists[i], value, sizeof(value));
         if (size > 0) {
             archive_entry_xattr_add_entry(entry, lists[i], value, (size_t)size);
@@ -55,7 +56,7 @@ void helper__add_acl(struct archive_entry *entry, bool is_default, const void *a
         uint32_t id = 0;
         memcpy(&id, value + at + 4, sizeof(id));
         id = le32toh(id);
-        for (size_t i = 0; i < sizeof(tags) / sizeof(*tags); i++) {
+        for (size_t i = 0; i < countof(tags); i++) {
             const int64_t inside =
                 tags[i].named ? id_ranges_inside(owners, tags[i].tag == ARCHIVE_ENTRY_ACL_GROUP, id) : -1;
             /* -1 and UINT32_MAX are IDs outside the container */
@@ -73,7 +74,7 @@ void helper__adopt_lists(struct archive_entry *entry, const struct id_ranges *ow
     size_t size = 0;
     archive_entry_xattr_reset(entry);
     while (archive_entry_xattr_next(entry, &name, &value, &size) == ARCHIVE_OK) {
-        for (size_t i = 0; i < sizeof(lists) / sizeof(*lists); i++) {
+        for (size_t i = 0; i < countof(lists); i++) {
             if (str_eq(name, lists[i])) {
                 helper__add_acl(entry, i == 1, value, size, owners);
             }

@@ -8,6 +8,7 @@
 #include "server/lib/yaml/yaml_json.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <stdcountof.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -107,7 +108,7 @@ static void prune_config(json_t *config)
 static size_t snapshot_prefix_length(const char *path)
 {
     static const char *const parents[] = {"backup/snapshots/", "backup/volume-snapshots/", MACHINE "-snapshots/"};
-    for (size_t i = 0; i < sizeof(parents) / sizeof(*parents); i++) {
+    for (size_t i = 0; i < countof(parents); i++) {
         if (str_prefix(path, parents[i])) {
             return strlen(parents[i]) + strcspn(path + strlen(parents[i]), "/");
         }

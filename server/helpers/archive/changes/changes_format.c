@@ -3,6 +3,7 @@
 
 #include "server/helpers/common/portable_files.h"
 #include "server/model/instances/id_ranges.h"
+#include <stdcountof.h>
 #include <string.h>
 
 enum { DIGIT_BITS = 7, DIGIT_MASK = 0x7f, DIGIT_MORE = 0x80 };
@@ -75,7 +76,7 @@ void manifest__put_entry(FILE *out, const struct manifest_entry *entry)
     if (entry->kind == ENTRY_FILE) {
         const uint64_t fields[] = {entry->device, entry->inode,   entry->changed_ns, entry->size,
                                    entry->links,  entry->settled, entry->has_pieces};
-        for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+        for (size_t i = 0; i < countof(fields); i++) {
             changes__put_number(out, fields[i]);
         }
     }

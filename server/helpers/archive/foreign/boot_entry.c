@@ -3,6 +3,7 @@
 
 #include "partitions.h"
 #include "server/model/machines/uefi_store.h"
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -219,7 +220,7 @@ void boot_entry__create(const struct file_range *disk, struct buf *store)
     if (find_loader(&fat, &efi, "BOOTX64", vendor) && str_eq(vendor, "BOOT")) {
         return;
     }
-    for (size_t i = 0; i < sizeof loaders / sizeof *loaders && store->len == 0; i++) {
+    for (size_t i = 0; i < countof(loaders) && store->len == 0; i++) {
         if (find_loader(&fat, &efi, loaders[i], vendor)) {
             write_store(&table, vendor, loaders[i], store);
         }

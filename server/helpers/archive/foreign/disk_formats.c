@@ -4,6 +4,7 @@
 
 #include "partitions.h"
 #include "server/helpers/archive/images/qcow2.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -335,7 +336,7 @@ int disk_formats__check(struct disk_file *disk, const char *name, struct error *
         return error_set(err, STATUS_INVALID_ARGUMENT, "%s is %s; %s", name, signature->what, signature->advice);
     }
     disk->format = signature != NULL && signature->format != NULL ? signature->format : "raw";
-    for (size_t i = 0; i < sizeof checks / sizeof *checks; i++) {
+    for (size_t i = 0; i < countof(checks); i++) {
         const char *problem =
             str_eq(checks[i].format, disk->format) ? checks[i].check(&disk->range, header, &bytes) : NULL;
         if (problem != NULL) {

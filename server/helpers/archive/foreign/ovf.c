@@ -7,6 +7,7 @@
 #include <libxml/parser.h>
 #include <libxml/parserInternals.h>
 #include <stdckdint.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -165,7 +166,7 @@ static int64_t parse_unit(const char *text)
 {
     static const char *const names[][2] = {{"KiloByte", "KB"}, {"MegaByte", "MB"}, {"GigaByte", "GB"}};
     enum { EXPONENT_MAX = 62 };
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         if (strncasecmp(text, names[i][0], strlen(names[i][0])) == 0 || same(text, names[i][1])) {
             return INT64_C(1024) << 10 * i;
         }
@@ -660,7 +661,7 @@ static const char *detect_encoding(const char **text, size_t *length)
                   {"<\0", 2, 0, "UTF-16LE"},
                   {"\0<", 2, 0, "UTF-16BE"},
                   {"\xef\xbb\xbf", 3, 3, "UTF-8"}};
-    for (size_t i = 0; i < sizeof starts / sizeof *starts; i++) {
+    for (size_t i = 0; i < countof(starts); i++) {
         if (*length >= starts[i].length && memcmp(*text, starts[i].start, starts[i].length) == 0) {
             *text += starts[i].skipped;
             *length -= starts[i].skipped;

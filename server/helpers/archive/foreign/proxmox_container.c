@@ -4,6 +4,7 @@
 #include "ovf.h"
 #include "server/helpers/archive/archive_io.h"
 #include "vzdump.h"
+#include <stdcountof.h>
 #include <string.h>
 
 enum {
@@ -90,7 +91,7 @@ static void read_system(struct proxmox_guest *guest)
         return;
     }
     proxmox_guest__set(guest, "image.os", "%s", ovf__printable(system, &guest->arena));
-    for (size_t i = 0; i < sizeof written / sizeof *written; i++) {
+    for (size_t i = 0; i < countof(written); i++) {
         proxmox_guest__get(guest, written[i]);
     }
 }
@@ -169,7 +170,7 @@ static void add_volume(struct container *in, struct proxmox_setting *setting, co
     const char *size = proxmox_setting__option(setting, "size");
     *volume = (struct container_volume){.key = setting != NULL ? setting->key : "rootfs", .mount_point = mount_point};
     proxmox_setting__main_option(setting, "volume");
-    for (size_t i = 0; i < sizeof former / sizeof *former; i++) {
+    for (size_t i = 0; i < countof(former); i++) {
         proxmox_setting__option(setting, former[i]);
     }
     volume->read_only = proxmox_guest__is_on(proxmox_setting__option(setting, "ro"));

@@ -3,6 +3,7 @@
 
 #include "foreign_note.h"
 #include "ovf.h"
+#include <stdcountof.h>
 #include <string.h>
 
 enum {
@@ -198,7 +199,7 @@ int proxmox_guest__read_common(struct proxmox_guest *guest, const char *name_key
         read_startup(guest, err) != STATUS_OK || read_architecture(guest, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < sizeof records / sizeof *records; i++) {
+    for (size_t i = 0; i < countof(records); i++) {
         proxmox_guest__get(guest, records[i]);
     }
     json_object_set_new(guest->machine, "memory_bytes", json_integer(bytes));

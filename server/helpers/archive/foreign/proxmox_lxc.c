@@ -4,6 +4,7 @@
 
 #include "ovf.h"
 #include "server/model/instances/oci_rules.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -37,7 +38,7 @@ static bool parse_map_line(const char *text, struct arena *arena, struct map_lin
         return false;
     }
     out->kind = str_eq(kind, "u") ? "uid" : "gid";
-    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+    for (size_t i = 0; i < countof(numbers); i++) {
         const char *word = strtok_r(NULL, " \t", &position);
         if (word == NULL || parse_i64(word, 0, UINT32_MAX, numbers[i]) != 0) {
             return false;

@@ -3,6 +3,7 @@
 #include "proxmox_machine.h"
 
 #include "vma_firmware.h"
+#include <stdcountof.h>
 #include <string.h>
 
 enum { NICS_MAX = 32, CPUS_MAX = UINT16_MAX, MIB = 1 << 20 };
@@ -25,7 +26,7 @@ static struct proxmox_setting *find(const struct proxmox_guest *guest, const cha
 /* Returns the position of a drive in the default boot order, or -1 for another key. */
 static int drive_position(const char *key)
 {
-    for (size_t i = 0; i < sizeof controllers / sizeof *controllers; i++) {
+    for (size_t i = 0; i < countof(controllers); i++) {
         const int index = proxmox_config__index(key, controllers[i]);
         if (index >= 0) {
             return (int)i * VMA_DEVICES + index;
@@ -144,7 +145,7 @@ static int read_disk_limits(struct proxmox_setting *setting, json_t *options, st
                   {"iops_rd", {"limits.read"}, "iops", 1},
                   {"iops_wr", {"limits.write"}, "iops", 1},
                   {"iops", {"limits.read", "limits.write"}, "iops", 1}};
-    for (size_t i = 0; i < sizeof limits / sizeof *limits && setting != NULL; i++) {
+    for (size_t i = 0; i < countof(limits) && setting != NULL; i++) {
         const char *const *keys = limits[i].keys;
         int64_t limit = 0;
         if (json_object_get(options, keys[0]) != NULL ||
@@ -179,7 +180,7 @@ static int add_disk(struct proxmox_guest *guest, const struct vma_device *device
                             json_boolean(proxmox_guest__is_on(proxmox_setting__option(setting, "ro"))));
     }
     proxmox_setting__main_option(setting, "file");
-    for (size_t i = 0; i < sizeof former / sizeof *former; i++) {
+    for (size_t i = 0; i < countof(former); i++) {
         proxmox_setting__option(setting, former[i]);
     }
     json_object_set_new(drive, "options", json_object());

@@ -5,6 +5,7 @@
 #include "server/helpers/archive/backups/backup_format.h"
 #include "server/helpers/archive/images/qcow2.h"
 #include <errno.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -118,7 +119,7 @@ static int find_id(const char *name, bool is_group)
         {"www-data", 33, 33}, {"backup", 34, 34},  {"operator", -1, 37}, {"list", 38, 38},      {"irc", 39, 39},
         {"src", -1, 40},      {"shadow", -1, 42},  {"utmp", -1, 43},     {"video", -1, 44},     {"sasl", -1, 45},
         {"plugdev", -1, 46},  {"staff", -1, 50},   {"users", -1, 100},   {"nobody", 65534, -1}, {"nogroup", -1, 65534}};
-    for (size_t i = 0; i < sizeof known / sizeof *known; i++) {
+    for (size_t i = 0; i < countof(known); i++) {
         if (str_eq(known[i].name, name)) {
             return is_group ? known[i].group : known[i].user;
         }

@@ -9,6 +9,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/param.h>
 #include <sys/wait.h>
@@ -303,7 +304,7 @@ bool disk_changes__find(struct restic_session *session, const json_t *older, con
         const char *kind;
         bool (*compare)(struct restic_session *, const json_t *, const json_t *, struct disk_changes *);
     } kinds[] = {{"extents", compare_extents}, {"zfs", compare_datasets}, {"rbd", compare_images}};
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+    for (size_t i = 0; i < countof(kinds); i++) {
         if (str_eq(helper__text(older, "kind"), kinds[i].kind) && str_eq(helper__text(newer, "kind"), kinds[i].kind)) {
             return kinds[i].compare(session, older, newer, changes);
         }

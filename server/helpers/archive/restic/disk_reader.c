@@ -11,6 +11,7 @@
 #include "server/helpers/common/sandbox.h"
 #include <fcntl.h>
 #include <glob.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
@@ -62,7 +63,7 @@ static int open_appliance(const char *appliance, int *tree, struct error *err)
     AUTO(close_descriptor) int directory = open(appliance, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     bool is_readable = directory >= 0 && fchmod(directory, 0755) == 0 &&
                        (mknodat(directory, "README.fixed", S_IFREG | 0644, 0) == 0 || errno == EEXIST);
-    for (size_t i = 0; i < sizeof names / sizeof *names && is_readable; i++) {
+    for (size_t i = 0; i < countof(names) && is_readable; i++) {
         is_readable = fchmodat(directory, names[i], 0644, 0) == 0;
     }
     *tree = is_readable ? sandbox__clone(directory) : -1;
@@ -108,7 +109,7 @@ static bool add_devices(bool emulates)
 {
     static const char *const paths[] = {"/dev/null", "/dev/urandom", "/dev/kvm"};
     bool added = mount("none", "dev", "tmpfs", MS_NOSUID | MS_NOEXEC, "size=4k,mode=0755") == 0;
-    for (size_t i = 0; i < sizeof paths / sizeof *paths && added; i++) {
+    for (size_t i = 0; i < countof(paths) && added; i++) {
         struct stat st;
         const char *inside = paths[i] + 1;
         if (stat(paths[i], &st) < 0 || (emulates && str_eq(paths[i], "/dev/kvm"))) {
@@ -195,7 +196,7 @@ static int run_reader(const void *ud, int messages, struct error *err)
     bool is_prepared = requests != NULL && replies != NULL && dup2(messages, STDOUT_FILENO) >= 0 &&
                        dup2(messages, STDERR_FILENO) >= 0 && setrlimit(RLIMIT_NPROC, &processes) == 0 &&
                        close(reader->disk) == 0 && close(reader->appliance) == 0 && clearenv() == 0;
-    for (size_t i = 0; i < sizeof environment / sizeof *environment && is_prepared; i++) {
+    for (size_t i = 0; i < countof(environment) && is_prepared; i++) {
         is_prepared = setenv(environment[i][0], environment[i][1], true) == 0;
     }
     if (!is_prepared) {

@@ -2,6 +2,7 @@
 #include "guestfs_library.h"
 
 #include <dlfcn.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -22,14 +23,14 @@ int guestfs_library__load(struct guestfs_library *out, struct error *err)
                      {FUNCTION(ls)},         {FUNCTION(lstatnslist)},
                      {FUNCTION(readlink)},   {FUNCTION(free_statns_list)},
                      {FUNCTION(pread)}};
-    static_assert(sizeof functions / sizeof *functions == sizeof *out / sizeof(void *), "each function has a row");
+    static_assert(countof(functions) == sizeof *out / sizeof(void *), "each function has a row");
     void *library = dlopen("libguestfs.so.0", RTLD_NOW);
     if (library == NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The files in a disk need libguestfs: install the package libguestfs0 on this member, or "
                          "restore the disk as a block volume");
     }
-    for (size_t i = 0; i < sizeof functions / sizeof *functions; i++) {
+    for (size_t i = 0; i < countof(functions); i++) {
         void *function = dlsym(library, functions[i].symbol);
         if (function == NULL) {
             return error_set(err, STATUS_FAILED_PRECONDITION, "This member's libguestfs lacks %s", functions[i].symbol);

@@ -4,6 +4,7 @@
 
 #include "proto/core/file_name.h"
 #include "server/helpers/archive/commands.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -92,7 +93,7 @@ static void read_tree(void *ud, const char *line)
     size_t i = 0;
     json_array_foreach(json_object_get(tree, "nodes"), i, node)
     {
-        for (size_t k = 0; k < sizeof numbers / sizeof *numbers; k++) {
+        for (size_t k = 0; k < countof(numbers); k++) {
             const double value = json_real_value(json_object_get(node, numbers[k]));
             json_object_set_new(node, numbers[k], json_integer(value >= 0 && value < 0x1p63 ? (json_int_t)value : 0));
         }

@@ -12,6 +12,7 @@
 #include <sched.h>
 #include <seccomp.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -94,7 +95,7 @@ static int add_host_files(const struct restic_session *session, struct error *er
 {
     static const char *const paths[] = {"/usr",       "/lib",          "/lib64", "/etc/ld.so.cache", "/etc/resolv.conf",
                                         "/etc/hosts", "/etc/ssl/certs"};
-    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+    for (size_t i = 0; i < countof(paths); i++) {
         if (access(paths[i], F_OK) == 0 && helper__bind_read_only(paths[i], paths[i], err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -119,7 +120,7 @@ static int prepare_mount_point(const char *path, struct error *err)
     if (dir_make(path + 1, 0700, err) != STATUS_OK || dir_make("dev", 0755, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < sizeof devices / sizeof *devices; i++) {
+    for (size_t i = 0; i < countof(devices); i++) {
         if (mknod(devices[i] + 1, S_IFREG, 0) < 0 || mount(devices[i], devices[i] + 1, NULL, MS_BIND, NULL) < 0) {
             return error_errno(err, errno, "Failed to mount %s", devices[i]);
         }
@@ -165,7 +166,7 @@ static int64_t find_unmapped_owner(struct restic_session *session, const struct 
     static const char *const parts[] = {".", "config", "keys", "locks", "data", "index", "snapshots"};
     const char *location = helper__text(session->repository, "location");
     const bool is_directory = *helper__text(session->repository, "directory") != '\0';
-    for (size_t i = 0; i < sizeof parts / sizeof *parts && is_directory; i++) {
+    for (size_t i = 0; i < countof(parts) && is_directory; i++) {
         struct stat st;
         if (stat(arena_printf(&session->arena, "%s/%s", location, parts[i]), &st) < 0) {
             continue; /* restic reports that */
@@ -264,9 +265,9 @@ static int build_environment(struct restic_session *session, const char *out[ENV
         (*helper__text(repository, "access_key") == '\0' || *helper__text(repository, "secret_key") == '\0')) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "A bucket needs an access key and a secret key");
     }
-    size_t count = sizeof constant / sizeof *constant;
+    size_t count = countof(constant);
     memcpy(out, constant, sizeof constant);
-    for (size_t i = 0; i < sizeof variables / sizeof *variables; i++) {
+    for (size_t i = 0; i < countof(variables); i++) {
         if (*helper__text(repository, variables[i][1]) != '\0') {
             out[count++] = arena_printf(arena, "%s=%s", variables[i][0], helper__text(repository, variables[i][1]));
         }

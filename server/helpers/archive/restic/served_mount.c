@@ -4,6 +4,7 @@
 #include "proto/core/cleanup.h"
 #include <fcntl.h>
 #include <signal.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <sys/mount.h>
 #include <sys/prctl.h>
@@ -29,7 +30,7 @@ static int create_mount(int device, bool is_file, struct error *err)
         {"fd", number}, {"rootmode", is_file ? "100000" : "40000"}, {"user_id", "0"}, {"group_id", "0"}};
     AUTO(close_descriptor) int context = fsopen("fuse", FSOPEN_CLOEXEC);
     bool configured = context >= 0 && fsconfig(context, FSCONFIG_SET_FLAG, "allow_other", NULL, 0) == 0;
-    for (size_t i = 0; i < sizeof options / sizeof *options && configured; i++) {
+    for (size_t i = 0; i < countof(options) && configured; i++) {
         configured = fsconfig(context, FSCONFIG_SET_STRING, options[i][0], options[i][1], 0) == 0;
     }
     const int tree = configured && fsconfig(context, FSCONFIG_CMD_CREATE, NULL, NULL, 0) == 0

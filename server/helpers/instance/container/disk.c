@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sched.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/fsuid.h>
@@ -68,7 +69,7 @@ static int set_propagation(int tree, const char *name, struct error *err)
     } kinds[] = {{"private", MS_PRIVATE}, {"shared", MS_SHARED}, {"slave", MS_SLAVE}, {"unbindable", MS_UNBINDABLE}};
     struct mount_attr attributes = {0};
     const unsigned deep = str_prefix(name, "r") ? AT_RECURSIVE : 0;
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+    for (size_t i = 0; i < countof(kinds); i++) {
         if (str_eq(kinds[i].name, name + (deep != 0))) {
             attributes.propagation = kinds[i].value;
         }

@@ -14,6 +14,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <poll.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -157,7 +158,7 @@ static int resolve_location(const char *path, struct file_location *out, struct 
 bool file__harmless_device(const struct file_work *work, const struct stat *st)
 {
     static const unsigned minors[] = {3, 5, 7, 8, 9}; /* null, zero, full, random, urandom */
-    for (size_t i = 0; i < sizeof(minors) / sizeof(minors[0]); i++) {
+    for (size_t i = 0; i < countof(minors); i++) {
         if (S_ISCHR(st->st_mode) && major(st->st_rdev) == MEMORY_DEVICES && minor(st->st_rdev) == minors[i]) {
             return true;
         }

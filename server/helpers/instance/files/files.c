@@ -14,6 +14,7 @@
 #include <limits.h>
 #include <linux/close_range.h>
 #include <linux/openat2.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -389,7 +390,7 @@ int file__run(struct file_work *work, struct error *err)
     if (enter_container(work, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < sizeof commands / sizeof *commands; i++) {
+    for (size_t i = 0; i < countof(commands); i++) {
         if (str_eq(helper__text(work->in, "command"), commands[i].name)) {
             closed_disks_set(json_object_get(work->in, "closed"));
             const int status = commands[i].run(work, err);

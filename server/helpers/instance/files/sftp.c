@@ -8,6 +8,7 @@
 
 #include <endian.h>
 #include <errno.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -71,7 +72,7 @@ static void do_init(struct sftp *s)
     sftp__put_u32(&s->wire, 0);
     sftp__put_u8(&s->wire, ANSWER_VERSION);
     sftp__put_u32(&s->wire, VERSION);
-    for (size_t i = 0; i < sizeof(extensions) / sizeof(extensions[0]); i++) {
+    for (size_t i = 0; i < countof(extensions); i++) {
         sftp__put_text(&s->wire, extensions[i][0]);
         sftp__put_text(&s->wire, extensions[i][1]);
     }
@@ -95,7 +96,7 @@ static void serve_one(struct sftp *s, enum request type)
         return;
     }
     s->wire.id = sftp__take_u32(&s->wire);
-    for (size_t i = 0; i < sizeof(requests) / sizeof(requests[0]); i++) {
+    for (size_t i = 0; i < countof(requests); i++) {
         if (requests[i].type == type) {
             requests[i].serve(s);
             type = SERVED;

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <linux/fs.h>
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/statvfs.h>
@@ -98,7 +99,7 @@ void sftp__statvfs(struct sftp *s)
         const uint64_t values[] = {fs.f_bsize, fs.f_frsize, fs.f_blocks, fs.f_bfree,    fs.f_bavail, fs.f_files,
                                    fs.f_ffree, fs.f_favail, fs.f_fsid,   fs.f_flag & 3, fs.f_namemax};
         size_t at = sftp__begin(&s->wire, ANSWER_EXTENDED);
-        for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++) {
+        for (size_t i = 0; i < countof(values); i++) {
             sftp__put_u64(&s->wire, values[i]);
         }
         sftp__finish(&s->wire, at);

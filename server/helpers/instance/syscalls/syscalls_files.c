@@ -13,6 +13,7 @@
 #include <linux/capability.h>
 #include <sched.h>
 #include <seccomp.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/fsuid.h>
@@ -169,7 +170,7 @@ static bool device_allowed(mode_t mode, uint64_t device)
         unsigned major, minor;
     } allowed[] = {{1, 3}, {1, 5}, {1, 7}, {1, 8},
                    {1, 9}, {5, 0}, {5, 1}}; /* null, zero, full, random, urandom, tty, console */
-    for (size_t i = 0; i < sizeof(allowed) / sizeof(allowed[0]); i++)
+    for (size_t i = 0; i < countof(allowed); i++)
         if (S_ISCHR(mode) && major(device) == allowed[i].major && minor(device) == allowed[i].minor)
             return true;
     return false; /* anybody may create 0:0, the whiteout of overlayfs */

@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <sched.h>
 #include <seccomp.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -81,7 +82,7 @@ static char *options_of(const struct fuse_mount *mount)
                  {MS_NOEXEC, "noexec"}, {MS_NOATIME, "noatime"}, {MS_SYNCHRONOUS, "sync"}};
     struct buf options = {0};
     buf_puts(&options, mount->data);
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+    for (size_t i = 0; i < countof(kinds); i++) {
         if (mount->flags & kinds[i].flag) {
             buf_printf(&options, "%s%s", options.len > 0 ? "," : "", kinds[i].option);
         }

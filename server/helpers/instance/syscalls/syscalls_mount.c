@@ -9,6 +9,7 @@
 #include <limits.h>
 #include <linux/capability.h>
 #include <sched.h>
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
@@ -42,7 +43,7 @@ static uint64_t attributes_of(uint64_t flags)
                  {MS_NOEXEC, MOUNT_ATTR_NOEXEC},   {MS_NODIRATIME, MOUNT_ATTR_NODIRATIME},
                  {MS_NOATIME, MOUNT_ATTR_NOATIME}, {MS_STRICTATIME, MOUNT_ATTR_STRICTATIME}};
     uint64_t attributes = MOUNT_ATTR_NODEV;
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+    for (size_t i = 0; i < countof(kinds); i++) {
         attributes |= flags & kinds[i].flag ? kinds[i].attribute : 0;
     }
     return attributes;

@@ -5,6 +5,7 @@
 #include "syscalls.h"
 #include <errno.h>
 #include <seccomp.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -58,11 +59,10 @@ static int read_arguments(const char *text, struct scmp_arg_cmp out[ARGUMENTS])
             return -1;
         }
         size_t kind = 0;
-        while (kind < sizeof kinds / sizeof *kinds && !str_eq(word, kinds[kind].name) &&
-               !str_eq(word, kinds[kind].sign)) {
+        while (kind < countof(kinds) && !str_eq(word, kinds[kind].name) && !str_eq(word, kinds[kind].sign)) {
             kind++;
         }
-        if (kind == sizeof kinds / sizeof *kinds) {
+        if (kind == countof(kinds)) {
             return -1;
         }
         const uint64_t number = strtoull(value, NULL, 0), bits = strtoull(mask, NULL, 0);

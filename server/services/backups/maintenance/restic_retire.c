@@ -4,6 +4,7 @@
 
 #include "server/core/operations/warn.h"
 #include "server/services/backups/repository.h"
+#include <stdcountof.h>
 
 struct project_use {
     const char *project;
@@ -51,7 +52,7 @@ static int check_unused(const struct maintenance *in, size_t snapshots_max, stru
 static int remove_files(const struct maintenance *in, size_t snapshots, struct error *err)
 {
     static const char *const parts[] = {"snapshots/", "index/", "data/", "config", "keys/"};
-    for (size_t i = 0; i < sizeof parts / sizeof *parts; i++) {
+    for (size_t i = 0; i < countof(parts); i++) {
         const char *prefix = arena_printf(in->arena, "%s/%s", in->current->path, parts[i]), **names = NULL;
         size_t count = 0;
         if (bucket_list_names(&in->bucket, prefix, in->arena, &names, &count, err) != STATUS_OK ||

@@ -13,6 +13,7 @@
 #include "server/services/backups/earlier_project.h"
 #include "server/services/networks/free_subnets.h"
 #include "server/services/networks/read/nic_networks.h"
+#include <stdcountof.h>
 #include <string.h>
 
 enum { CALL_MS = 5 * 60 * 1000 }; /* a network is created on every member */
@@ -149,7 +150,7 @@ static void create_acls(struct recreation *in, const char *project, const char *
     size_t k = 0;
     add_missing_acls(in, project, names, &list);
     for (size_t i = 0; i < list.count; i++) {
-        for (size_t d = 0; d < sizeof directions / sizeof *directions; d++) {
+        for (size_t d = 0; d < countof(directions); d++) {
             json_array_foreach(json_object_get(list.records[i], directions[d]), k, rule)
             {
                 add_missing_acls(in, project, backup_text(rule, "source"), &list);

@@ -5,6 +5,7 @@
 #include "server/model/devices/volume_source.h"
 #include "server/services/networks/read/nic_networks.h"
 #include "server/services/volumes/devices.h"
+#include <stdcountof.h>
 
 static void put_device(struct device_set *devices, const struct device_settings *device, struct arena *arena)
 {
@@ -264,7 +265,7 @@ static int adapt_addresses(struct sql *sql, struct adaptation *in, const struct 
         return (int)err->code;
     }
     settings_overlay(&next.options, &device->options, arena);
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         const struct setting address = {keys[i], settings_get(&device->options, keys[i])};
         const char *reason = NULL;
         if (address.value != NULL && !str_eq(address.value, "none") &&

@@ -16,6 +16,7 @@
 #include "server/services/volumes/replica_rows.h"
 #include "server/services/volumes/shown_users.h"
 #include "server/services/volumes/snapshots.h"
+#include <stdcountof.h>
 
 #define EXPIRED_SNAPSHOT_LIFE_NS (INT64_C(24) * 60 * 60 * 1000 * 1000 * 1000)
 
@@ -237,7 +238,7 @@ static Covey__V1__InstanceSnapshot earlier_settings(const struct recovery *recov
             settings_set(&config, one->key, one->value, arena);
         }
     }
-    for (size_t i = 0; i < sizeof of_root / sizeof *of_root; i++) {
+    for (size_t i = 0; i < countof(of_root); i++) {
         settings_set(&config, of_root[i], settings_get(&old->from.was, of_root[i]), arena);
     }
     out.config =

@@ -15,6 +15,7 @@
 #include "server/model/syntax.h"
 #include "server/services/backups/listing.h"
 #include "server/services/volumes/admission.h"
+#include <stdcountof.h>
 #include <string.h>
 
 typedef Covey__V1__RehearseBackupRequest Request;
@@ -324,5 +325,5 @@ void backup_rehearsals_bind(void)
     static const struct rpc_binding bindings[] = {RPC_METHOD(Api_BackupRehearsals, RehearseBackup, rehearse_backup)};
     op_register(&rehearsal_kind);
     rehearse__sweep_register();
-    rpc_bind("covey.v1.BackupRehearsals", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.BackupRehearsals", bindings, countof(bindings), NULL);
 }

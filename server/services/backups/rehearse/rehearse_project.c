@@ -6,6 +6,7 @@
 #include "server/core/base/restrictions.h"
 #include "server/services/projects/insert.h"
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 
 #define NAME_PREFIX "rehearsal-"
@@ -67,7 +68,7 @@ static int read_config(struct sql *sql, const struct rehearsal_run *run, struct 
     struct arena *arena = op_arena(run->op);
     struct restrictions rules = {0};
     int64_t source = 0;
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         settings_set(config, keys[i].key, keys[i].value, arena);
     }
     if (sql_get_int(sql, &source, err, "SELECT coalesce(max(id), 0) FROM projects WHERE name = ?1", "s",

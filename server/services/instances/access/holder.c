@@ -8,6 +8,7 @@
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
 #include "server/services/instances/instance.h"
+#include <stdcountof.h>
 
 /* On the leader. Sets *id if it grants a lease. An operation may have ended just before, so the caller reads the
  * instance again. */
@@ -208,5 +209,5 @@ void instance_holder_bind(void)
 {
     location_leases_enforce();
     holder_register("covey.v1.Instances", find_holder);
-    rpc_bind("covey.internal.v1.Instances", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.Instances", bindings, countof(bindings), NULL);
 }

@@ -7,6 +7,7 @@
 #include "server/services/networks/addresses/proxy_tenants.h"
 #include "smbios_uuid.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 /* One address of one NIC. */
@@ -48,7 +49,7 @@ static void add_claims(struct claims *out, const struct device_settings *device,
 {
     static const char *const keys[] = {"hwaddr", "ipv4.address", "ipv6.address"};
     const struct settings *options = &device->options;
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         struct claim claim = {.nic = device,
                               .device = device->name,
                               .network = networks_of_device(device),

@@ -5,6 +5,7 @@
 #include "server/model/instances/oci_rules.h"
 #include "server/model/instances/type_rules.h"
 #include "server/model/machines/machine_hardware.h"
+#include <stdcountof.h>
 
 static int check_keys(const struct instance *next, const struct settings *accepted, struct arena *arena,
                       struct error *err)
@@ -51,7 +52,7 @@ static int check_counts(const struct device_set *changed, const struct device_se
     if (count_with(changed, "type", "tpm") > 0 && count_with(all, "type", "tpm") > 1) {
         return error_invalid(err, "devices", "A virtual machine can have only one device of type tpm");
     }
-    for (size_t i = 0; i < sizeof buses / sizeof *buses; i++) {
+    for (size_t i = 0; i < countof(buses); i++) {
         if (count_with(all, "io.bus", buses[i].bus) > buses[i].max) {
             return error_invalid(err, "devices", "A virtual machine can have at most %zu disks with io.bus=%s",
                                  buses[i].max, buses[i].bus);

@@ -4,6 +4,7 @@
 #include "proto/core/hint.h"
 #include "server/model/device_rules.h"
 #include "server/model/instances/image_requirements.h"
+#include <stdcountof.h>
 #include <string.h>
 
 struct rule {
@@ -67,7 +68,7 @@ static int fulfill(const char *name, const char *text, struct instance *next, st
     if (str_eq(name, "cgroup") && (str_eq(text, "v1") || str_eq(text, "v2"))) {
         return STATUS_OK;
     }
-    for (size_t i = 0; i < sizeof rules / sizeof *rules; i++) {
+    for (size_t i = 0; i < countof(rules); i++) {
         if (str_eq(rules[i].name, name) && parse_bool(text, &value) == 0) {
             return value == rules[i].value && next->type == rules[i].type ? apply_rule(&rules[i], next, arena, err)
                                                                           : STATUS_OK;
@@ -82,7 +83,7 @@ static int fulfill(const char *name, const char *text, struct instance *next, st
 struct settings image_requirements_of_machine(const struct settings *config, struct arena *arena)
 {
     struct settings properties = {0};
-    for (size_t i = 0; i < sizeof rules / sizeof *rules; i++) {
+    for (size_t i = 0; i < countof(rules); i++) {
         const struct rule *rule = &rules[i];
         const char *value = settings_get(config, arena_printf(arena, REQUIREMENTS_PREFIX "%s", rule->name));
         if (rule->key != NULL) {

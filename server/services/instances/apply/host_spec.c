@@ -3,6 +3,7 @@
 
 #include "proto/core/size.h"
 #include "server/services/instances/read/pending_items.h"
+#include <stdcountof.h>
 
 static const char network_priority[] = "limits.network.priority"; /* it applies to the interfaces */
 
@@ -14,7 +15,7 @@ static bool is_id_map_key(const char *key)
 static bool is_host_key(const char *key)
 {
     static const char *const others[] = {"linux.kernel_modules", "raw.apparmor", "raw.lxc", "agent.freeze", "image.os"};
-    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
+    for (size_t i = 0; i < countof(others); i++) {
         if (str_eq(key, others[i])) {
             return true;
         }

@@ -8,6 +8,7 @@
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/volumes.h"
+#include <stdcountof.h>
 
 struct reserving {
     const struct instance *before, *after;
@@ -82,7 +83,7 @@ static bool keeps_addresses(const struct reserving *in, const struct device_sett
     if (next == NULL) {
         return false;
     }
-    for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
+    for (size_t i = 0; i < countof(options); i++) {
         if (!str_eq(settings_get(&nic->options, options[i]), settings_get(&next->options, options[i]))) {
             return false;
         }
@@ -105,7 +106,7 @@ static int list_allocated(struct sql *sql, const struct reserving *in, const cha
             ipv4_text((uint32_t)sql_int(rows, 1), ipv4);
         }
         const char *const texts[] = {ipv4, sql_text(rows, 2)};
-        for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+        for (size_t i = 0; i < countof(texts); i++) {
             if (str_empty(texts[i])) {
                 continue;
             }

@@ -3,6 +3,7 @@
 #include "private.h"
 
 #include "server/agent/instance/start_needs.h"
+#include <stdcountof.h>
 
 static int store_list(struct rpc_call *call, const BootList *request,
                       Covey__Internal__V1__StoreBootListResponse **response, struct error *err, void *ud)
@@ -58,8 +59,8 @@ void boot_bind(void)
         RPC_METHOD(Internal_BootAgent, FindMissing, find_missing),
     };
     static const struct rpc_binding on_leader[] = {RPC_METHOD(Internal_Boot, ReportStart, boot__report_start)};
-    rpc_bind("covey.internal.v1.BootAgent", on_members, sizeof on_members / sizeof *on_members, NULL);
-    rpc_bind("covey.internal.v1.Boot", on_leader, sizeof on_leader / sizeof *on_leader, NULL);
+    rpc_bind("covey.internal.v1.BootAgent", on_members, countof(on_members), NULL);
+    rpc_bind("covey.internal.v1.Boot", on_leader, countof(on_leader), NULL);
     boot__register_delivery();
     boot__begin();
 }

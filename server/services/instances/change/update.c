@@ -30,6 +30,7 @@
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/read/unfinished.h"
 #include "server/services/networks/read/ovn_wait.h"
+#include <stdcountof.h>
 #include <string.h>
 
 static const char update_step[] = "update";
@@ -65,7 +66,7 @@ static bool is_kept_key(const char *key)
 {
     static const char *const keys[] = {PROTECTION_RECORD_KEY, "volatile.container.oci", "volatile.last_state.idmap",
                                        "volatile.last_state.readonly", "volatile.uuid"};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         if (str_eq(key, keys[i])) {
             return true;
         }
@@ -233,7 +234,7 @@ static int check_root_while_running(const struct instance_update *update, const 
     }
     struct settings others = {0};
     settings_overlay(&others, &after->options, update->arena);
-    for (size_t i = 0; i < sizeof live / sizeof *live; i++) {
+    for (size_t i = 0; i < countof(live); i++) {
         settings_set(&others, live[i], settings_get(&before->options, live[i]), update->arena);
     }
     if (settings_same(&before->options, &others)) {
@@ -344,7 +345,7 @@ static void forget_removed_devices(const struct change_plan *plan, struct arena 
         if (devices_find(&plan->after->expanded.devices, name) != NULL) {
             continue;
         }
-        for (size_t k = 0; k < sizeof keys / sizeof *keys; k++) {
+        for (size_t k = 0; k < countof(keys); k++) {
             settings_set(&plan->after->own.config, arena_printf(arena, "volatile.%s.%s", name, keys[k]), NULL, arena);
         }
     }

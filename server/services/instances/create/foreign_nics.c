@@ -11,6 +11,7 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/networks/read/lans.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -495,7 +496,7 @@ static void note_addresses(const struct foreign_nics *nics, const Nic *nic, cons
 {
     const struct device_settings *device = &in->device;
     const char *const addresses[][2] = {{"ipv4.address", nic->ipv4}, {"ipv6.address", nic->ipv6}};
-    for (size_t i = 0; i < sizeof addresses / sizeof *addresses; i++) {
+    for (size_t i = 0; i < countof(addresses); i++) {
         const char *former = addresses[i][1], *present = settings_get(&device->options, addresses[i][0]);
         if (str_empty(former) || str_eq(present, former) || str_eq(present, without_prefix(former, nics->arena))) {
             continue;

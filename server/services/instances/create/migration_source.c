@@ -5,6 +5,7 @@
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/transfer/migration.h"
 #include <fnmatch.h>
+#include <stdcountof.h>
 #include <string.h>
 
 static int check_migration(const Covey__V1__InstanceSource *source, struct error *err)
@@ -37,7 +38,7 @@ static int drop_sender_state(struct sql *sql, struct creation *creation, struct 
 {
     static const char *const keys[] = {"volatile.last_state.idmap", "volatile.idmap.base", "volatile.idmap.current",
                                        "volatile.idmap.next", "volatile.last_state.power"};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         settings_set(&creation->own.config, keys[i], NULL, creation->arena);
     }
     const char *image = settings_get(&creation->own.config, "volatile.base_image");

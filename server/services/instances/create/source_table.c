@@ -3,6 +3,7 @@
 
 #include "proto/core/hint.h"
 #include "server/services/transfer/migration.h"
+#include <stdcountof.h>
 #include <string.h>
 
 const struct instance_source *source_find(const Covey__V1__InstanceSource *source)
@@ -20,7 +21,7 @@ const struct instance_source *source_find(const Covey__V1__InstanceSource *sourc
     if (source != NULL && source->keep_identity && strcmp(source->type, "none") == 0) {
         return &source_placeholder;
     }
-    for (size_t i = 0; source != NULL && i < sizeof table / sizeof *table; i++) {
+    for (size_t i = 0; source != NULL && i < countof(table); i++) {
         if (strcmp(source->type, table[i].type) == 0 && (!table[i].needs_server || !str_empty(source->server))) {
             return table[i].source;
         }

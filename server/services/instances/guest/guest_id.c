@@ -1,6 +1,7 @@
 /* cloud-init recognizes a machine by its instance ID. A new ID makes it run again. */
 #include "guest_changes.h"
 #include "proto/core/core.h"
+#include <stdcountof.h>
 #include <string.h>
 
 void guest_renew_id(struct settings *own, struct arena *arena)
@@ -42,7 +43,7 @@ bool guest_begins_anew(const struct spec *before, const struct spec *after)
 {
     static const char *const keys[] = {"cloud-init.vendor-data", "cloud-init.user-data", "cloud-init.network-config",
                                        "user.vendor-data",       "user.user-data",       "user.network-config"};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         if (!str_eq(settings_get(&before->config, keys[i]), settings_get(&after->config, keys[i]))) {
             return true;
         }

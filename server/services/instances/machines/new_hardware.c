@@ -7,6 +7,7 @@
 #include "server/model/machines/machine_hardware.h"
 #include "server/model/machines/machine_identity.h"
 #include "server/model/machines/machine_system.h"
+#include <stdcountof.h>
 #include <string.h>
 #include <strings.h>
 
@@ -99,7 +100,7 @@ void machine_complete_hardware(struct spec *own, const struct spec *expanded, co
 void machine_keep_hardware_keys(const struct settings *old, struct settings *next, struct arena *arena)
 {
     static const char *const keys[] = {MACHINE_DRIVE_IDS_KEY, MACHINE_GENERATION_KEY, MACHINE_SMBIOS_UUID_KEY};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         if (settings_get(next, keys[i]) == NULL) {
             settings_set(next, keys[i], settings_get(old, keys[i]), arena);
         }

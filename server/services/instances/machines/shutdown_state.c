@@ -7,6 +7,7 @@
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/quota.h"
 #include "server/model/machines/machine_support.h"
+#include <stdcountof.h>
 
 enum { REPORT_MS = 3000 }; /* enough for an election; the last members of a cluster wait this long in vain */
 
@@ -55,7 +56,7 @@ static int record_step(struct rpc_call *call, const Report *request, Covey__V1__
 void shutdown_state_bind(void)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_SavedStates, RecordShutdownState, record_step)};
-    rpc_bind("covey.internal.v1.SavedStates", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.SavedStates", bindings, countof(bindings), NULL);
 }
 
 /* ---- the member ---- */

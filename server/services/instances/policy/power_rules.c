@@ -2,6 +2,7 @@
 #include "power_rules.h"
 
 #include "proto/core/core.h"
+#include <stdcountof.h>
 
 #define FROM(state) (1U << POWER_##state)
 #define FROM_SHOULD_RUN (FROM(STARTING) | FROM(RUNNING) | FROM(OVERDUE))
@@ -94,7 +95,7 @@ bool power_transition_is_valid(enum power_state state, enum power_event event, e
 
 bool power_next(enum power_state state, enum power_event event, enum power_state *next)
 {
-    for (size_t i = 0; i < sizeof transitions / sizeof *transitions; i++) {
+    for (size_t i = 0; i < countof(transitions); i++) {
         if (transitions[i].event == event && (transitions[i].from & (1U << state)) != 0) {
             covey_assert(power_transition_is_valid(state, event, transitions[i].next));
             *next = transitions[i].next;

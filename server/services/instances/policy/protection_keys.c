@@ -2,6 +2,7 @@
 #include "protection_keys.h"
 
 #include "protection_record.h"
+#include <stdcountof.h>
 #include <string.h>
 
 /* A final dot stands for all keys that begin so. An earlier boot.without_quorum could exclude today's replicas. */
@@ -21,7 +22,7 @@ static bool protects(const char *key, const char *type)
     if (type != NULL && confines(key, type)) {
         return true;
     }
-    for (size_t i = 0; i < sizeof protecting / sizeof *protecting; i++) {
+    for (size_t i = 0; i < countof(protecting); i++) {
         const char *one = protecting[i];
         if (one[strlen(one) - 1] == '.' ? str_prefix(key, one) : str_eq(key, one)) {
             return true;

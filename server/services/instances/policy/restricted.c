@@ -6,6 +6,7 @@
 #include "server/model/instances/swap_limit.h"
 #include "server/model/machines/machine_hardware.h"
 #include "server/model/machines/machine_identity.h"
+#include <stdcountof.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -255,7 +256,7 @@ static const char *forbidden_device(const struct restricted_subject *subject, co
     if (str_eq(type, "disk")) {
         return forbidden_disk(subject, options);
     }
-    for (size_t i = 0; i < sizeof rules / sizeof *rules; i++) {
+    for (size_t i = 0; i < countof(rules); i++) {
         if (str_eq(type, rules[i].type)) {
             return rule_is(subject, rules[i].key, "allow") ? NULL : rules[i].why;
         }
@@ -314,7 +315,7 @@ static bool adds_routes(const struct device_settings *old, const struct device_s
 {
     static const char *const keys[] = {"ipv4.routes", "ipv6.routes", "ipv4.routes.external", "ipv6.routes.external"};
     const bool same_network = old != NULL && same_option(old, device, "network") && same_option(old, device, "parent");
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         if (settings_get(&device->options, keys[i]) != NULL && !(same_network && same_option(old, device, keys[i]))) {
             return true;
         }

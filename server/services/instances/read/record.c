@@ -5,6 +5,7 @@
 #include "pending_items.h"
 #include "proto/core/cleanup.h"
 #include "proto/rpc/codec.h"
+#include <stdcountof.h>
 #include <string.h>
 
 /* The field numbers of proto/covey/v1/instance.proto. */
@@ -46,7 +47,7 @@ const char *instance_code_name(int64_t code)
         const char *name;
     } names[] = {{102, "Stopped"},  {103, "Running"}, {106, "Starting"}, {107, "Stopping"}, {108, "Aborting"},
                  {109, "Freezing"}, {110, "Frozen"},  {111, "Thawed"},   {113, "Ready"}};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; i < countof(names); i++) {
         if (names[i].code == code) {
             return names[i].name;
         }

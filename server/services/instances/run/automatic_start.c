@@ -9,6 +9,7 @@
 #include "server/services/instances/policy/start_protection.h"
 #include "transition.h"
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <unistd.h>
 
 #define MEMBER_KEY "covey-if-member"
@@ -282,5 +283,5 @@ void automatic_start_bind(void)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_Power, ListPowerStates, list_power_states),
                                                   RPC_METHOD(Internal_Power, FindTransition, find_transition)};
-    rpc_bind("covey.internal.v1.Power", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.Power", bindings, countof(bindings), NULL);
 }

@@ -5,6 +5,7 @@
 #include "server/model/devices/application_nics.h"
 #include "server/model/instances/oci_rules.h"
 #include "server/services/networks/addresses/devices.h"
+#include <stdcountof.h>
 
 struct fixed_nics {
     int64_t project;
@@ -21,7 +22,7 @@ static void add_nic(struct fixed_nics *nics, const struct device_settings *devic
         return;
     }
     struct device_settings *copy = devices_add(&nics->devices, device->name, arena);
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         settings_set(&copy->options, keys[i], settings_get(options, keys[i]), arena);
     }
 }

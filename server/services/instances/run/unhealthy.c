@@ -14,6 +14,7 @@
 #include "server/services/networks/addresses/ovn_drain.h"
 #include "server/services/networks/delivery/drain.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 typedef Covey__Internal__V1__ReportUnhealthyRequest Report;
@@ -193,7 +194,7 @@ void unhealthy_bind(void)
 {
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Internal_ApplicationHealth, ReportUnhealthy, report_unhealthy)};
-    rpc_bind("covey.internal.v1.ApplicationHealth", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.ApplicationHealth", bindings, countof(bindings), NULL);
     host_watch_health(request_report);
     attach_on_pause(request_pass);
 }

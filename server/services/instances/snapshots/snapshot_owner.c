@@ -20,6 +20,7 @@
 #include "server/services/instances/read/unfinished.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/volumes.h"
+#include <stdcountof.h>
 
 /* ---- hooks ---- */
 
@@ -485,5 +486,5 @@ void instance_snapshots_bind(void)
     };
     snapshot_owner_register(&instance_snapshot_owner);
     op_register(&snapshot_restore_kind);
-    rpc_bind("covey.v1.Instances", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Instances", bindings, countof(bindings), NULL);
 }

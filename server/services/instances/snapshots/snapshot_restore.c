@@ -30,6 +30,7 @@
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/volumes.h"
 #include <inttypes.h>
+#include <stdcountof.h>
 #include <string.h>
 
 /* Empty arguments at the end are left out, because earlier versions count them. */
@@ -137,7 +138,7 @@ static int compose_restored(struct sql *sql, const struct instance *now, const C
     settings_set(config, ATTACHED_VOLUMES_KEY, NULL, arena);
     /* The instance stays where it is, and keeps the member to which it returns. */
     static const char *const placement[] = {"volatile.evacuate.origin", "volatile.cluster.group"};
-    for (size_t i = 0; i < sizeof placement / sizeof *placement; i++) {
+    for (size_t i = 0; i < countof(placement); i++) {
         settings_set(config, placement[i], settings_get(&now->own.config, placement[i]), arena);
     }
     /* The snapshots of a copy have the MAC addresses of the original. */

@@ -6,6 +6,7 @@
 #include "server/model/syntax.h"
 #include "server/services/networks/read/ovn_networks.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -146,7 +147,7 @@ static int add_users(struct search *search, const struct user_kind *kind, struct
 
 static int add_all_users(struct search *search, struct error *err)
 {
-    for (size_t i = 0; i < sizeof user_kinds / sizeof *user_kinds; i++) {
+    for (size_t i = 0; i < countof(user_kinds); i++) {
         if (add_users(search, &user_kinds[i], err) != STATUS_OK) {
             return (int)err->code;
         }

@@ -15,6 +15,7 @@
 #include "server/services/ovn/ovn.h"
 #include "server/services/snapshots/references.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 typedef Covey__V1__NetworkAcl Acl;
@@ -466,5 +467,5 @@ void acls_bind(void)
         RPC_METHOD(Api_NetworkAcls, DeleteNetworkAcl, delete_acl),
         RPC_METHOD(Api_NetworkAcls, GetNetworkAclLog, get_log),
     };
-    rpc_bind("covey.v1.NetworkAcls", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.NetworkAcls", bindings, countof(bindings), NULL);
 }

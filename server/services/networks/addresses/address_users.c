@@ -8,6 +8,7 @@
 #include "server/cluster/members.h"
 #include "server/services/networks/read/ovn_networks.h"
 
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/socket.h>
 
@@ -49,7 +50,7 @@ int address_has_listener(struct sql *sql, int64_t network, const struct subnet *
     char text[SUBNET_TEXT_MAX];
     int64_t count = 0;
     subnet_text(address, false, text);
-    for (size_t i = 0; i < sizeof tables / sizeof *tables && count == 0; i++) {
+    for (size_t i = 0; i < countof(tables) && count == 0; i++) {
         if (sql_get_int(sql, &count, err, tables[i][1], "is", network, text) != STATUS_OK) {
             return (int)err->code;
         }

@@ -10,6 +10,7 @@
 #include "targets.h"
 
 #include <ctype.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -318,7 +319,7 @@ static int check_conflicts(struct sql *sql, const struct address_space *space, c
     if (!str_eq(old->hwaddr, row->hwaddr) && check_hwaddr(sql, space, row->hwaddr, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < sizeof checks / sizeof *checks; i++) {
+    for (size_t i = 0; i < countof(checks); i++) {
         enum { NOBODY, NIC, MEMBER };
         int64_t holder = NOBODY;
         if (!checks[i].skip &&

@@ -4,6 +4,7 @@
 #include "proto/core/url.h"
 #include "server/core/base/project.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 static const char *const address_keys[] = {"ipv4.address", "ipv6.address"};
@@ -62,7 +63,7 @@ static int add_listen_addresses(struct sql *sql, const struct listing *listing, 
         const char *table, *type, *collection;
     } kinds[] = {{"networks_forwards", "network-forward", "forwards"},
                  {"networks_load_balancers", "network-load-balancer", "load-balancers"}};
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+    for (size_t i = 0; i < countof(kinds); i++) {
         const char *query = arena_printf(
             listing->arena, "SELECT listen_address FROM %s WHERE network_id = ?1 ORDER BY 1", kinds[i].table);
         struct sql_stmt *rows = sql_query(sql, query, "i", network->stored.row.id);
@@ -92,7 +93,7 @@ static int add_nics(struct sql *sql, const struct listing *listing, struct liste
     for (size_t i = 0; i < network->nics.count; i++) {
         const struct bridge_nic *nic = &network->nics.items[i];
         const char *url = instance_url(listing, nic->project, nic->instance);
-        for (size_t k = 0; k < sizeof nic->fixed / sizeof *nic->fixed; k++) {
+        for (size_t k = 0; k < countof(nic->fixed); k++) {
             add_allocation(listing, network, "instance", nic->fixed[k], url, nic->hwaddr);
         }
     }
@@ -137,7 +138,7 @@ static int add_network(struct sql *sql, const struct listing *listing, struct li
     }
     /* As in the list of leases, a restricted client does not learn the addresses of another project's network. */
     const bool shown = !hidden && network_shows_config(listing->caller, stored->project);
-    for (size_t i = 0; shown && i < sizeof address_keys / sizeof *address_keys; i++) {
+    for (size_t i = 0; shown && i < countof(address_keys); i++) {
         add_allocation(listing, network, "network", settings_get(&stored->config, address_keys[i]),
                        network_url(listing, network, ""), "");
     }

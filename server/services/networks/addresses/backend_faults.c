@@ -16,6 +16,7 @@
 #include "proto/core/speedup.h"
 
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <string.h>
 
 enum {
@@ -111,7 +112,7 @@ static int read_listeners(struct sql *sql, void *ud, struct error *err)
     static const char forwards[] = SELECT_MISSING("'forward', 'forward'", "networks_forwards");
     static const char balancers[] = SELECT_MISSING("'load balancer', 'load-balancer'", "networks_load_balancers");
     const char *const queries[] = {forwards, balancers};
-    for (size_t i = 0; i < sizeof queries / sizeof *queries; i++) {
+    for (size_t i = 0; i < countof(queries); i++) {
         struct sql_stmt *missing = sql_query(sql, queries[i], "");
         while (sql_next(missing)) {
             add_missing_targets(check, missing);

@@ -25,6 +25,7 @@
 #include "server/services/ovn/ovn.h"
 #include "targets.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -592,7 +593,7 @@ void balancers_bind(void)
         RPC_METHOD(Api_NetworkLoadBalancers, UpdateNetworkLoadBalancer, update_balancer),
         RPC_METHOD(Api_NetworkLoadBalancers, DeleteNetworkLoadBalancer, delete_balancer),
     };
-    rpc_bind("covey.v1.NetworkLoadBalancers", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.NetworkLoadBalancers", bindings, countof(bindings), NULL);
     network_check_register(check_network);
     backend_faults_bind();
     ovn_drain_bind();

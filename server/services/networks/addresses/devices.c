@@ -14,6 +14,7 @@
 #include "server/services/volumes/admission.h"
 
 #include <ctype.h>
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/socket.h>
 
@@ -134,7 +135,7 @@ static int check_routes(const struct device_settings *device, const struct store
     const char *own = settings_get(&network->config, keys->address);
     const bool has_address =
         own != NULL && !str_eq(own, "none") && (family == FAMILY_IPV6 || network_flag(&network->config, keys->dhcp));
-    for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
+    for (size_t i = 0; i < countof(options); i++) {
         const char *routes = settings_get(&device->options, options[i]);
         if (routes != NULL && !has_address) {
             return error_set(err, STATUS_INVALID_ARGUMENT,
@@ -263,7 +264,7 @@ static int check_lan_nic(struct sql *sql, int64_t project, const struct device_s
                          const struct device_settings *device, struct arena *arena, struct error *err)
 {
     static const char *const keys[] = {"vlan", "vlan.tagged"};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         if (new_option(was, device, keys[i]) != NULL) {
             error_set(err, STATUS_INVALID_ARGUMENT,
                       "Cannot use \"%s\" property in conjunction with \"network\" property", keys[i]);

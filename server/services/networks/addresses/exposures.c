@@ -12,6 +12,7 @@
 #include "server/model/networks/exposure_rules.h"
 #include "server/services/networks/delivery/rules.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 typedef Covey__V1__Exposure Exposure;
@@ -460,5 +461,5 @@ void exposures_bind(void)
         RPC_METHOD(Api_Exposures, ExposeInstances, expose_instances),
         RPC_METHOD(Api_Exposures, UnexposeInstances, unexpose_instances),
     };
-    rpc_bind("covey.v1.Exposures", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.Exposures", bindings, countof(bindings), NULL);
 }

@@ -14,6 +14,7 @@
 
 #include <jansson.h>
 #include <stdatomic.h>
+#include <stdcountof.h>
 
 enum { REPORT_TIMEOUT_MS = 2000, CHECK_MS = 3000 };
 
@@ -250,7 +251,7 @@ void failover_addresses_bind(void)
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Api_NetworkFailoverAddresses, ListNetworkFailoverAddresses, list_addresses)};
     static const struct scheduler_job job = {.name = "failover check", .is_due = check_is_due, .run = check_addresses};
-    rpc_bind("covey.v1.NetworkFailoverAddresses", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.NetworkFailoverAddresses", bindings, countof(bindings), NULL);
     scheduler_add(&job);
     host_failover_watch_standing(read_standing);
 }

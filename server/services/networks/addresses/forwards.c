@@ -19,6 +19,7 @@
 #include "server/services/ovn/ovn.h"
 #include "targets.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 typedef Covey__V1__NetworkForward Forward;
@@ -456,6 +457,6 @@ void forwards_bind(void)
         RPC_METHOD(Api_NetworkForwards, UpdateNetworkForward, update_forward),
         RPC_METHOD(Api_NetworkForwards, DeleteNetworkForward, delete_forward),
     };
-    rpc_bind("covey.v1.NetworkForwards", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.NetworkForwards", bindings, countof(bindings), NULL);
     failover_addresses_bind();
 }

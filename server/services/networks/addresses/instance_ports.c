@@ -9,6 +9,7 @@
 #include "server/model/networks/exposure_rules.h"
 #include "server/services/networks/delivery/rules.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -159,7 +160,7 @@ static int select_proxies(struct sql *sql, const struct listing *listing, struct
 {
     *out = NULL;
     *count = 0;
-    for (size_t i = 0; i < sizeof proxy_queries / sizeof *proxy_queries; i++) {
+    for (size_t i = 0; i < countof(proxy_queries); i++) {
         struct sql_stmt *rows = sql_query(sql, proxy_queries[i], "ss", listing->project, listing->instance);
         while (sql_next(rows)) {
             struct host_proxy proxy;

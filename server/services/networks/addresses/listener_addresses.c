@@ -7,6 +7,7 @@
 #include "server/model/networks/host_addresses.h"
 #include "server/services/networks/networks.h"
 
+#include <stdcountof.h>
 #include <string.h>
 
 static int check_address(const struct settings *config, const char *role, const char *text, struct error *err)
@@ -107,7 +108,7 @@ int listener_addresses_check_proxy(struct sql *sql, const struct device_set *dev
                                    struct error *err)
 {
     static const char *const keys[] = {"listen", "connect"};
-    for (size_t k = 0; k < sizeof keys / sizeof *keys; k++) {
+    for (size_t k = 0; k < countof(keys); k++) {
         struct proxy_address had;
         struct proxy_address has;
         if (!find_nat_address(after, keys[k], &has) ||

@@ -4,11 +4,12 @@
 #include "proto/core/hint.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include <stdcountof.h>
 
 static const struct family {
     const char *address, *gateway;
 } families[] = {{"ipv4.address", "ipv4.gateway"}, {"ipv6.address", "ipv6.gateway"}};
-enum { FAMILY_COUNT = sizeof families / sizeof *families };
+enum { FAMILY_COUNT = countof(families) };
 
 static bool find_subnet(const struct settings *config, const char *key, struct subnet *out)
 {

@@ -13,6 +13,7 @@
 #include "server/services/ovn/withdrawals.h"
 #include "targets.h"
 
+#include <stdcountof.h>
 #include <unistd.h>
 
 enum {
@@ -235,7 +236,7 @@ static int drain_instances(struct rpc_call *call, const DrainRequest *request,
 void ovn_drain_bind(void)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_OvnBackends, DrainInstances, drain_instances)};
-    rpc_bind("covey.internal.v1.OvnBackends", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.internal.v1.OvnBackends", bindings, countof(bindings), NULL);
     ovn_withdrawals_watch(request_watching);
 }
 

@@ -9,6 +9,7 @@
 #include "server/services/networks/delivery/overlay.h"
 #include "server/services/networks/delivery/rules.h"
 
+#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -267,7 +268,7 @@ static int load_taken(struct sql *sql, const struct listener_kind *kind, const c
 static int check_device(struct sql *sql, uint64_t member, const struct device_set *before,
                         const struct proxy_address *listen, struct arena *arena, struct error *err)
 {
-    for (size_t k = 0; k < sizeof listener_kinds / sizeof *listener_kinds; k++) {
+    for (size_t k = 0; k < countof(listener_kinds); k++) {
         struct port_set taken = {0};
         if (load_taken(sql, &listener_kinds[k], listen->host, member, &taken, arena, err) != STATUS_OK) {
             return (int)err->code;

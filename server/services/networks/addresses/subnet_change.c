@@ -6,6 +6,7 @@
 #include "server/services/networks/read/nic_networks.h"
 
 #include <stdatomic.h>
+#include <stdcountof.h>
 
 static atomic_bool has_changed;
 
@@ -47,7 +48,7 @@ void subnet_change_warn(struct rpc_call *call, const char *network, const struct
                         const struct settings *after)
 {
     static const char *const keys[] = {"ipv4.address", "ipv6.address"};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         const char *value = settings_get(after, keys[i]);
         struct search search = {.call = call, .network = network, .key = keys[i]};
         if (value != NULL && !str_eq(value, settings_get(before, keys[i])) &&

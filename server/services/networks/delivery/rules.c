@@ -9,6 +9,7 @@
 #include "server/model/networks/failover_rules.h"
 #include "server/model/networks/named_targets.h"
 #include <stdatomic.h>
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -379,7 +380,7 @@ int rules_send_acl(const char *name, const char *new_name, struct error *err)
     const char *const names[] = {name, new_name};
     struct round *round = join_round();
     Change *selection = &round->selection;
-    for (size_t i = 0; i < sizeof names / sizeof *names && names[i] != NULL; i++) {
+    for (size_t i = 0; i < countof(names) && names[i] != NULL; i++) {
         selection->acls = arena_grow(&round->arena, selection->acls, selection->n_acls, sizeof(void *));
         selection->acls[selection->n_acls++] = arena_strdup(&round->arena, names[i]);
     }

@@ -8,6 +8,7 @@
 #include "server/model/address_lookup.h"
 
 #include <netinet/in.h>
+#include <stdcountof.h>
 #include <string.h>
 
 struct address_list {
@@ -56,7 +57,7 @@ size_t member_addresses_list(struct arena *arena, struct member_address **out)
 {
     static const char *const keys[] = {"cluster.https_address", "core.https_address"};
     struct address_list list = {.arena = arena};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         AUTO(free_memory) char *value = local_config_get(the_daemon->local, keys[i]);
         add_own(&list, value);
     }

@@ -3,6 +3,7 @@
 
 #include "server/services/networks/addresses/addresses.h"
 
+#include <stdcountof.h>
 #include <string.h>
 #include <sys/socket.h>
 
@@ -203,7 +204,7 @@ static bool is_unicast(const struct subnet *address)
 {
     static const char *const unusable[] = {"0.0.0.0/8",     "127.0.0.0/8", "224.0.0.0/3", "::/127",
                                            "::ffff:0:0/96", "fe80::/10",   "ff00::/8"};
-    for (size_t i = 0; i < sizeof unusable / sizeof *unusable; i++) {
+    for (size_t i = 0; i < countof(unusable); i++) {
         struct subnet range;
         if (subnet_parse(unusable[i], &range) == 0 && subnet_contains(&range, address)) {
             return false;

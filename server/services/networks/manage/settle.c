@@ -7,6 +7,7 @@
 #include "server/services/networks/networks.h"
 #include "server/services/networks/read/ovn_networks.h"
 #include "server/services/volumes/admission.h"
+#include <stdcountof.h>
 
 enum { CHECKS_MAX = 8 };
 
@@ -35,7 +36,7 @@ void network_check_register(network_check_fn check)
 static int check_overlay_without_maas(const struct network_change *change, struct error *err)
 {
     static const char *const keys[] = {"maas.subnet.ipv4", "maas.subnet.ipv6"};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         const char *value = settings_get(change->after, keys[i]);
         if (value != NULL && network_driver_for(change->type, change->after) == &overlay_driver &&
             (change->before == NULL || !str_eq(value, settings_get(change->before, keys[i])))) {

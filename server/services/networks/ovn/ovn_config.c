@@ -14,6 +14,7 @@
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/ovn/ovn.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -71,7 +72,7 @@ static int check_admin_keys(const struct settings *before, const struct settings
 {
     const char *const keys[] = {"bridge.hwaddr", family_keys[FAMILY_IPV4].router_address,
                                 family_keys[FAMILY_IPV6].router_address};
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+    for (size_t i = 0; i < countof(keys); i++) {
         const char *value = settings_get(config, keys[i]);
         if (value != NULL && !str_eq(value, settings_get(before, keys[i]))) {
             return error_set(err, STATUS_PERMISSION_DENIED, "Only an administrator can set \"%s\"", keys[i]);
@@ -91,7 +92,7 @@ int ovn_complete_config(struct sql *sql, const struct caller *caller, int64_t pr
     if (caller->restricted && check_admin_keys(before, config, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < sizeof kept / sizeof *kept; i++) {
+    for (size_t i = 0; i < countof(kept); i++) {
         if (settings_get(config, kept[i]) == NULL) {
             settings_set(config, kept[i], settings_get(before, kept[i]), arena);
         }
@@ -292,7 +293,7 @@ static bool changes_addresses(const struct network_change *change)
     for (size_t side = 0; side < 2 && change->before != NULL; side++) {
         for (size_t i = 0; i < both[side]->count; i++) {
             const struct setting *setting = &both[side]->items[i];
-            for (size_t k = 0; k < sizeof prefixes / sizeof *prefixes; k++) {
+            for (size_t k = 0; k < countof(prefixes); k++) {
                 if (str_prefix(setting->key, prefixes[k]) &&
                     !str_eq(setting->value, settings_get(both[1 - side], setting->key))) {
                     return true;

@@ -16,6 +16,7 @@
 #include "server/services/networks/read/ovn_wait.h"
 #include "server/services/ovn/ovn.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -528,6 +529,6 @@ void peers_bind(void)
         RPC_METHOD(Api_NetworkPeers, UpdateNetworkPeer, update_peer),
         RPC_METHOD(Api_NetworkPeers, DeleteNetworkPeer, delete_peer),
     };
-    rpc_bind("covey.v1.NetworkPeers", bindings, sizeof bindings / sizeof *bindings, NULL);
+    rpc_bind("covey.v1.NetworkPeers", bindings, countof(bindings), NULL);
     network_check_register(check_network);
 }
