@@ -35,12 +35,6 @@ int covey__result(int status, const struct error *from, struct covey_error *to)
     return status;
 }
 
-const char *json_text(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text ? text : "";
-}
-
 /* gRPC reports a missing socket late and in its own words: try it first. */
 static int probe(const char *path, struct error *err)
 {

@@ -7,6 +7,7 @@
 #include "members.h"
 #include "proto/rpc/rpc.h"
 #include <stdatomic.h>
+#include "proto/core/json_text.h"
 
 enum {
     CLIENT_CONNECT_MS = 15 * 1000,            /* a command makes one attempt, and the server may be overloaded */
@@ -113,8 +114,6 @@ json_t *token_decode(const char *text, struct error *err);
 /* Whether the text is a client certificate token; gives its JSON. */
 json_t *token_decode_trust(const char *text);
 
-/* A string member of a JSON object, "" if missing. */
-const char *json_text(const json_t *object, const char *key);
 int covey__result(int status, const struct error *from, struct covey_error *to);
 
 #endif

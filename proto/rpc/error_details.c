@@ -4,6 +4,7 @@
 #include "../core/cleanup.h"
 #include "codec.h"
 #include "google/rpc/error_details.pb-c.h"
+#include "proto/core/time_units.h"
 #include <stdcountof.h>
 
 #define ERROR_DOMAIN "covey"
@@ -12,7 +13,6 @@
 enum {
     DETAILS_MAX = 3,
     MS_PER_S = 1000,
-    NS_PER_MS = 1000 * 1000,
     RETRY_NEVER = 0,
     RETRY_AT_ONCE_MS = 100,
     RETRY_SOON_MS = 1000,       /* about as long as an election */

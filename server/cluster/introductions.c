@@ -5,9 +5,10 @@
 
 #include "cluster.h"
 
+#include "proto/core/time_units.h"
 #include <stdlib.h>
 
-enum { TYPE_SERVER = 2, NS_PER_S = 1000000000 }; /* storage/schema/025_introductions.sql */
+enum { TYPE_SERVER = 2 }; /* storage/schema/025_introductions.sql */
 
 /* Limits a statement on certificates to the one with the fingerprint ?1, if it is a member's that no member has. */
 #define UNUSED_CERTIFICATE                                                                                             \

@@ -2,6 +2,8 @@
 #include "unchanged.h"
 
 #include "proto/core/core.h"
+#include "proto/core/fnv.h"
+#include "proto/core/time_units.h"
 #include <fcntl.h>
 #include <inttypes.h>
 #include <linux/magic.h>
@@ -12,7 +14,6 @@
 #include <sys/statfs.h>
 
 enum {
-    NS_PER_S = 1000000000,
     CLOCK_READS_MAX = 16,
     CLOCK_READ_NS_MAX = 20000, /* a longer reading was interrupted */
     PROC_FILE_BYTES_MAX = 4096,
@@ -159,10 +160,7 @@ bool unchanged_predates(struct unchanged_baseline baseline, struct timespec chan
 /* FNV-1a. A file's turn must not depend on the other files, which come and go. */
 bool unchanged_is_due(const char *path, uint64_t run)
 {
-    uint64_t hash = UINT64_C(14695981039346656037);
-    for (const char *at = path; *at != '\0'; at++) {
-        hash = (hash ^ (uint8_t)*at) * UINT64_C(1099511628211);
-    }
+    const uint64_t hash = fnv64(FNV64_BASIS, path, strlen(path));
     return (hash ^ (hash >> 32)) % UNCHANGED_TURNS == run % UNCHANGED_TURNS;
 }
 

@@ -1,5 +1,6 @@
 /* What an OCI registry sends: indexes, manifests, image configurations and challenges. */
 #include "fuzz.h"
+#include "proto/core/json_text.h"
 #include "server/helpers/download/download.h"
 #include "server/helpers/download/manifest.h"
 
@@ -7,7 +8,7 @@
 static void check_descriptor(const json_t *descriptor)
 {
     const json_int_t size = json_integer_value(json_object_get(descriptor, "size"));
-    must(oci_digest_valid(text_of(descriptor, "digest")) && size >= 0 && size <= LAYER_BYTES_MAX);
+    must(oci_digest_valid(json_text(descriptor, "digest")) && size >= 0 && size <= LAYER_BYTES_MAX);
 }
 
 static void parse_manifest(const char *text, size_t length)
@@ -29,7 +30,7 @@ static void parse_config(const char *text, size_t length)
     json_t *layers = json_pack("[{}]"), *found = NULL;
     if (manifest_parse_config(text, length, layers, &found, ERROR_IGNORED) == STATUS_OK) {
         const json_t *process = json_object_get(json_object_get(found, "runtime"), "process");
-        must(oci_digest_valid(text_of(json_array_get(layers, 0), "diff_id")) && *text_of(process, "cwd") == '/');
+        must(oci_digest_valid(json_text(json_array_get(layers, 0), "diff_id")) && *json_text(process, "cwd") == '/');
     }
     json_decref(found);
     json_decref(layers);

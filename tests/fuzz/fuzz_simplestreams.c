@@ -1,11 +1,12 @@
 /* The product list of a simplestreams image server. */
 #include "fuzz.h"
+#include "proto/core/json_text.h"
 #include "server/helpers/download/download.h"
 
 /* The fingerprint becomes a file name. */
 static void check_image(const json_t *image)
 {
-    const char *fingerprint = text_of(image, "fingerprint");
+    const char *fingerprint = json_text(image, "fingerprint");
     const size_t files = json_array_size(json_object_get(image, "files"));
     must(strlen(fingerprint) == 64 && strspn(fingerprint, "0123456789abcdef") == 64);
     must(files > 0 && files <= DOWNLOAD_FILES_MAX && json_integer_value(json_object_get(image, "size")) > 0);

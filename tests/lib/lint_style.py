@@ -1,5 +1,6 @@
 """Checks the files named on standard input for lines over 120 columns, and C files for chained status assignments,
-untyped calls to the agent, and background threads that bypass struct background_task."""
+private copies of helpers, untyped calls to the agent, and background threads that bypass
+struct background_task."""
 import re
 import sys
 
@@ -31,6 +32,13 @@ OTHER_THREADS = {
     "lookup_thread",
 }
 
+# Small helpers that exist once: what a private copy looks like, and the header that has the helper.
+HELPERS = ((r"\bNS_PER_(?:S|MS|US)(?: =| INT64_C| \d)", "proto/core/time_units.h"),
+           (r"\b(?:16777619|1099511628211|0x100000001b3)", "proto/core/fnv.h"),
+           (r"\*key\)\n\{\n.* (\w+) = json_string_value\(json_object_get\(\w+, key\)\);\n    return \1[^;]* : \"\";",
+            "proto/core/json_text.h"),
+           (r"\bsizeof (\w+) / sizeof(?: \*\1\b(?!-|\.|\[)| \1\[0\](?!\.))", "stdcountof.h"))
+
 
 def problems(path):
     with open(path, encoding="utf-8") as file:
@@ -42,6 +50,11 @@ def problems(path):
         for chain in CHAIN.finditer(text):
             number = text.count("\n", 0, chain.start()) + 1
             yield f"{path}:{number}: chained status; check the status and return early"
+    if path.endswith((".c", ".h")) and not path.startswith(("tests/", "client/examples/", "client/include/")):
+        for pattern, header in HELPERS:
+            for copy in re.finditer(pattern, text) if path != header else ():
+                number = text.count("\n", 0, copy.start()) + 1
+                yield f"{path}:{number}: a private copy of a helper; use {header}"
     if path.endswith(".c"):
         for call in UNTYPED_CALL.finditer(text):
             if path not in ROUTES or not re.search(r"\b(method|work),", call.group(2)):

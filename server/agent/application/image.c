@@ -14,12 +14,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-const char *application__text(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
-
 int application__read_image(const char *volume, json_t **out, struct error *err)
 {
     struct stat file;

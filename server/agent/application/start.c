@@ -13,6 +13,7 @@
 #include "server/model/instances/oci_process.h"
 #include "server/model/instances/oci_rules.h"
 
+#include "proto/core/json_text.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -130,8 +131,8 @@ static int write_plan(const struct runtime_start *start, const json_t *image, co
         out->halt_signal = stop;
     }
     add_record(&plan, "stop", arena_printf(arena, "%d", stop));
-    add_record(&plan, "cwd", application__text(image, "cwd"));
-    add_record(&plan, "user", application__text(image, "user"));
+    add_record(&plan, "cwd", json_text(image, "cwd"));
+    add_record(&plan, "user", json_text(image, "user"));
     add_records(&plan, "arg", args);
     json_t *volumes = json_object_get(image, "volumes");
     for (void *at = json_object_iter(volumes); at != NULL; at = json_object_iter_next(volumes, at)) {

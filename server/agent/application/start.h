@@ -6,8 +6,6 @@
 
 #define STARTED_IMAGE_FILE "image.json" /* in APPLICATION_DIRECTORY */
 
-/* Returns a string field, or "". */
-const char *application__text(const json_t *object, const char *key);
 /* Appends NAME=VALUE to a list of such texts, unless that has the name. */
 void application__add_variable(json_t *environment, const char *pair);
 /* Does so for the image's variables, and for a default PATH. */

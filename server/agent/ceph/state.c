@@ -1,6 +1,7 @@
 /* See state.h. */
 #include "state.h"
 
+#include "proto/core/json_text.h"
 #include "tool.h"
 #include <ctype.h>
 #include <inttypes.h>
@@ -28,12 +29,6 @@ uint64_t ceph_host_member(const char *host)
 }
 
 /* ---- parsing ---- */
-
-static const char *text_of(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
 
 static int64_t number_of(const json_t *object, const char *key)
 {
@@ -64,7 +59,7 @@ static void parse_osds(const json_t *report, struct arena *arena, struct ceph_st
     json_array_foreach(osds, i, one)
     {
         state->osds[state->osd_count++] = (struct ceph_osd){.id = (int)number_of(one, "osd"),
-                                                            .uuid = arena_strdup(arena, text_of(one, "uuid")),
+                                                            .uuid = arena_strdup(arena, json_text(one, "uuid")),
                                                             .host = "",
                                                             .disk = "",
                                                             .up = number_of(one, "up") != 0,
@@ -74,11 +69,12 @@ static void parse_osds(const json_t *report, struct arena *arena, struct ceph_st
     json_array_foreach(json_object_get(report, "osd_metadata"), i, one)
     {
         struct ceph_osd *osd = osd_by_id(state, number_of(one, "id"));
-        const char *device = text_of(one, "bluestore_bdev_partition_path"),
-                   *id = strchr(text_of(one, "device_ids"), '=');
+        const char *device = json_text(one, "bluestore_bdev_partition_path"),
+                   *id = strchr(json_text(one, "device_ids"), '=');
         if (osd != NULL) {
             osd->disk = id != NULL ? arena_printf(arena, "%s (%s)", device, id + 1) : arena_strdup(arena, device);
-            (void)parse_i64(text_of(one, "bluestore_bdev_size"), 0, INT64_MAX, &osd->size); /* 0 if it never started */
+            (void)parse_i64(json_text(one, "bluestore_bdev_size"), 0, INT64_MAX,
+                            &osd->size); /* 0 if it never started */
         }
     }
 }
@@ -90,10 +86,10 @@ static void parse_hosts(const json_t *report, struct arena *arena, struct ceph_s
     size_t i = 0, k = 0;
     json_array_foreach(list_of(report, "crushmap", "buckets"), i, bucket)
     {
-        if (!str_eq(text_of(bucket, "type_name"), "host") || strchr(text_of(bucket, "name"), '~') != NULL) {
+        if (!str_eq(json_text(bucket, "type_name"), "host") || strchr(json_text(bucket, "name"), '~') != NULL) {
             continue;
         }
-        const char *name = arena_strdup(arena, text_of(bucket, "name"));
+        const char *name = arena_strdup(arena, json_text(bucket, "name"));
         state->buckets = (const char **)arena_grow(arena, (void *)state->buckets, state->bucket_count, sizeof name);
         state->buckets[state->bucket_count++] = name;
         json_array_foreach(json_object_get(bucket, "items"), k, item)
@@ -116,8 +112,8 @@ static void parse_monitors(const json_t *report, struct arena *arena, struct cep
     json_array_foreach(monitors, i, one)
     {
         struct ceph_monitor *monitor = &state->monitors[state->monitor_count++];
-        const char *address = text_of(one, "addr"), *port = strrchr(address, ':');
-        monitor->name = arena_strdup(arena, text_of(one, "name"));
+        const char *address = json_text(one, "addr"), *port = strrchr(address, ':');
+        monitor->name = arena_strdup(arena, json_text(one, "name"));
         monitor->member = ceph_host_member(monitor->name);
         monitor->address = arena_strndup(arena, address, port != NULL ? (size_t)(port - address) : 0);
         json_array_foreach(json_object_get(report, "quorum"), k, rank)
@@ -132,9 +128,9 @@ static void add_metadata_server(const json_t *one, struct arena *arena, struct c
     state->metadata_servers =
         arena_grow(arena, state->metadata_servers, state->metadata_server_count, sizeof *state->metadata_servers);
     state->metadata_servers[state->metadata_server_count++] =
-        (struct ceph_metadata_server){.member = ceph_host_member(text_of(one, "name")),
-                                      .standby = str_prefix(text_of(one, "state"), "up:standby"),
-                                      .active = str_eq(text_of(one, "state"), "up:active")};
+        (struct ceph_metadata_server){.member = ceph_host_member(json_text(one, "name")),
+                                      .standby = str_prefix(json_text(one, "state"), "up:standby"),
+                                      .active = str_eq(json_text(one, "state"), "up:active")};
 }
 
 static void parse_metadata_servers(const json_t *report, struct arena *arena, struct ceph_state *state)
@@ -148,7 +144,7 @@ static void parse_metadata_servers(const json_t *report, struct arena *arena, st
     }
     json_array_foreach(list_of(report, "fsmap", "filesystems"), i, one)
     {
-        const bool own = str_eq(text_of(json_object_get(one, "mdsmap"), "fs_name"), CEPH_FS);
+        const bool own = str_eq(json_text(json_object_get(one, "mdsmap"), "fs_name"), CEPH_FS);
         state->has_cephfs = state->has_cephfs || own;
         json_object_foreach(own ? list_of(one, "mdsmap", "info") : NULL, key, server)
         {
@@ -190,14 +186,14 @@ static void parse_group(const json_t *one, const json_t *pools, struct arena *ar
 {
     struct ceph_group *group = &state->groups[state->group_count++];
     const json_t *acting = json_object_get(one, "acting"), *item = NULL;
-    const char *words = text_of(one, "state");
+    const char *words = json_text(one, "state");
     size_t i = 0;
     group->serving = strstr(words, "active") != NULL && !contains_any(words, CEPH_WORDS("stale", "unfound"));
     group->complete = group->serving && !contains_any(words, CEPH_WORDS("degraded", "undersized", "recover"));
     group->recovering = strstr(words, "recover") != NULL;
     json_array_foreach(pools, i, item)
     {
-        if (number_of(item, "pool") == strtoll(text_of(one, "pgid"), NULL, 10)) {
+        if (number_of(item, "pool") == strtoll(json_text(one, "pgid"), NULL, 10)) {
             group->min_size = (int)number_of(item, "min_size");
         }
     }
@@ -239,10 +235,10 @@ static void parse_pools(const json_t *report, struct arena *arena, struct ceph_s
     size_t i = 0;
     json_array_foreach(list_of(report, "osdmap", "pools"), i, one)
     {
-        const char *name = text_of(one, "pool_name");
+        const char *name = json_text(one, "pool_name");
         if (str_eq(name, CEPH_POOL)) {
             state->pool_groups = number_of(one, "pg_num_target");
-            state->over_quota = strstr(text_of(one, "flags_names"), "full_quota") != NULL;
+            state->over_quota = strstr(json_text(one, "flags_names"), "full_quota") != NULL;
         }
         if (str_eq(name, CEPH_FS "-metadata") && list_of(one, "application_metadata", "cephfs") != NULL) {
             state->has_lost_cephfs = !state->has_cephfs;
@@ -260,14 +256,14 @@ void ceph_state_parse_managers(const json_t *map, struct arena *arena, struct ce
     state->managers_known = map != NULL;
     state->managers = arena_alloc(arena, (json_array_size(standbys) + 1) * sizeof *state->managers);
     state->manager_count = 0;
-    if (!str_empty(text_of(map, "active_name"))) {
+    if (!str_empty(json_text(map, "active_name"))) {
         state->managers[state->manager_count++] =
-            (struct ceph_manager){ceph_host_member(text_of(map, "active_name")), number_of(map, "active_gid")};
+            (struct ceph_manager){ceph_host_member(json_text(map, "active_name")), number_of(map, "active_gid")};
     }
     json_array_foreach(standbys, i, one)
     {
         state->managers[state->manager_count++] =
-            (struct ceph_manager){ceph_host_member(text_of(one, "name")), number_of(one, "gid")};
+            (struct ceph_manager){ceph_host_member(json_text(one, "name")), number_of(one, "gid")};
     }
 }
 
@@ -284,12 +280,12 @@ void ceph_state_parse(const json_t *report, const json_t *dump, struct arena *ar
     parse_pools(report, arena, out);
     json_t *checks = list_of(report, "health", "checks");
     out->full = json_object_get(checks, "OSD_FULL") != NULL;
-    out->paused = strstr(text_of(json_object_get(report, "osdmap"), "flags"), "pause") != NULL;
+    out->paused = strstr(json_text(json_object_get(report, "osdmap"), "flags"), "pause") != NULL;
     out->checks = (const char **)arena_alloc(arena, (json_object_size(checks) + 1) * sizeof(void *));
     json_object_foreach(checks, code, one)
     {
         out->checks[out->check_count++] =
-            arena_printf(arena, "%s (%s)", text_of(json_object_get(one, "summary"), "message"), code);
+            arena_printf(arena, "%s (%s)", json_text(json_object_get(one, "summary"), "message"), code);
     }
 }
 
@@ -323,7 +319,7 @@ static struct reading ask_ceph(void)
     if (reading.report != NULL) {
         reading.managers = CEPH_QUERY(CEPH_QUERY_MS, ERROR_IGNORED, "mgr", "dump");
     }
-    if (!str_empty(text_of(reading.managers, "active_name"))) { /* otherwise the command would wait for one */
+    if (!str_empty(json_text(reading.managers, "active_name"))) { /* otherwise the command would wait for one */
         reading.dump = CEPH_QUERY(CEPH_QUERY_MS, ERROR_IGNORED, "pg", "dump", "osds", "pgs_brief");
     }
     return reading;

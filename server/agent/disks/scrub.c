@@ -5,6 +5,7 @@
 #include "server/agent/system/sysfs.h"
 #include "server/agent/system/tools.h"
 
+#include "proto/core/time_units.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -19,7 +20,6 @@ enum {
     START_S = 120,  /* a scrub that begins this soon after covey's request is covey's */
     STARTING_S = 5, /* one that has begun counts as running for this long, unless it has a result */
     KEY_BYTES = 64,
-    NS_PER_S = 1000000000,
 };
 
 /* ---- the status file of btrfs-progs ---- */

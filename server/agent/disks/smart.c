@@ -5,6 +5,7 @@
 #include "records.h"
 #include "server/agent/system/tools.h"
 
+#include "proto/core/time_units.h"
 #include <fnmatch.h>
 #include <limits.h>
 #include <stdcountof.h>
@@ -20,7 +21,6 @@ enum {
     OUTPUT_BYTES_MAX = 1 << 20,
     KEY_BYTES_MAX = 256,
     RISE_REPORTED_S = 30 * 24 * 3600,
-    NS_PER_S = 1000000000,
 };
 
 /* Vendors give an attribute's number other meanings, which smartctl's database of disks shows by the name. */

@@ -1,6 +1,7 @@
 /* See usage.h. */
 #include "usage.h"
 
+#include "proto/core/time_units.h"
 #include "server/agent/registry/statuses.h"
 #include "server/agent/runtime/runtime.h"
 #include "server/agent/system/counters.h"
@@ -42,7 +43,6 @@ static uint64_t memory_used(const struct host *host, const InstanceStatus *insta
 
 static uint64_t cpu_time_used(const struct host *host, const InstanceStatus *instance)
 {
-    enum { NS_PER_US = 1000 };
     bool v2 = false;
     char *group = runtime_cgroup(host, instance, "cpuacct", &v2);
     if (!group)

@@ -2,6 +2,7 @@
 #include "container.h"
 
 #include "lxc_runtime.h"
+#include "proto/core/time_units.h"
 #include "server/agent/system/counters.h"
 #include "server/agent/system/mounts.h"
 #include "server/helpers/common/own_groups.h"
@@ -16,7 +17,7 @@
 #include <sys/statfs.h>
 #include <unistd.h>
 
-enum { FILE_MAX = 1 << 20, NS_PER_US = 1000, KIB = 1024 };
+enum { FILE_MAX = 1 << 20, KIB = 1024 };
 
 struct target {
     const struct metrics_owner *owner;

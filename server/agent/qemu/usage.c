@@ -1,5 +1,6 @@
 /* What the host sees of a machine's resource usage, from the machine's cgroups. */
 #include "machine.h"
+#include "proto/core/time_units.h"
 #include "qemu_runtime.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/counters.h"
@@ -7,7 +8,7 @@
 #include "server/model/instances/metrics.h"
 #include <stdlib.h>
 
-enum { FILE_BYTES_MAX = 64 << 10, NS_PER_US = 1000 };
+enum { FILE_BYTES_MAX = 64 << 10 };
 
 struct counter {
     const char *file, *word; /* `word` is NULL if the file has only one number */

@@ -1,6 +1,7 @@
 /* See disks.h. Nothing here fails a backup. Without a state, the helper reads the whole disk. */
 #include "disks.h"
 
+#include "proto/core/json_text.h"
 #include "server/agent/system/host_context.h"
 
 /* The copies in `in` get the states, which the record must not have. */
@@ -10,7 +11,7 @@ static void add_states(const struct restic_disks *disks, json_t *in)
     const size_t last = json_array_size(volumes) - 1;
     for (size_t i = 0; i < last; i++) {
         json_t *volume = json_array_get(volumes, i);
-        json_t *state = backup_bases__describe_snapshot(&disks->disk, disks->view, restic_text(volume, "volume"));
+        json_t *state = backup_bases__describe_snapshot(&disks->disk, disks->view, json_text(volume, "volume"));
         json_object_set_new(volume, "state", state != NULL ? state : json_null());
     }
     if (disks->view != NULL) {
@@ -33,7 +34,7 @@ void restic_disks__begin(struct host *host, const struct restic_saving *saving, 
     }
     random_hex(out->id, RESTIC_DISK_ID_BYTES);
     json_object_set_new(in, "disk_id", json_string(out->id));
-    out->disk.view = restic_text(json_array_get(saving->volumes, count - 1), "volume");
+    out->disk.view = json_text(json_array_get(saving->volumes, count - 1), "volume");
     if (pool__open(host, saving->pool, &out->pool, ERROR_IGNORED) == STATUS_OK) {
         out->view = backup_bases__describe_view(&out->disk);
         add_states(out, in);
@@ -50,7 +51,7 @@ static void finish(const struct restic_disks *disks, const json_t *saved)
     struct error err = ERROR_INIT;
     if (json_object_get(saved, "disks") == NULL) {
         log_warn("restic.disk", "volume=%s text=\"the disk was read in full, and stored as one file: %s\"",
-                 disks->disk.owner, restic_text(saved, "obstacle"));
+                 disks->disk.owner, json_text(saved, "obstacle"));
         return;
     }
     log_info("restic.disk", "volume=%s read_bytes=%lld reread_bytes=%lld reread_ms=%lld", disks->disk.owner,

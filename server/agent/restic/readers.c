@@ -2,6 +2,7 @@
 #include "readers.h"
 
 #include "proto/core/cleanup.h"
+#include "proto/core/json_text.h"
 #include "proto/core/speedup.h"
 #include "proto/rpc/rpc.h"
 #include "server/agent/system/acceleration.h"
@@ -136,8 +137,8 @@ static json_t *describe_job(const struct restic_reader *reader, const json_t *re
     bool emulates = false;
     const bool lacks_kvm = acceleration_choose(&emulates, ERROR_IGNORED) != STATUS_OK;
     json_object_set_new(inner, "emulates", json_boolean(emulates || lacks_kvm));
-    return json_pack("{s:s, s:s, s:O*, s:O*, s:o}", "snapshot", restic_text(record, "snapshot"), "prefix",
-                     restic_text(volume, "prefix"), "disk_bytes", json_object_get(volume, "disk_bytes"), "disks",
+    return json_pack("{s:s, s:s, s:O*, s:O*, s:o}", "snapshot", json_text(record, "snapshot"), "prefix",
+                     json_text(volume, "prefix"), "disk_bytes", json_object_get(volume, "disk_bytes"), "disks",
                      json_object_get(record, "disks"), "reader", inner);
 }
 
@@ -230,8 +231,8 @@ int restic_reader_open(struct host *host, const struct restic_upload *backup, co
                        struct rpc_call *call, struct restic_reader **out, struct error *err)
 {
     AUTO(free_memory)
-    char *name = xasprintf("%s %s %s", restic_text(backup->repository, "location"),
-                           restic_text(backup->record, "snapshot"), restic_text(volume, "prefix"));
+    char *name = xasprintf("%s %s %s", json_text(backup->repository, "location"), json_text(backup->record, "snapshot"),
+                           json_text(volume, "prefix"));
     lock_readers();
     const int status = open_locked(&(struct restic_reader){.host = host, .name = name}, backup, volume, call, out, err);
     unlock_readers();
@@ -380,7 +381,7 @@ static int take_error(struct restic_reader *reader, const json_t *answer, struct
     if (!is_refusal) {
         stop_reader(reader);
     }
-    AUTO(free_memory) char *text = xstrdup(restic_text(answer, "error"));
+    AUTO(free_memory) char *text = xstrdup(json_text(answer, "error"));
     for (char *at = text; *at != '\0'; at++) {
         if ((unsigned char)*at < ' ') { /* the disk has chosen a part of the text */
             *at = ' ';

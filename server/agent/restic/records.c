@@ -1,6 +1,7 @@
 /* See records.h. The registered records are only in memory, because uploads do not survive a restart either. */
 #include "records.h"
 
+#include "proto/core/json_text.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -29,7 +30,7 @@ static struct entry **find_entry(const char *id)
 
 static bool is_record(const json_t *record)
 {
-    const char *snapshot = restic_text(record, "snapshot");
+    const char *snapshot = json_text(record, "snapshot");
     return strlen(snapshot) == 64 && strspn(snapshot, "0123456789abcdef") == 64 &&
            json_is_object(json_object_get(record, "index")) && json_array_size(json_object_get(record, "volumes")) > 0;
 }
@@ -105,7 +106,7 @@ char *restic_upload_prefix(const char *id, const char *volume)
 {
     pthread_mutex_lock(&uploads.lock);
     const struct entry *entry = *find_entry(id);
-    const char *known = entry != NULL ? restic_text(entry->prefixes, volume) : "";
+    const char *known = entry != NULL ? json_text(entry->prefixes, volume) : "";
     char *prefix = *known != '\0' ? xstrdup(known) : NULL;
     pthread_mutex_unlock(&uploads.lock);
     return prefix;
@@ -129,7 +130,7 @@ const json_t *restic_record_volume(const json_t *record, const char *prefix)
     size_t i = 0;
     json_array_foreach(json_object_get(record, "volumes"), i, volume)
     {
-        if (str_eq(restic_text(volume, "prefix"), prefix)) {
+        if (str_eq(json_text(volume, "prefix"), prefix)) {
             return volume;
         }
     }
@@ -177,7 +178,7 @@ static json_t *describe_layout(const json_t *volumes)
     for (size_t i = 0; i + 1 < json_array_size(volumes); i++) {
         const json_t *volume = json_array_get(volumes, i);
         const json_int_t disk_bytes = number_in(volume, "disk_bytes");
-        char *path = xasprintf("%s%s", restic_text(volume, "prefix"), disk_bytes > 0 ? ".img" : "");
+        char *path = xasprintf("%s%s", json_text(volume, "prefix"), disk_bytes > 0 ? ".img" : "");
         json_object_set_new(layout, path, json_pack("[I, I, I]", (json_int_t)i, (json_int_t)i + 1, disk_bytes));
         free(path);
     }

@@ -1,6 +1,7 @@
 /* Restores the volumes that a registered record describes, into a pool or as an archive. See records.h. */
 #include "records.h"
 
+#include "proto/core/json_text.h"
 #include "server/agent/system/host_context.h"
 #include "server/helpers/common/file_locks.h"
 #include "server/model/storage/compression.h"
@@ -37,7 +38,7 @@ static int fill_from(struct host *host, const struct restic_upload *upload, cons
         .repository = upload->repository,
         .command = "restic-restore",
         .in = json_pack("{s:O?, s:s, s:s, s:s?, s:s, s:o, s:O?, s:b}", "flagged",
-                        json_object_get(upload->record, "flagged"), "snapshot", restic_text(upload->record, "snapshot"),
+                        json_object_get(upload->record, "flagged"), "snapshot", json_text(upload->record, "snapshot"),
                         "prefix", filling->prefix, "base", base, "volume", filling->folder, "ids",
                         id_ranges_json(filling->ids), "disk_bytes", json_object_get(volume, "disk_bytes"), "only_disk",
                         filling->block && json_is_true(json_object_get(volume, "machine"))),
@@ -90,7 +91,7 @@ static json_t *export_request(const struct host *host, const json_t *record, con
     json_array_foreach(json_object_get(in, "volumes"), i, volume)
     {
         json_object_update_new(volume, json_pack("{s:s, s:s}", "volume", scratch, "base", base));
-        base = restic_text(volume, "prefix");
+        base = json_text(volume, "prefix");
     }
     json_object_update_new(in, json_pack("{s:s, s:o, s:I}", "file", export->file, "compression",
                                          compression_json(compression, backups), "size", (json_int_t)host->map.size));

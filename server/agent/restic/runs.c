@@ -3,6 +3,7 @@
 #include "runs.h"
 
 #include "program.h"
+#include "proto/core/json_text.h"
 #include "server/agent/images/download.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
@@ -26,12 +27,6 @@ enum {
 
 static pthread_mutex_t owning = PTHREAD_MUTEX_INITIALIZER; /* held while a run is created, claimed or removed */
 static void (*_Atomic on_leftover)(void);
-
-const char *restic_text(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
 
 /* ---- the helper ---- */
 
@@ -115,7 +110,7 @@ static int run_worker(struct host *host, const struct restic_job *job, json_t *i
     const int ended = worker__end(&worker, out, &failure);
     if (ended != STATUS_OK && (status == STATUS_OK || (job->read != NULL && ended != STATUS_CANCELLED))) {
         *err = failure;
-        status = error_prefix(err, "%s", restic_text(job->repository, "label"));
+        status = error_prefix(err, "%s", json_text(job->repository, "label"));
     }
     json_object_set_new(*out, "items", items);
     return status;
@@ -124,7 +119,7 @@ static int run_worker(struct host *host, const struct restic_job *job, json_t *i
 static int run_in(struct host *host, const struct restic_job *job, const char *directory, json_t **out,
                   struct error *err)
 {
-    const char *mount = restic_text(job->repository, "directory"), *location = restic_text(job->repository, "location");
+    const char *mount = json_text(job->repository, "directory"), *location = json_text(job->repository, "location");
     char *program = restic_find(err), digest[65];
     if (program == NULL) {
         return (int)err->code;
@@ -239,7 +234,7 @@ static int remove_locks(struct host *host, const char *directory, restic_resolve
     if (note == NULL) {
         return STATUS_OK;
     }
-    json_t *repository = resolve(restic_text(note, "target"), restic_text(note, "path"), err);
+    json_t *repository = resolve(json_text(note, "target"), json_text(note, "path"), err);
     const struct restic_job job = {.repository = repository, .command = "restic-unlock"};
     const int status = repository != NULL ? run_in(host, &job, directory, &answer, err) : (int)err->code;
     json_decref(answer);

@@ -29,9 +29,6 @@ struct restic_job {
  * daemon's stop has interrupted the job. */
 int restic_run(struct host *host, const struct restic_job *job, json_t **out, struct error *err);
 
-/* A string field, or "". */
-const char *restic_text(const json_t *object, const char *key);
-
 /* ---- what a killed or failed run leaves behind ---- */
 
 /* `notify` is called when there is something for restic_clean_runs(), and must not block. */

@@ -2,6 +2,7 @@
 #include "records.h"
 
 #include "disks.h"
+#include "proto/core/json_text.h"
 #include "server/agent/storage/disk.h"
 #include "server/agent/system/host_context.h"
 #include <dirent.h>
@@ -27,13 +28,13 @@ static json_t *describe_volumes(const json_t *volumes)
     size_t i = 0;
     json_array_foreach(list, i, volume)
     {
-        char *disk = xasprintf("%s/" VOLUME_DISK, restic_text(volume, "volume"));
+        char *disk = xasprintf("%s/" VOLUME_DISK, json_text(volume, "volume"));
         const bool has_disk =
             json_is_true(json_object_get(volume, "disk")) || json_is_true(json_object_get(volume, "machine"));
         struct stat st;
         if (has_disk && lstat(disk, &st) == 0) {
             json_object_set_new(volume, "disk_bytes", json_integer(st.st_size));
-            const int64_t used = disk__used(restic_text(volume, "volume"));
+            const int64_t used = disk__used(json_text(volume, "volume"));
             json_object_set_new(volume, "disk_used_bytes", json_integer(used >= 0 ? used : st.st_size));
         }
         json_object_del(volume, "volume");
@@ -88,7 +89,7 @@ static void remove_old_manifests(const char *directory)
 
 static json_t *manifest_path(const char *directory, const json_t *request, const char *purpose)
 {
-    char *subject = xasprintf("%s %s", restic_text(request, "host"), purpose), name[65];
+    char *subject = xasprintf("%s %s", json_text(request, "host"), purpose), name[65];
     sha256_hex(subject, strlen(subject), name);
     free(subject);
     return json_sprintf("%s/%s", directory, name);
@@ -98,7 +99,7 @@ static json_t *manifest_path(const char *directory, const json_t *request, const
 static void add_manifests(const struct host *host, const json_t *request, json_t *in)
 {
     char *directory = xasprintf("%s/restic/manifests", host->state_dir);
-    const char *location = restic_text(json_object_get(request, "repository"), "location");
+    const char *location = json_text(json_object_get(request, "repository"), "location");
     dir_make(directory, 0700, ERROR_IGNORED); /* the backup then reads all files */
     remove_old_manifests(directory);
     json_object_set_new(in, "manifest", manifest_path(directory, request, location));
@@ -113,10 +114,10 @@ static json_t *describe_job(const struct host *host, const struct restic_saving 
         [RESTIC_VIEW_IN_PLACE] = "in-place", [RESTIC_VIEW_SNAPSHOT] = "snapshot", [RESTIC_VIEW_COPY] = "copy"};
     char baseline[UNCHANGED_TEXT_SIZE];
     unchanged_format(saving->baseline, baseline);
-    return json_pack("{s:s, s:s, s:s, s:O?, s:O, s:I, s:b, s:s, s:s, s:b}", "key", restic_text(request, "key"),
-                     "subject", restic_text(request, "subject"), "host", restic_text(request, "host"), "index", index,
-                     "volumes", saving->volumes, "size", (json_int_t)host->map.size, "read_all", (int)saving->read_all,
-                     "view", views[saving->view], "baseline", baseline, "in_use", (int)saving->in_use);
+    return json_pack("{s:s, s:s, s:s, s:O?, s:O, s:I, s:b, s:s, s:s, s:b}", "key", json_text(request, "key"), "subject",
+                     json_text(request, "subject"), "host", json_text(request, "host"), "index", index, "volumes",
+                     saving->volumes, "size", (json_int_t)host->map.size, "read_all", (int)saving->read_all, "view",
+                     views[saving->view], "baseline", baseline, "in_use", (int)saving->in_use);
 }
 
 static int run_job(struct host *host, const struct restic_saving *saving, const json_t *request,
@@ -124,7 +125,7 @@ static int run_job(struct host *host, const struct restic_saving *saving, const 
 {
     struct restic_disks disks;
     add_manifests(host, request, job->in);
-    restic_disks__begin(host, saving, restic_text(request, "disk_owner"), job->in, &disks);
+    restic_disks__begin(host, saving, json_text(request, "disk_owner"), job->in, &disks);
     const int status = restic_run(host, job, saved, err);
     restic_disks__end(&disks, *saved);
     return status;
@@ -147,7 +148,7 @@ int restic_save(struct host *host, const struct restic_saving *saving, struct er
         err->code = err->code == STATUS_NOT_FOUND ? STATUS_FAILED_PRECONDITION : err->code;
         status = (int)err->code;
     } else {
-        snprintf(*saving->silent_changes, sizeof *saving->silent_changes, "%s", restic_text(saved, "silent_changes"));
+        snprintf(*saving->silent_changes, sizeof *saving->silent_changes, "%s", json_text(saved, "silent_changes"));
         status = write_record(saving, index, saved, err);
     }
     json_decref(saved);

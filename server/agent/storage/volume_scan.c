@@ -7,6 +7,7 @@
 #include "server/model/storage/pool_fill.h"
 #include "tree_size.h"
 
+#include "proto/core/time_units.h"
 #include <errno.h>
 #include <fts.h>
 #include <stdlib.h>
@@ -17,7 +18,6 @@ enum {
     RESERVE_BYTES = POOL_SPARE_BYTES,
     OVERHEAD_DIVISOR = 10, /* a file system is smaller than its device */
     STEP_MS = 1000,
-    NS_PER_S = 1000000000,
 };
 
 static bool is_later(struct timespec a, struct timespec b)

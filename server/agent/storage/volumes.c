@@ -9,6 +9,7 @@
 #include "links.h"
 #include "machine_volume.h"
 #include "proto/core/cleanup.h"
+#include "proto/core/fnv.h"
 #include "removal.h"
 #include "server/agent/storage/drivers/path_lock.h"
 #include "server/agent/storage/drivers/raw_images.h"
@@ -318,10 +319,7 @@ static struct {
 
 static uint64_t hash_path(const char *path)
 {
-    uint64_t hash = UINT64_C(0xcbf29ce484222325); /* FNV-1a */
-    for (const char *c = path; *c != '\0'; c++)
-        hash = (hash ^ (unsigned char)*c) * UINT64_C(0x100000001b3);
-    return hash;
+    return fnv64(FNV64_BASIS, path, strlen(path));
 }
 
 /* The caller holds removed.lock. */

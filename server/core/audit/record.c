@@ -2,6 +2,7 @@
 #include "audit_private.h"
 
 #include "proto/core/speedup.h"
+#include "proto/core/time_units.h"
 #include "proto/rpc/account.h"
 #include "server/core/base/view.h"
 #include <inttypes.h>
@@ -12,7 +13,6 @@ enum {
     /* Anyone can cause refusals, and must not push the other records out of the log with them. */
     REFUSALS_PERIOD_MS = 60000,
     REFUSALS_PER_PERIOD_MAX = 30,
-    NS_PER_S = 1000000000,
     NAME_BYTES_MAX = 256,
     USUAL_LINE_BYTES = 1024,
 };

@@ -3,6 +3,7 @@
 
 #include "proto/core/cert.h"
 
+#include "proto/core/time_units.h"
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 #include <stdlib.h>
@@ -13,7 +14,6 @@ enum {
     FILE_MAX = 4 << 20,
     RECHECK_MS = 1000,
     KNOWN_MAX = 4096, /* cached verdicts; open streams are checked every second, so few may share a slot */
-    NS_PER_S = 1000000000,
 };
 
 struct stamp { /* identifies a version of a file; all zeros if the file is missing */

@@ -1,7 +1,7 @@
 /* See timestamp.h. */
 #include "timestamp.h"
 
-#define NS_PER_S INT64_C(1000000000)
+#include "proto/core/time_units.h"
 
 Google__Protobuf__Timestamp *timestamp_make(int64_t unix_ns, struct arena *arena)
 {

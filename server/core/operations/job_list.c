@@ -4,12 +4,11 @@
 #include "covey/v1/job.rpc.h"
 #include "job_report.h"
 #include "operations_private.h"
+#include "proto/core/time_units.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
 #include <inttypes.h>
 #include <stdcountof.h>
-
-enum { NS_PER_MS = 1000 * 1000 };
 
 int job_read_object(struct sql *sql, const struct job_claim *claim, struct arena *arena, struct job_object_name *out,
                     struct error *err)

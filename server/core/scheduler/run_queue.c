@@ -3,12 +3,12 @@
 
 #include "failures.h"
 #include "proto/core/speedup.h"
+#include "proto/core/time_units.h"
 #include "scheduler.h"
 #include "self_request.h"
 #include "server/core/base/keys.h"
 #include <stdatomic.h>
 
-#define NS_PER_MS INT64_C(1000000)
 #define NS_PER_MINUTE (60000 * NS_PER_MS)
 
 /* Conditions and assignments on scheduled_runs. ?1 is the time, and ?2 the first delay. */

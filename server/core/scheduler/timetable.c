@@ -1,6 +1,7 @@
 /* See timetable.h. */
 #include "timetable.h"
 
+#include "proto/core/fnv.h"
 #include "results.h"
 #include "run_queue.h"
 #include "scheduler.h"
@@ -11,6 +12,7 @@
 #include "server/model/backups/copy_age.h"
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define NS_PER_MINUTE (INT64_C(60) * 1000000000)
 
@@ -29,12 +31,7 @@ struct timetable_round timetable_advance(int64_t *last_minute, int64_t now_ns)
 /* FNV-1a. */
 static uint64_t digest_of(const char *schedule, int64_t object)
 {
-    static const uint64_t basis = UINT64_C(0xcbf29ce484222325), prime = UINT64_C(0x100000001b3);
-    uint64_t digest = (basis ^ (uint64_t)object) * prime;
-    for (const char *at = schedule; *at != '\0'; at++) {
-        digest = (digest ^ (unsigned char)*at) * prime;
-    }
-    return digest;
+    return fnv64((FNV64_BASIS ^ (uint64_t)object) * FNV64_PRIME, schedule, strlen(schedule));
 }
 
 int64_t timetable_due(const struct timetable_round *round, const char *schedule, int64_t object, int64_t created_ns)

@@ -5,6 +5,7 @@
 #include "server/core/base/timestamp.h"
 #include "threads.h"
 
+#include "proto/core/time_units.h"
 #include <inttypes.h>
 #include <stdcountof.h>
 #include <stdlib.h>
@@ -14,7 +15,7 @@
 #define NOTE_BACK "This has begun again since the last message."
 #define NOTE_RECURS "It keeps recurring, so its end is reported later than usual."
 
-enum { NS_PER_MS = 1000000, ID_DIGITS = 16 };
+enum { ID_DIGITS = 16 };
 
 struct news {
     Covey__V1__Alert *alert;

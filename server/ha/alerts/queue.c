@@ -7,6 +7,7 @@
 #include "server/core/base/keys.h"
 #include "server/ha/incidents/scene.h"
 
+#include "proto/core/time_units.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,7 +16,6 @@ enum {
     SILENT_MS = 4000,         /* two reports are missing; a new leader knows that before it runs the job */
     FAILOVER_WAIT_S_MAX = 90, /* with a longer cluster.healing_threshold, the failovers get a message of their own */
     FAILOVER_S = 10,          /* from that threshold to the beginning of the failover */
-    NS_PER_MS = 1000000,
 };
 
 struct stored {

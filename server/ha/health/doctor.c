@@ -8,10 +8,11 @@
 #include "server/core/base/phase.h"
 #include "server/core/warnings/warnings.h"
 
+#include "proto/core/time_units.h"
 #include <inttypes.h>
 #include <stdlib.h>
 
-enum { EXAMINE_MS = 20000, NAME_BYTES_MAX = 256, NS_PER_S = 1000000000 };
+enum { EXAMINE_MS = 20000, NAME_BYTES_MAX = 256 };
 
 /* A check that fails is a problem itself, and hides none of the known conditions. */
 static void run_checks(struct problems *problems, bool leads)

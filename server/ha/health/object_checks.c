@@ -9,12 +9,12 @@
 #include "server/services/pools/pools.h"
 #include "space_checks.h"
 
+#include "proto/core/time_units.h"
 #include <inttypes.h>
 
 enum {
     CERTIFICATE_NOTICE_DAYS = 14,
     SECONDS_PER_DAY = 24 * 3600,
-    NS_PER_S = 1000000000,
     BYTES_PER_MIB = 1 << 20,
 };
 

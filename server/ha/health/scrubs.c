@@ -10,6 +10,7 @@
 #include "server/model/storage/disk_states.h"
 #include "server/model/storage/storage_keys.h"
 
+#include "proto/core/time_units.h"
 #include <stdlib.h>
 
 enum {
@@ -19,7 +20,6 @@ enum {
     LOOK_BACK_S = 366 * DAY_S, /* each minute costs a check of the schedule */
     START_MS = 45 * 1000,
     GAP_MS = 150 * 1000, /* between two starts; a late report of a busy host lacks its new scrub */
-    NS_PER_S = 1000000000,
 };
 
 /* How far the schedule of one pool on one member has been searched. */

@@ -15,10 +15,10 @@
 #include "server/services/pools/sizes.h"
 #include "server/services/volumes/volumes.h"
 
+#include "proto/core/time_units.h"
 #include <stdlib.h>
 
 enum {
-    NS_PER_S = 1000000000,
     LOOK_BACK_MINUTES = 24 * 60, /* how far back a missed replica is searched; each minute costs a schedule check */
     FINGERPRINT_SHORT = 12,
     CERTIFICATE_TYPE_SERVER = 2, /* each member reports its own */

@@ -6,6 +6,7 @@
 #include "server/core/base/timestamp.h"
 #include "server/ha/evacuation/rules.h"
 
+#include "proto/core/time_units.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>

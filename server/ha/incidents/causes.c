@@ -4,6 +4,7 @@
 #include "server/core/warnings/actions.h"
 #include "server/model/storage/nfs_rules.h"
 
+#include "proto/core/time_units.h"
 #include <ctype.h>
 #include <stdlib.h>
 #include <string.h>

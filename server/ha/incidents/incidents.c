@@ -1,6 +1,7 @@
 /* Gives each condition its place in an incident, and makes the report. See incidents.h. */
 #include "grouping.h"
 
+#include "proto/core/time_units.h"
 #include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>

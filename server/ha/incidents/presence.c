@@ -2,13 +2,13 @@
 #include "grouping.h"
 
 #include "proto/core/speedup.h"
+#include "proto/core/time_units.h"
 
 enum {
     TRAFFIC_S = 180,           /* in which the checks find what an absence does to networks and to Ceph */
     SETTLE_MS = 120000,        /* after a reboot, until the instances are back and the checks have seen that */
     SERVICE_MS = 90000,        /* from the start of a moved instance until its service must answer */
     SERVICE_NOTICE_MS = 30000, /* from the end of that service until its instance has started again */
-    NS_PER_MS = 1000000,
 };
 
 static int64_t later(int64_t a, int64_t b)

@@ -3,10 +3,9 @@
 #define COVEY_SERVER_HA_INCIDENTS_STORY_H
 
 #include "incidents.h"
+#include "proto/core/time_units.h"
 #include "server/model/culprits.h"
 #include "traits.h"
-
-#define NS_PER_S INT64_C(1000000000)
 
 enum { RANK_EFFECT = 1000 }; /* above that of every cause */
 

@@ -16,6 +16,7 @@
 #include "server/services/networks/addresses/instance_ports.h"
 #include "server/services/placement/candidates.h"
 
+#include "proto/core/json_text.h"
 #include <jansson.h>
 #include <string.h>
 
@@ -101,12 +102,6 @@ static int read_instances(struct sql *sql, struct reading *reading, struct error
 
 /* ---- published addresses ---- */
 
-static const char *text_of(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
-
 static void add_once(char ***list, size_t *count, const char *text, struct arena *arena)
 {
     size_t at = 0;
@@ -128,14 +123,14 @@ static void describe_address(Covey__V1__PublishedAddress *out, const char *conte
     json_array_foreach(json_object_get(stored, "ports"), index, one)
     {
         add_once(&out->ports, &out->n_ports,
-                 arena_printf(arena, "%s/%s", text_of(one, "listen_port"), text_of(one, "protocol")), arena);
-        add_once(&out->targets, &out->n_targets, text_of(one, "target_address"), arena);
+                 arena_printf(arena, "%s/%s", json_text(one, "listen_port"), json_text(one, "protocol")), arena);
+        add_once(&out->targets, &out->n_targets, json_text(one, "target_address"), arena);
     }
     json_array_foreach(json_object_get(stored, "backends"), index, one)
     {
-        add_once(&out->targets, &out->n_targets, text_of(one, "target_address"), arena);
+        add_once(&out->targets, &out->n_targets, json_text(one, "target_address"), arena);
     }
-    add_once(&out->targets, &out->n_targets, text_of(json_object_get(stored, "config"), "target_address"), arena);
+    add_once(&out->targets, &out->n_targets, json_text(json_object_get(stored, "config"), "target_address"), arena);
     json_decref(stored);
 }
 

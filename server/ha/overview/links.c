@@ -12,6 +12,7 @@
 #include "server/model/address.h"
 #include "server/model/known_hosts.h"
 
+#include "proto/core/time_units.h"
 #include <inttypes.h>
 #include <openssl/crypto.h>
 #include <openssl/hmac.h>
@@ -20,7 +21,6 @@
 #include <string.h>
 
 enum { LINK_SECONDS = 60 * 60, KEY_BYTES = 32, SIGNATURE_BYTES = 32, SIGNATURE_DIGITS = 2 * SIGNATURE_BYTES };
-static const int64_t NS_PER_S = 1000000000;
 
 static char key[2 * KEY_BYTES + 1]; /* of this process */
 

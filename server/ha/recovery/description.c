@@ -1,6 +1,7 @@
 /* Reads the description that a volume has of itself. See found.h. */
 #include "found.h"
 
+#include "proto/core/json_text.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/quota.h"
 #include "server/ha/replicas/send_description.h"
@@ -8,16 +9,10 @@
 
 enum { FETCH_MS = 60000 };
 
-const char *description_text(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
-
 static int64_t time_of(const json_t *object, const char *key)
 {
     int64_t unix_ns = 0;
-    return time_parse_rfc3339(description_text(object, key), &unix_ns) == 0 ? unix_ns : 0;
+    return time_parse_rfc3339(json_text(object, key), &unix_ns) == 0 ? unix_ns : 0;
 }
 
 static void parse_description(json_t *about, bool is_root, struct description *out)
@@ -25,8 +20,8 @@ static void parse_description(json_t *about, bool is_root, struct description *o
     const json_t *object = json_object_get(about, is_root ? "container" : "volume"),
                  *config = json_object_get(object, "config");
     out->about = about;
-    out->name = description_text(object, "name");
-    out->uuid = is_root ? description_text(config, "volatile.uuid") : "";
+    out->name = json_text(object, "name");
+    out->uuid = is_root ? json_text(config, "volatile.uuid") : "";
     out->is_lost_copy = json_object_get(config, QUOTA_LEFT) != NULL;
     out->epoch = json_integer_value(json_object_get(json_object_get(about, ABOUT_OWN), ABOUT_EPOCH));
     out->created_ns = time_of(object, "created_at");
@@ -47,7 +42,7 @@ int description_fetch_any(uint64_t member, const Covey__Internal__V1__VolumeSpec
     const bool is_replica = replica != NULL;
     json_t *about = json_incref(is_replica ? replica : file);
     json_decref(file);
-    if (!str_eq(description_text(json_object_get(about, ABOUT_OWN), ABOUT_VOLUME), volume->id)) {
+    if (!str_eq(json_text(json_object_get(about, ABOUT_OWN), ABOUT_VOLUME), volume->id)) {
         json_decref(about); /* it describes the volume that this one was copied from */
         return STATUS_OK;
     }
@@ -55,8 +50,8 @@ int description_fetch_any(uint64_t member, const Covey__Internal__V1__VolumeSpec
     parse_description(about, volume->kind == VOLUME_ROOT, out);
     if (is_replica) {
         const json_t *own = json_object_get(about, ABOUT_OWN);
-        out->root = description_text(own, ABOUT_ROOT);
-        out->source = description_text(own, ABOUT_SOURCE);
+        out->root = json_text(own, ABOUT_ROOT);
+        out->source = json_text(own, ABOUT_SOURCE);
         out->taken_ns = json_integer_value(json_object_get(own, ABOUT_TAKEN));
     }
     return STATUS_OK;
@@ -96,7 +91,7 @@ struct described_snapshot described_snapshot_at(const struct description *descri
 {
     const json_t *ids = json_object_get(json_object_get(description->about, ABOUT_OWN), ABOUT_SNAPSHOTS);
     json_t *item = json_array_get(described_snapshots(description, kind), index);
-    const char *name = description_text(item, "name");
+    const char *name = json_text(item, "name");
     return (struct described_snapshot){.description = description,
                                        .kind = kind,
                                        .parent = parent,

@@ -3,6 +3,7 @@
  * database. */
 #include "found.h"
 
+#include "proto/core/json_text.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/warnings/warnings.h"
@@ -180,7 +181,7 @@ static void add_found(struct found_list *list, const struct place *place, const 
 {
     const struct found one = {.kind = volume->kind,
                               .id = volume->id,
-                              .project = description_text(json_object_get(description.about, ABOUT_OWN), ABOUT_PROJECT),
+                              .project = json_text(json_object_get(description.about, ABOUT_OWN), ABOUT_PROJECT),
                               .name = description.name,
                               .member = place->member,
                               .member_name = place->member_name,
@@ -284,7 +285,7 @@ static int check_dependencies(struct sql *sql, struct found_list *list, const st
     }
     json_object_foreach(json_object_get(instance, "expanded_devices"), name, item)
     {
-        const char *network = description_text(item, "network");
+        const char *network = json_text(item, "network");
         int64_t count = 1;
         if (*network != '\0' && sql_get_int(sql, &count, err,
                                             "SELECT count(*) FROM networks JOIN projects AS p ON p.id = project_id"

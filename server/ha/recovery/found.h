@@ -35,7 +35,6 @@ int description_fetch_any(uint64_t member, const Covey__Internal__V1__VolumeSpec
 /* Whether that status lies with the member or its pool, and not with the one volume. */
 bool description_may_come_later(int status);
 bool description_is_later(const struct description *one, const struct description *other);
-const char *description_text(const json_t *object, const char *key); /* "" if it is missing */
 
 struct described_snapshot {
     const struct description *description;

@@ -2,6 +2,7 @@
  * nothing changes on disk. */
 #include "found.h"
 
+#include "proto/core/json_text.h"
 #include "proto/core/time_text.h"
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
@@ -46,9 +47,9 @@ static int import_settings(struct sql *sql, int64_t instance, const char *snapsh
 {
     struct settings config = {0};
     read_config(volume, &config, arena);
-    return config.count == 0 && *description_text(volume, "description") == '\0'
+    return config.count == 0 && *json_text(volume, "description") == '\0'
                ? STATUS_OK
-               : volume_settings_write(sql, instance, snapshot, &config, description_text(volume, "description"), err);
+               : volume_settings_write(sql, instance, snapshot, &config, json_text(volume, "description"), err);
 }
 
 /* ---- snapshots ---- */
@@ -68,7 +69,7 @@ static int import_root_snapshot(struct sql *sql, const struct described_snapshot
     size_t i = 0;
     json_array_foreach(json_object_get(one->description->about, "volume_snapshots"), i, volume)
     {
-        if (str_eq(description_text(volume, "name"), was->name)) {
+        if (str_eq(json_text(volume, "name"), was->name)) {
             return import_settings(sql, one->parent, one->name, volume, arena, err);
         }
     }

@@ -1,6 +1,7 @@
 /* Decides what each found volume is to the database, if other volumes claim to be the same object. See found.h. */
 #include "found.h"
 
+#include "proto/core/json_text.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/model/conditions.h"
@@ -29,7 +30,7 @@ static int list_instance(struct sql *sql, struct found_list *list, struct found 
     if (instance_load_id(sql, id, list->arena, &instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *type = description_text(json_object_get(one->description.about, "container"), "type");
+    const char *type = json_text(json_object_get(one->description.about, "container"), "type");
     one->listed =
         (struct listed_object){.id = id,
                                .name = instance->name,
@@ -185,9 +186,9 @@ static bool attaches(const struct found *root, const struct found *volume)
     json_object_foreach(json_object_get(json_object_get(root->description.about, "container"), "expanded_devices"),
                         name, device)
     {
-        const char *source = description_text(device, "source");
+        const char *source = json_text(device, "source");
         const size_t length = strlen(volume->name);
-        if (str_eq(description_text(device, "pool"), volume->pool) && strncmp(source, volume->name, length) == 0 &&
+        if (str_eq(json_text(device, "pool"), volume->pool) && strncmp(source, volume->name, length) == 0 &&
             (source[length] == '\0' || source[length] == '/')) {
             return true;
         }

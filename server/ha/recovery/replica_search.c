@@ -3,6 +3,7 @@
  * replace it. Any other may be the only copy of its data, and is imported as a stopped copy. See found.h. */
 #include "found.h"
 
+#include "proto/core/json_text.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/ha/replicas/send_description.h"
 #include "server/services/transfer/unsearched.h"
@@ -173,8 +174,7 @@ static int add_row(struct sql *sql, const struct found *one, const struct origin
                                  .volume = volume,
                                  .taken_ns = one->description.taken_ns,
                                  .ahead_ns = json_integer_value(json_object_get(own_part(one), ABOUT_AHEAD)),
-                                 .consistency =
-                                     snapshot == 0 ? description_text(own_part(one), ABOUT_CONSISTENCY) : ""};
+                                 .consistency = snapshot == 0 ? json_text(own_part(one), ABOUT_CONSISTENCY) : ""};
     const struct replica_part part = {.instance = of->instance,
                                       .kind = snapshot == 0 ? PART_VOLUME : PART_SNAPSHOT,
                                       .of = of->id,
@@ -201,7 +201,7 @@ static int add_rows(struct sql *sql, const struct found *one, const struct origi
         struct described_snapshot snapshot = described_snapshot_at(&one->description, one->kind, of->id, i);
         const char *copy = snapshot.volume;
         int64_t id = 0;
-        snapshot.volume = description_text(json_object_get(own_part(one), ABOUT_SOURCE_SNAPSHOTS), snapshot.name);
+        snapshot.volume = json_text(json_object_get(own_part(one), ABOUT_SOURCE_SNAPSHOTS), snapshot.name);
         if (copy != NULL && (find_snapshot(sql, of, &snapshot, arena, &id, err) != STATUS_OK ||
                              (id != 0 && add_row(sql, one, of, id, copy, err) != STATUS_OK))) {
             return (int)err->code;

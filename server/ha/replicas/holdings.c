@@ -2,6 +2,7 @@
 #include "holdings.h"
 
 #include "proto/core/time_text.h"
+#include "proto/core/time_units.h"
 #include "replicas.h"
 #include "salvage.h"
 #include "server/core/base/advice.h"
@@ -11,7 +12,7 @@
 #include "server/services/backups/inventory.h"
 #include "server/services/instances/run/power.h"
 
-enum { MS_PER_S = 1000, NS_PER_MS = 1000000, RFC3339_SIZE = 40 };
+enum { MS_PER_S = 1000, RFC3339_SIZE = 40 };
 
 struct covered_volume { /* it comes back with an instance */
     int64_t id;

@@ -2,6 +2,7 @@
 #include "last_contents.h"
 
 #include "covey/internal/v1/replica_copies.call.h"
+#include "proto/core/time_units.h"
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
@@ -17,7 +18,6 @@
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
 #define NAME_PREFIX "last-contents-"
-#define NS_PER_S INT64_C(1000000000)
 
 /* The root or a custom volume. */
 struct part {

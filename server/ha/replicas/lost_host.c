@@ -7,9 +7,9 @@
 #include "server/services/instances/policy/rest_mark.h"
 #include "server/services/volumes/devices.h"
 
+#include "proto/core/time_units.h"
 #include <inttypes.h>
 
-#define NS_PER_S INT64_C(1000000000)
 enum { HOUR_S = 3600, HOURS_SHOWN_MIN = 2 };
 
 /* The settings prove nothing, because they can change while the member is down. A replica does: the member has put the

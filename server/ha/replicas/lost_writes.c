@@ -5,9 +5,9 @@
 #include "server/core/warnings/warnings.h"
 #include "server/services/volumes/unused_failover.h"
 
+#include "proto/core/time_units.h"
 #include <string.h>
 
-#define NS_PER_S INT64_C(1000000000)
 #define MOVED_TO "\" moved to " /* between the names of the instance and of its member, which have no spaces */
 #define RETURNS " Unless it runs or is changed first, it continues with that data when its host returns."
 

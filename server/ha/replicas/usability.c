@@ -1,6 +1,7 @@
 /* See usability.h. */
 #include "usability.h"
 
+#include "proto/core/time_units.h"
 #include "replicas.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/backups/copy_age.h"
@@ -13,7 +14,6 @@
 #include "server/services/volumes/replica_exact.h"
 #include "suspension.h"
 
-#define NS_PER_S INT64_C(1000000000)
 #define MISSES_STOP_TEXT                                                                                               \
     "It was stopped after its replicas were last updated, so it waits for its host. \"covey replica promote\" fails "  \
     "it over without its last changes."

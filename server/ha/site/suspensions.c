@@ -4,6 +4,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
 
+#include "proto/core/time_units.h"
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -11,7 +12,6 @@
 enum {
     WATCH_MS = 1000,
     JOIN_S = 60, /* a host that has not begun its shutdown by then stays on */
-    NS_PER_S = 1000 * 1000 * 1000,
 };
 
 /* ---- the members' returns ---- */

@@ -1,12 +1,13 @@
 /* A URL that names an image in the headers of its response to HEAD: LXD-Image-Hash and LXD-Image-URL. */
 #include "download.h"
+#include "proto/core/json_text.h"
 #include <string.h>
 
 int direct_resolve(const json_t *in, json_t **image, struct error *err)
 {
     struct web_answer answer;
     *image = NULL;
-    if (web_head(text_of(in, "server"), &answer, err) != STATUS_OK) {
+    if (web_head(json_text(in, "server"), &answer, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (answer.image_hash[0] == '\0' || answer.image_url[0] == '\0') {

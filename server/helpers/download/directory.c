@@ -2,6 +2,7 @@
  * when it is complete. Other hosts can write to the directory, so no symbolic link below it is followed. */
 #include "store.h"
 
+#include "proto/core/json_text.h"
 #include "server/model/backups/bucket_rules.h"
 #include "server/model/instances/oci_rules.h"
 #include <dirent.h>
@@ -51,7 +52,7 @@ static int check_marker(int fd, const char *directory, struct error *err)
 /* Everything else is opened relative to *fd, so it is on the file system that was checked. */
 static int open_root(const json_t *in, int *fd, struct error *err)
 {
-    const char *directory = text_of(in, "directory");
+    const char *directory = json_text(in, "directory");
     *fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (*fd < 0) {
         return errno == ENOENT
@@ -112,7 +113,7 @@ struct place {
 /* Opens the directory of "object". NOT_FOUND if that is missing, unless `creates`. */
 static int open_place(const json_t *in, bool creates, struct place *out, struct error *err)
 {
-    out->name = text_of(in, "object");
+    out->name = json_text(in, "object");
     if (open_root(in, &out->parent, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -256,8 +257,8 @@ static int walk(int fd, const char *path, unsigned depth, struct page *page, str
 
 static int directory_list(const json_t *in, json_t *out, struct error *err)
 {
-    struct page page = {.prefix = text_of(in, "object"),
-                        .after = text_of(in, *text_of(in, "next") != '\0' ? "next" : "after"),
+    struct page page = {.prefix = json_text(in, "object"),
+                        .after = json_text(in, *json_text(in, "next") != '\0' ? "next" : "after"),
                         .objects = json_array()};
     struct place place;
     struct error missing = ERROR_INIT;
@@ -317,7 +318,7 @@ static int directory_write(const json_t *in, const struct store_part *part, stru
 {
     const int64_t since_ms = time_mono_ms(), len = (int64_t)part->data.len;
     int fd = -1, status = STATUS_OK;
-    if (open_file(in, text_of(in, "upload"), O_WRONLY, &fd, err) != STATUS_OK) {
+    if (open_file(in, json_text(in, "upload"), O_WRONLY, &fd, err) != STATUS_OK) {
         return (int)err->code;
     }
     int64_t done = 0;
@@ -362,8 +363,8 @@ static int directory_begin(const json_t *in, json_t *out, struct error *err)
     const int fd = openat(place.parent, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     const int status = fd >= 0 && close(fd) == 0
                            ? STATUS_OK
-                           : error_errno(err, errno, "Failed to create a file in %s", text_of(in, "directory"));
-    json_object_update_new(out, json_pack("{s:s, s:s}", "upload", upload, "region", text_of(in, "region")));
+                           : error_errno(err, errno, "Failed to create a file in %s", json_text(in, "directory"));
+    json_object_update_new(out, json_pack("{s:s, s:s}", "upload", upload, "region", json_text(in, "region")));
     free(name);
     close(place.parent);
     return status;
@@ -376,7 +377,7 @@ static int directory_complete(const json_t *in, json_t *out, struct error *err)
     if (open_place(in, false, &place, err) != STATUS_OK) {
         return (int)err->code;
     }
-    char *name = partial_name(&place, text_of(in, "upload"));
+    char *name = partial_name(&place, json_text(in, "upload"));
     const int fd =
         openat(place.parent, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC); /* NFS refreshes the size */
     int status = fd >= 0 && fstat(fd, &st) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to open \"%s\"", name);
@@ -401,7 +402,7 @@ static int directory_abort(const json_t *in, json_t *out, struct error *err)
     if (open_place(in, false, &place, err) != STATUS_OK) {
         return (int)err->code;
     }
-    char *own = partial_name(&place, text_of(in, "upload"));
+    char *own = partial_name(&place, json_text(in, "upload"));
     remove_uploads(&place, own);
     free(own);
     close(place.parent);

@@ -15,9 +15,6 @@ enum {
     DOWNLOAD_FILES_MAX = 2,
 };
 
-/* Returns a string field, or "". */
-const char *text_of(const json_t *object, const char *key);
-
 /* ---- http.c ---- */
 /* Receives a part of the body. An error aborts the transfer. */
 typedef int (*web_sink)(void *ud, const void *data, size_t len, struct error *err);

@@ -4,6 +4,7 @@
 #include "download.h"
 #include "notify.h"
 #include "proto/core/image_part.h"
+#include "proto/core/json_text.h"
 #include "proto/core/speedup.h"
 #include <curl/curl.h>
 #include <inttypes.h>
@@ -39,12 +40,6 @@ static struct {
     int pipe;
 } web = {.pipe = -1};
 
-const char *text_of(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
-
 static int pin_certificate(const char *pem, struct error *err)
 {
     uint8_t hash[EVP_MAX_MD_SIZE], *der = NULL;
@@ -69,14 +64,14 @@ static int pin_certificate(const char *pem, struct error *err)
 int web_init(const json_t *in, struct error *err)
 {
     const json_t *proxies = json_object_get(in, "proxies"), *one = NULL;
-    const char *file = getenv("SSL_CERT_FILE"), *certificate = text_of(in, "certificate");
+    const char *file = getenv("SSL_CERT_FILE"), *certificate = json_text(in, "certificate");
     struct buf names = {0};
     size_t i;
     if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK) {
         return error_set(err, STATUS_INTERNAL, "Failed to start libcurl");
     }
-    web.proxy = *text_of(proxies, "https") != '\0' ? xstrdup(text_of(proxies, "https")) : NULL;
-    web.direct = *text_of(proxies, "ignore") != '\0' ? xstrdup(text_of(proxies, "ignore")) : NULL;
+    web.proxy = *json_text(proxies, "https") != '\0' ? xstrdup(json_text(proxies, "https")) : NULL;
+    web.direct = *json_text(proxies, "ignore") != '\0' ? xstrdup(json_text(proxies, "ignore")) : NULL;
     json_array_foreach(json_object_get(in, "architectures"), i, one)
     {
         buf_printf(&names, "%s%s", i > 0 ? ", " : "", json_string_value(one));
@@ -85,8 +80,8 @@ int web_init(const json_t *in, struct error *err)
     if (*certificate != '\0') {
         return pin_certificate(certificate, err);
     }
-    if (*text_of(in, "authorities") != '\0') {
-        buf_puts(&web.authorities, text_of(in, "authorities"));
+    if (*json_text(in, "authorities") != '\0') {
+        buf_puts(&web.authorities, json_text(in, "authorities"));
         return STATUS_OK;
     }
     return str_empty(file) ? STATUS_OK : file_read(file, AUTHORITIES_BYTES_MAX, &web.authorities, err);
@@ -463,11 +458,11 @@ int web_request(const json_t *in, json_t *out, struct error *err)
                                 .tolerant = true,
                                 .is_api = true,
                                 .answer = &answer};
-    const char *url = text_of(in, "url"), *form = text_of(in, "form");
+    const char *url = json_text(in, "url"), *form = json_text(in, "form");
     if (begin_transfer(&transfer, url, err) != STATUS_OK) {
         return (int)err->code;
     }
-    char *authorization = xasprintf("Authorization: %s", text_of(in, "authorization"));
+    char *authorization = xasprintf("Authorization: %s", json_text(in, "authorization"));
     struct curl_slist *headers = curl_slist_append(curl_slist_append(NULL, authorization), "Accept: application/json");
     CURL *curl = transfer.curl;
     if (json_is_true(json_object_get(in, "is_jose"))) {
@@ -480,7 +475,7 @@ int web_request(const json_t *in, json_t *out, struct error *err)
         curl_easy_setopt(curl, CURLOPT_PROXY, "");
     }
     curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, (long)json_integer_value(json_object_get(in, "timeout_ms")));
-    curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, text_of(in, "method"));
+    curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, json_text(in, "method"));
     if (*form != '\0') {
         curl_easy_setopt(curl, CURLOPT_POSTFIELDS, form);
     }

@@ -1,6 +1,7 @@
 /* Servers with the `/1.0` API: LXD or covey. Requests have no client certificate, so they reach public images, and
  * private ones with a secret. */
 #include "download.h"
+#include "proto/core/json_text.h"
 #include "proto/core/url.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -15,7 +16,7 @@ static json_t *file_of(const char *url, int64_t size)
 static char *image_url(const json_t *in, const char *folder, const char *name, const char *rest)
 {
     struct buf url = {0};
-    const char *server = text_of(in, "server");
+    const char *server = json_text(in, "server");
     size_t len = strlen(server);
     while (len > 0 && server[len - 1] == '/') {
         len--;
@@ -26,9 +27,9 @@ static char *image_url(const json_t *in, const char *folder, const char *name, c
     const char *const keys[] = {"project", "secret"};
     char before = '?';
     for (size_t i = 0; i < 2; i++) {
-        if (*text_of(in, keys[i]) != '\0') {
+        if (*json_text(in, keys[i]) != '\0') {
             buf_printf(&url, "%c%s=", before, keys[i]);
-            url_escape(&url, text_of(in, keys[i]));
+            url_escape(&url, json_text(in, keys[i]));
             before = '&';
         }
     }
@@ -51,13 +52,13 @@ static int64_t seconds_of(const json_t *image, const char *key)
 {
     int64_t seconds = 0;
     int32_t nanos = 0;
-    return time_parse_rfc3339_parts(text_of(image, key), &seconds, &nanos) == 0 && seconds > 0 ? seconds : 0;
+    return time_parse_rfc3339_parts(json_text(image, key), &seconds, &nanos) == 0 && seconds > 0 ? seconds : 0;
 }
 
 static json_t *describe_image(const json_t *in, const json_t *image)
 {
     json_t *properties = json_object(), *value = NULL;
-    const char *key, *fingerprint = text_of(image, "fingerprint");
+    const char *key, *fingerprint = json_text(image, "fingerprint");
     char *url = image_url(in, "", fingerprint, "/export");
     json_object_foreach(json_object_get(image, "properties"), key, value)
     {
@@ -67,8 +68,8 @@ static json_t *describe_image(const json_t *in, const json_t *image)
     }
     json_t *out = json_pack(
         "{s:s, s:s, s:I, s:s, s:I, s:I, s:o, s:[o]}", "fingerprint", fingerprint, "architecture",
-        text_of(image, "architecture"), "size", json_integer_value(json_object_get(image, "size")), "filename",
-        text_of(image, "filename"), "created_at", (json_int_t)seconds_of(image, "created_at"), "expires_at",
+        json_text(image, "architecture"), "size", json_integer_value(json_object_get(image, "size")), "filename",
+        json_text(image, "filename"), "created_at", (json_int_t)seconds_of(image, "created_at"), "expires_at",
         (json_int_t)seconds_of(image, "expires_at"), "properties", properties, "files", file_of(url, -1));
     free(url);
     return out;
@@ -77,16 +78,17 @@ static json_t *describe_image(const json_t *in, const json_t *image)
 int lxd_resolve(const json_t *in, json_t **image, struct error *err)
 {
     json_t *alias = NULL, *found = NULL;
-    const char *name = text_of(in, "alias");
-    int status = *text_of(in, "secret") == '\0' ? get_metadata(in, "/aliases", name, &alias, err) : STATUS_OK;
+    const char *name = json_text(in, "alias");
+    int status = *json_text(in, "secret") == '\0' ? get_metadata(in, "/aliases", name, &alias, err) : STATUS_OK;
     if (status == STATUS_OK) {
-        status = get_metadata(in, "", *text_of(alias, "target") != '\0' ? text_of(alias, "target") : name, &found, err);
+        status =
+            get_metadata(in, "", *json_text(alias, "target") != '\0' ? json_text(alias, "target") : name, &found, err);
     }
     if (status == STATUS_OK && found == NULL) {
         status = error_set(err, STATUS_NOT_FOUND, "The image server has no image \"%.200s\"", name);
     }
-    const char *type = text_of(found, "type");
-    const char *wanted = text_of(in, "type");
+    const char *type = json_text(found, "type");
+    const char *wanted = json_text(in, "type");
     if (status == STATUS_OK && *type != '\0' && *wanted != '\0' && strcmp(type, wanted) != 0) {
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Image \"%.200s\" has the type \"%.32s\", not \"%.32s\"", name,
                            type, wanted);
@@ -106,10 +108,10 @@ static int wait_for_operation(const json_t *in, const json_t *operation, struct 
     json_t *answer = NULL;
     int64_t code = 0;
     const json_t *metadata = json_object_get(operation, "metadata");
-    buf_printf(&url, "%s/1.0/operations/", text_of(in, "server"));
-    url_escape(&url, text_of(operation, "id"));
+    buf_printf(&url, "%s/1.0/operations/", json_text(in, "server"));
+    url_escape(&url, json_text(operation, "id"));
     buf_puts(&url, "/wait?timeout=20&secret=");
-    url_escape(&url, text_of(metadata, "secret"));
+    url_escape(&url, json_text(metadata, "secret"));
     int status;
     do {
         json_decref(answer);
@@ -118,7 +120,7 @@ static int wait_for_operation(const json_t *in, const json_t *operation, struct 
     } while (status == STATUS_OK && code >= 100 && code < 200);
     const json_t *ended = json_object_get(answer, "metadata");
     if (status == STATUS_OK && code != 200) {
-        const char *why = text_of(ended, "err");
+        const char *why = json_text(ended, "err");
         status = error_set(err, STATUS_ABORTED, "The other server did not accept the image: %.300s",
                            *why != '\0' ? why : "its operation no longer exists");
     }
@@ -133,17 +135,17 @@ int lxd_push(const json_t *in, const struct web_upload *files, size_t count, str
     json_t *answer = NULL, *profile = NULL;
     struct buf profiles = {0};
     size_t i;
-    buf_printf(&url, "%s/1.0/images?project=", text_of(in, "server"));
-    url_escape(&url, *text_of(in, "project") != '\0' ? text_of(in, "project") : "default");
+    buf_printf(&url, "%s/1.0/images?project=", json_text(in, "server"));
+    url_escape(&url, *json_text(in, "project") != '\0' ? json_text(in, "project") : "default");
     buf_puts(&profiles, "X-LXD-profiles: ");
     json_array_foreach(json_object_get(in, "profiles"), i, profile)
     {
         buf_puts(&profiles, i > 0 ? "&profile=" : "profile=");
         url_escape(&profiles, json_string_value(profile) != NULL ? json_string_value(profile) : "");
     }
-    char *fingerprint = xasprintf("X-LXD-fingerprint: %s", text_of(in, "fingerprint"));
-    char *secret = xasprintf("X-LXD-secret: %s", text_of(in, "secret"));
-    char *filename = xasprintf("X-LXD-filename: %s", text_of(in, "filename"));
+    char *fingerprint = xasprintf("X-LXD-fingerprint: %s", json_text(in, "fingerprint"));
+    char *secret = xasprintf("X-LXD-secret: %s", json_text(in, "secret"));
+    char *filename = xasprintf("X-LXD-filename: %s", json_text(in, "filename"));
     const char *headers[] = {fingerprint, secret, filename, i > 0 ? profiles.data : NULL, NULL};
     int status = web_post_files(url.data, files, count, headers, &answer, err);
     if (status == STATUS_OK) {

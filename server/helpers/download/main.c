@@ -3,6 +3,7 @@
  * authorities are opened before that. */
 #include "download.h"
 #include "notify.h"
+#include "proto/core/json_text.h"
 #include "registry.h"
 #include "store.h"
 #include <errno.h>
@@ -29,7 +30,7 @@ enum {
 /* A backup directory belongs to root, so its commands keep that user. They reach no server, and parse no file. */
 static int drop_privileges(const json_t *in, struct error *err)
 {
-    const bool keeps_user = store_is_directory(in), writes_file = keeps_user || *text_of(in, "append_to") != '\0';
+    const bool keeps_user = store_is_directory(in), writes_file = keeps_user || *json_text(in, "append_to") != '\0';
     const struct rlimit none = {0, 0};
 #if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
     const struct rlimit memory = {MEMORY_BYTES_MAX, MEMORY_BYTES_MAX};
@@ -136,7 +137,7 @@ static int fetch_image(const json_t *in, json_t *out, struct error *err)
     for (work.file = 0; work.file < work.files && status == STATUS_OK; work.file++) {
         const json_t *file = json_array_get(files, work.file);
         const int64_t size = json_integer_value(json_object_get(file, "size"));
-        const struct web_download download = {.url = text_of(file, "url"),
+        const struct web_download download = {.url = json_text(file, "url"),
                                               .sink = on_body,
                                               .rewind = rewind_form,
                                               .ud = &work,
@@ -178,7 +179,7 @@ static int fetch_layers(const json_t *in, json_t *out, struct error *err)
 
 static int resolve_image(const json_t *in, json_t *out, struct error *err)
 {
-    const char *protocol = text_of(in, "protocol");
+    const char *protocol = json_text(in, "protocol");
     json_t *image = NULL;
     int status;
     if (strcmp(protocol, "simplestreams") == 0) {
@@ -200,15 +201,15 @@ static int resolve_image(const json_t *in, json_t *out, struct error *err)
 static int list_catalog(const json_t *in, json_t *out, struct error *err)
 {
     json_t *images = NULL, *catalog = json_array();
-    const int status = streams_list(text_of(in, "server"), NULL, &images, err);
+    const int status = streams_list(json_text(in, "server"), NULL, &images, err);
     for (size_t i = 0; i < json_array_size(images); i++) {
         const json_t *image = json_array_get(images, i);
         json_t *aliases = json_object_get(image, "aliases");
-        if (json_array_size(aliases) > 0 && str_eq(text_of(image, "architecture"), text_of(in, "architecture"))) {
+        if (json_array_size(aliases) > 0 && str_eq(json_text(image, "architecture"), json_text(in, "architecture"))) {
             json_array_append_new(catalog,
                                   json_pack("{s:O, s:s, s:s, s:O}", "aliases", aliases, "description",
-                                            text_of(json_object_get(image, "properties"), "description"), "type",
-                                            text_of(image, "type"), "size", json_object_get(image, "size")));
+                                            json_text(json_object_get(image, "properties"), "description"), "type",
+                                            json_text(image, "type"), "size", json_object_get(image, "size")));
         }
     }
     json_decref(images);
@@ -227,7 +228,7 @@ static int push_image(const json_t *in, json_t *out, struct error *err)
         if (count == DOWNLOAD_FILES_MAX) {
             break;
         }
-        files[count] = (struct web_upload){.name = text_of(one, "name"),
+        files[count] = (struct web_upload){.name = json_text(one, "name"),
                                            .fd = (int)json_integer_value(json_object_get(one, "fd"))};
         if (fstat(files[count].fd, &st) < 0) {
             return error_errno(err, errno, "Failed to read the image");
@@ -242,7 +243,7 @@ static int push_image(const json_t *in, json_t *out, struct error *err)
 static int open_data(json_t *in, struct error *err)
 {
     size_t len = 0;
-    uint8_t *data = base64_decode(text_of(in, "data"), &len);
+    uint8_t *data = base64_decode(json_text(in, "data"), &len);
     const int fd = memfd_create("data", MFD_CLOEXEC);
     const int status = data != NULL && fd >= 0 && write(fd, data, len) == (ssize_t)len
                            ? STATUS_OK
@@ -258,15 +259,15 @@ static int open_files(json_t *in, struct error *err)
 {
     size_t i;
     json_t *one;
-    if (*text_of(in, "stream") != '\0') {
-        const int fd = open(text_of(in, "stream"), O_WRONLY | O_CLOEXEC);
+    if (*json_text(in, "stream") != '\0') {
+        const int fd = open(json_text(in, "stream"), O_WRONLY | O_CLOEXEC);
         if (fd < 0) {
             return error_errno(err, errno, "Failed to open the pipe");
         }
         json_object_set_new(in, "fd", json_integer(fd));
     }
-    const bool appends = *text_of(in, "append_to") != '\0';
-    const char *backup = text_of(in, appends ? "append_to" : "read_from");
+    const bool appends = *json_text(in, "append_to") != '\0';
+    const char *backup = json_text(in, appends ? "append_to" : "read_from");
     if (*backup != '\0') {
         const int fd = open(backup, (appends ? O_WRONLY | O_APPEND : O_RDONLY) | O_CLOEXEC | O_NOFOLLOW);
         if (fd < 0) {
@@ -276,13 +277,13 @@ static int open_files(json_t *in, struct error *err)
     }
     json_array_foreach(json_object_get(in, "sends"), i, one)
     {
-        const int fd = open(text_of(one, "path"), O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+        const int fd = open(json_text(one, "path"), O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
         if (fd < 0) {
             return error_errno(err, errno, "Failed to open the image");
         }
         json_object_set_new(one, "fd", json_integer(fd));
     }
-    return *text_of(in, "data") != '\0' ? open_data(in, err) : STATUS_OK;
+    return *json_text(in, "data") != '\0' ? open_data(in, err) : STATUS_OK;
 }
 
 static json_t *read_command(struct error *err)

@@ -3,12 +3,14 @@
 
 #include "download.h"
 
+#include "proto/core/json_text.h"
+#include "proto/core/time_units.h"
 #include <ctype.h>
 #include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { PROPERTY_BYTES_MAX = 4000, VOLUMES_MAX = 256, NS_PER_MS = 1000000 };
+enum { PROPERTY_BYTES_MAX = 4000, VOLUMES_MAX = 256 };
 
 static int parse_object(const char *text, size_t length, const char *what, json_t **out, struct error *err)
 {
@@ -27,26 +29,26 @@ static int parse_object(const char *text, size_t length, const char *what, json_
 static int read_descriptor(const json_t *given, const char *what, int64_t bytes_max, json_t **out, struct error *err)
 {
     const json_t *size = json_object_get(given, "size");
-    if (!oci_digest_valid(text_of(given, "digest"))) {
+    if (!oci_digest_valid(json_text(given, "digest"))) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The image's %s has no valid SHA-256 digest", what);
     }
     if (!json_is_integer(size) || json_integer_value(size) < 0 || json_integer_value(size) > bytes_max) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The size of the image's %s must be from 0 to %lld bytes", what,
                          (long long)bytes_max);
     }
-    *out = json_pack("{s:s, s:I}", "digest", text_of(given, "digest"), "size", json_integer_value(size));
+    *out = json_pack("{s:s, s:I}", "digest", json_text(given, "digest"), "size", json_integer_value(size));
     return STATUS_OK;
 }
 
 /* Returns covey's name of a platform's architecture, or NULL if it is not Linux or unknown. */
 static const char *architecture_of(const json_t *platform)
 {
-    const char *name = text_of(platform, "architecture"), *variant = text_of(platform, "variant");
+    const char *name = json_text(platform, "architecture"), *variant = json_text(platform, "variant");
     if (str_eq(name, "arm")) {
         name = str_eq(variant, "v5") || str_eq(variant, "v6") ? "armv6l" : "armv7l";
     }
     const int id = architecture_id(str_eq(name, "386") ? "i686" : name);
-    return id != 0 && str_eq(text_of(platform, "os"), "linux") ? architecture_name(id) : NULL;
+    return id != 0 && str_eq(json_text(platform, "os"), "linux") ? architecture_name(id) : NULL;
 }
 
 /* Among the variants of an architecture, the lowest one runs on the most CPUs. */
@@ -58,7 +60,7 @@ static const json_t *find_platform(const json_t *manifests, const char *architec
         const char *name = architecture_of(platform);
         if (name != NULL && architecture_id(name) == architecture_id(architecture) &&
             (best == NULL ||
-             strcmp(text_of(platform, "variant"), text_of(json_object_get(best, "platform"), "variant")) < 0)) {
+             strcmp(json_text(platform, "variant"), json_text(json_object_get(best, "platform"), "variant")) < 0)) {
             best = one;
         }
     }
@@ -106,9 +108,9 @@ static int read_manifest(const json_t *manifest, json_t *out, struct error *err)
     const json_t *config = json_object_get(manifest, "config"), *layers = json_object_get(manifest, "layers");
     json_t *descriptor = NULL, *list = json_array();
     json_object_set_new(out, "layers", list);
-    if (!is_listed(text_of(config, "mediaType"), config_types)) {
+    if (!is_listed(json_text(config, "mediaType"), config_types)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "This is not a container image: its type is \"%.100s\"",
-                         text_of(config, "mediaType"));
+                         json_text(config, "mediaType"));
     }
     if (json_array_size(layers) > MANIFEST_LAYERS_MAX) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The image has more than %d layers", MANIFEST_LAYERS_MAX);
@@ -119,9 +121,9 @@ static int read_manifest(const json_t *manifest, json_t *out, struct error *err)
     json_object_set_new(out, "config", descriptor);
     for (size_t i = 0; i < json_array_size(layers); i++) {
         const json_t *layer = json_array_get(layers, i);
-        if (!is_listed(text_of(layer, "mediaType"), layer_types)) {
+        if (!is_listed(json_text(layer, "mediaType"), layer_types)) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "Layer %zu of the image has the unsupported type \"%.100s\"",
-                             i + 1, text_of(layer, "mediaType"));
+                             i + 1, json_text(layer, "mediaType"));
         }
         if (read_descriptor(layer, "layer", LAYER_BYTES_MAX, &descriptor, err) != STATUS_OK) {
             return (int)err->code;
@@ -232,7 +234,7 @@ static void set_property(json_t *properties, const char *key, char *value)
 static int read_process(const json_t *config, json_t *process, json_t *own, json_t *properties, struct error *err)
 {
     json_t *args = json_object_get(process, "args");
-    const char *directory = text_of(config, "WorkingDir");
+    const char *directory = json_text(config, "WorkingDir");
     if (add_strings(args, config, "Entrypoint", err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -244,11 +246,11 @@ static int read_process(const json_t *config, json_t *process, json_t *own, json
         return (int)err->code;
     }
     json_object_set_new(process, "cwd", json_sprintf("%s%s", *directory == '/' ? "" : "/", directory));
-    json_object_set_new(own, "user", json_string(text_of(config, "User")));
+    json_object_set_new(own, "user", json_string(json_text(config, "User")));
     json_object_set_new(own, "cmd_count", json_integer((json_int_t)(json_array_size(args) - fixed)));
     set_property(properties, "oci.entrypoint", command_join(args, 0));
     set_property(properties, "oci.cmd", command_join(args, fixed));
-    set_property(properties, "oci.cwd", xstrdup(text_of(process, "cwd")));
+    set_property(properties, "oci.cwd", xstrdup(json_text(process, "cwd")));
     set_property(properties, "oci.healthcheck",
                  command_join(json_object_get(json_object_get(own, "healthcheck"), "command"), 0));
     return STATUS_OK;
@@ -256,7 +258,7 @@ static int read_process(const json_t *config, json_t *process, json_t *own, json
 
 static int read_runtime(const json_t *config, json_t *out, struct error *err)
 {
-    const char *stop = text_of(config, "StopSignal");
+    const char *stop = json_text(config, "StopSignal");
     json_t *runtime =
         json_pack("{s:s, s:{s:b, s:[], s:[]}, s:{s:s}, s:[], s:{}, s:{}}", "ociVersion", "1.0.2", "process", "terminal",
                   true, "args", "env", "root", "path", "rootfs", "mounts", "annotations", "linux");
@@ -303,13 +305,13 @@ int manifest_parse_config(const char *text, size_t length, json_t *layers, json_
         return status;
     }
     const char *architecture = architecture_of(given);
-    if (time_parse_rfc3339_parts(text_of(given, "created"), &created, &nanos) != 0 || created <= 0 ||
+    if (time_parse_rfc3339_parts(json_text(given, "created"), &created, &nanos) != 0 || created <= 0 ||
         created > UINT32_MAX) {
         created = 1; /* reproducible images have no date, but every image of covey needs one */
     }
     if (architecture == NULL) {
         status = error_set(err, STATUS_INVALID_ARGUMENT, "The image's platform \"%.32s/%.32s\" is not supported",
-                           text_of(given, "os"), text_of(given, "architecture"));
+                           json_text(given, "os"), json_text(given, "architecture"));
     } else {
         *out = json_pack("{s:s, s:I, s:{s:s, s:s}}", "architecture", architecture, "created_at", (json_int_t)created,
                          "properties", "type", OCI_PROTOCOL, "architecture", architecture);

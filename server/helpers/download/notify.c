@@ -3,6 +3,7 @@
 
 #include "download.h"
 
+#include "proto/core/json_text.h"
 #include <curl/curl.h>
 #include <limits.h>
 #include <stdlib.h>
@@ -87,13 +88,13 @@ static size_t read_mail(char *out, size_t size, size_t count, void *ud)
 static void set_greeting(CURL *curl, const json_t *in)
 {
     char host[HOST_NAME_MAX + 1] = "";
-    const char *domain = strrchr(text_of(in, "from"), '@');
+    const char *domain = strrchr(json_text(in, "from"), '@');
     if (gethostname(host, sizeof host - 1) != 0 || domain == NULL) {
         return;
     }
     char *name = strchr(host, '.') != NULL ? xstrdup(host) : xasprintf("%s.%s", host, domain + 1);
     if (name[strspn(name, HOST_NAME_CHARACTERS)] == '\0' && *host != '\0') {
-        char *url = xasprintf("%s/%s", text_of(in, "url"), name);
+        char *url = xasprintf("%s/%s", json_text(in, "url"), name);
         curl_easy_setopt(curl, CURLOPT_URL, url);
         free(url);
     }
@@ -103,12 +104,12 @@ static void set_greeting(CURL *curl, const json_t *in)
 /* Returns the list that the handle uses. */
 static struct curl_slist *prepare_mail(CURL *curl, const json_t *in, struct delivery *delivery)
 {
-    struct curl_slist *recipients = curl_slist_append(NULL, text_of(in, "to"));
+    struct curl_slist *recipients = curl_slist_append(NULL, json_text(in, "to"));
     set_greeting(curl, in);
     curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, "smtp,smtps");
     curl_easy_setopt(curl, CURLOPT_USE_SSL,
                      (long)(json_is_true(json_object_get(in, "starttls")) ? CURLUSESSL_ALL : CURLUSESSL_NONE));
-    curl_easy_setopt(curl, CURLOPT_MAIL_FROM, text_of(in, "from"));
+    curl_easy_setopt(curl, CURLOPT_MAIL_FROM, json_text(in, "from"));
     curl_easy_setopt(curl, CURLOPT_MAIL_RCPT, recipients);
     curl_easy_setopt(curl, CURLOPT_UPLOAD, 1L);
     curl_easy_setopt(curl, CURLOPT_READFUNCTION, read_mail);
@@ -199,8 +200,8 @@ static CURLcode send_mail(CURL *curl, const struct delivery *delivery, int64_t t
 
 int notify_send(const json_t *in, json_t *out, struct error *err)
 {
-    const char *url = text_of(in, "url");
-    struct delivery delivery = {.is_mail = str_prefix(url, "smtp"), .body = text_of(in, "body")};
+    const char *url = json_text(in, "url");
+    struct delivery delivery = {.is_mail = str_prefix(url, "smtp"), .body = json_text(in, "body")};
     const int64_t timeout_ms = json_integer_value(json_object_get(in, "timeout_ms"));
     long status = 0;
     CURL *curl = curl_easy_init();
@@ -216,9 +217,9 @@ int notify_send(const json_t *in, json_t *out, struct error *err)
     curl_easy_setopt(curl, CURLOPT_ERRORBUFFER, delivery.why);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_body);
     curl_easy_setopt(curl, CURLOPT_WRITEDATA, &delivery);
-    if (*text_of(in, "username") != '\0') {
-        curl_easy_setopt(curl, CURLOPT_USERNAME, text_of(in, "username"));
-        curl_easy_setopt(curl, CURLOPT_PASSWORD, text_of(in, "password"));
+    if (*json_text(in, "username") != '\0') {
+        curl_easy_setopt(curl, CURLOPT_USERNAME, json_text(in, "username"));
+        curl_easy_setopt(curl, CURLOPT_PASSWORD, json_text(in, "password"));
     }
     struct curl_slist *list =
         delivery.is_mail ? prepare_mail(curl, in, &delivery) : prepare_request(curl, in, &delivery);

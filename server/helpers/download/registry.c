@@ -4,6 +4,7 @@
 
 #include "manifest.h"
 
+#include "proto/core/json_text.h"
 #include "proto/core/url.h"
 #include <openssl/evp.h>
 #include <stdio.h>
@@ -45,9 +46,9 @@ struct body {
 
 static int session_open(const json_t *in, struct session *session, struct error *err)
 {
-    *session = (struct session){.credentials = text_of(in, "credentials"), .repository = text_of(in, "repository")};
+    *session = (struct session){.credentials = json_text(in, "credentials"), .repository = json_text(in, "repository")};
     arena_init(&session->arena);
-    return oci_registry_parse(text_of(in, "server"), &session->arena, &session->registry, err);
+    return oci_registry_parse(json_text(in, "server"), &session->arena, &session->registry, err);
 }
 
 /* ---- requests ---- */
@@ -91,7 +92,7 @@ static const char *basic_header(struct session *session)
 static int read_token(struct session *session, const struct buf *text, struct error *err)
 {
     json_t *answer = json_loadb(text->len > 0 ? text->data : "", text->len, 0, NULL);
-    const char *token = text_of(answer, *text_of(answer, "token") != '\0' ? "token" : "access_token");
+    const char *token = json_text(answer, *json_text(answer, "token") != '\0' ? "token" : "access_token");
     const bool valid = *token != '\0' && str_plain(token);
     session->authorization = valid ? arena_printf(&session->arena, "Authorization: Bearer %s", token) : NULL;
     json_decref(answer);
@@ -101,14 +102,14 @@ static int read_token(struct session *session, const struct buf *text, struct er
 
 static int request_token(struct session *session, const json_t *challenge, struct error *err)
 {
-    const char *realm = text_of(challenge, "realm"), *headers[] = {basic_header(session), NULL};
+    const char *realm = json_text(challenge, "realm"), *headers[] = {basic_header(session), NULL};
     struct buf url = {0}, text = {0};
     struct web_answer answer;
     buf_printf(&url, "%s%cscope=", realm, strchr(realm, '?') != NULL ? '&' : '?');
     url_escape(&url, arena_printf(&session->arena, "repository:%s:pull", session->repository));
-    if (*text_of(challenge, "service") != '\0') {
+    if (*json_text(challenge, "service") != '\0') {
         buf_puts(&url, "&service=");
-        url_escape(&url, text_of(challenge, "service"));
+        url_escape(&url, json_text(challenge, "service"));
     }
     const struct web_download download = {.url = url.data,
                                           .headers = headers,
@@ -132,7 +133,7 @@ static int answer_challenge(struct session *session, const char *text, struct er
 {
     json_t *challenge = challenge_parse(text);
     int status = STATUS_OK;
-    if (str_eq(text_of(challenge, "scheme"), "bearer")) {
+    if (str_eq(json_text(challenge, "scheme"), "bearer")) {
         status = request_token(session, challenge, err);
     } else {
         session->authorization = basic_header(session);
@@ -270,7 +271,7 @@ static int find_manifest(struct session *session, const char *name, const json_t
             *digest = arena_strdup(&session->arena, body.digest);
             return status;
         }
-        name = arena_strdup(&session->arena, text_of(next, "digest"));
+        name = arena_strdup(&session->arena, json_text(next, "digest"));
         size = size_of(next);
         json_decref(*out);
         *out = NULL;
@@ -295,7 +296,7 @@ static int find_repository(struct session *session, const struct oci_reference *
                            json_t **out, const char **digest, struct error *err)
 {
     const json_t *architectures = json_object_get(in, "architectures");
-    const char *known = text_of(json_object_get(json_object_get(in, "known"), "oci"), "repository");
+    const char *known = json_text(json_object_get(json_object_get(in, "known"), "oci"), "repository");
     const char *prefix = session->registry.prefix;
     const char *name = reference->digest[0] != '\0' ? reference->digest : reference->tag;
     struct error second = ERROR_INIT;
@@ -320,7 +321,7 @@ static int describe_image(struct session *session, const json_t *manifest, json_
     const json_t *config = json_object_get(manifest, "config");
     struct buf text = {0};
     struct body body = {.sink = web_collect, .ud = &text};
-    int status = get_verified(session, "blobs", text_of(config, "digest"), size_of(config), &body, err);
+    int status = get_verified(session, "blobs", json_text(config, "digest"), size_of(config), &body, err);
     if (status == STATUS_OK) {
         status = manifest_parse_config(text.data, text.len, json_object_get(manifest, "layers"), out, err);
     }
@@ -354,11 +355,11 @@ static bool is_unchanged(struct session *session, const struct oci_reference *re
 {
     struct error ignored = ERROR_INIT;
     struct body head = {0};
-    session->repository = text_of(json_object_get(known, "oci"), "repository");
+    session->repository = json_text(json_object_get(known, "oci"), "repository");
     const char *path = arena_printf(&session->arena, "v2/%s/manifests/%s", session->repository,
                                     reference->digest[0] != '\0' ? reference->digest : reference->tag);
     return send_request(session, api_url(session, path), 0, &head, &ignored) == STATUS_OK &&
-           str_eq(head.digest, text_of(known, "tag_digest"));
+           str_eq(head.digest, json_text(known, "tag_digest"));
 }
 
 static int resolve_name(struct session *session, const json_t *in, json_t **image, struct error *err)
@@ -366,7 +367,7 @@ static int resolve_name(struct session *session, const json_t *in, json_t **imag
     struct oci_reference reference;
     json_t *manifest = NULL, *plan = NULL, *known = json_object_get(in, "known");
     const char *digest = "";
-    if (oci_reference_parse(text_of(in, "alias"), &reference, err) != STATUS_OK) {
+    if (oci_reference_parse(json_text(in, "alias"), &reference, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (known != NULL && is_unchanged(session, &reference, known)) {
@@ -376,7 +377,7 @@ static int resolve_name(struct session *session, const json_t *in, json_t **imag
     const bool found = find_repository(session, &reference, in, &manifest, &digest, err) == STATUS_OK &&
                        describe_image(session, manifest, &plan, err) == STATUS_OK;
     if (found) {
-        *image = build_image(session, text_of(in, "alias"), digest, json_object_get(manifest, "layers"), plan);
+        *image = build_image(session, json_text(in, "alias"), digest, json_object_get(manifest, "layers"), plan);
     }
     json_decref(plan);
     json_decref(manifest);
@@ -402,7 +403,7 @@ int registry_fetch(const json_t *in, web_sink sink, void *ud, struct error *err)
     for (size_t i = 0; i < json_array_size(layers) && status == STATUS_OK; i++) {
         const json_t *layer = json_array_get(layers, i);
         struct body body = {.sink = sink, .ud = ud};
-        if (get_verified(&session, "blobs", text_of(layer, "digest"), size_of(layer), &body, err) != STATUS_OK) {
+        if (get_verified(&session, "blobs", json_text(layer, "digest"), size_of(layer), &body, err) != STATUS_OK) {
             status = error_prefix(err, "Failed to download layer %zu", i + 1);
         }
     }

@@ -2,6 +2,7 @@
  * parameter of a query has an "=", and they are sorted, because the query is signed as it is. */
 #include "store.h"
 
+#include "proto/core/json_text.h"
 #include "proto/core/url.h"
 #include "signature.h"
 #include <inttypes.h>
@@ -77,7 +78,7 @@ static char *make_url(const json_t *in, const char *object, const char *query)
 {
     struct buf url = {0};
     char *copy = xstrdup(object), *rest = NULL;
-    buf_puts(&url, text_of(in, "url"));
+    buf_puts(&url, json_text(in, "url"));
     for (const char *segment = strtok_r(copy, "/", &rest); segment != NULL; segment = strtok_r(NULL, "/", &rest)) {
         buf_puts(&url, "/");
         url_escape(&url, segment);
@@ -99,7 +100,7 @@ static char named_region[64]; /* by the server, when it refused the command's */
 
 static const char *region_of(const json_t *in)
 {
-    return named_region[0] != '\0' ? named_region : text_of(in, "region");
+    return named_region[0] != '\0' ? named_region : json_text(in, "region");
 }
 
 /* Returns true if the server has refused the request and named another region, for the first time. */
@@ -130,9 +131,9 @@ static int send_once(const json_t *in, struct s3_call *call, struct error *err)
     const struct signature_request signing = {.method = call->method,
                                               .url = url,
                                               .region = region_of(in),
-                                              .access_key = text_of(in, "access_key"),
-                                              .secret_key = text_of(in, "secret_key"),
-                                              .session_token = text_of(in, "session_token"),
+                                              .access_key = json_text(in, "access_key"),
+                                              .secret_key = json_text(in, "secret_key"),
+                                              .session_token = json_text(in, "session_token"),
                                               .body = call->body,
                                               .now = time(NULL)};
     const struct web_signed request = {.method = call->method,
@@ -222,13 +223,13 @@ static int read_page(const struct s3_call *call, json_t *out, struct error *err)
 static int s3_list(const json_t *in, json_t *out, struct error *err)
 {
     struct buf query = {0};
-    if (*text_of(in, "next") != '\0') {
-        add_parameter(&query, "continuation-token", text_of(in, "next"));
+    if (*json_text(in, "next") != '\0') {
+        add_parameter(&query, "continuation-token", json_text(in, "next"));
     }
     add_parameter(&query, "list-type", "2");
-    add_parameter(&query, "prefix", text_of(in, "object"));
-    if (*text_of(in, "after") != '\0') {
-        add_parameter(&query, "start-after", text_of(in, "after"));
+    add_parameter(&query, "prefix", json_text(in, "object"));
+    if (*json_text(in, "after") != '\0') {
+        add_parameter(&query, "start-after", json_text(in, "after"));
     }
     struct s3_call call = {.method = "GET", .object = "", .query = query.data};
     const int status = s3_send(in, &call, err) == STATUS_OK ? read_page(&call, out, err) : (int)err->code;
@@ -243,7 +244,7 @@ static int send_delete(const json_t *in, const char *upload, struct error *err)
     if (upload != NULL) {
         add_parameter(&query, "uploadId", upload);
     }
-    struct s3_call call = {.method = "DELETE", .object = text_of(in, "object"), .query = query.data};
+    struct s3_call call = {.method = "DELETE", .object = json_text(in, "object"), .query = query.data};
     const int status = s3_send(in, &call, err);
     buf_free(&call.response);
     buf_free(&query);
@@ -260,7 +261,7 @@ static int s3_delete(const json_t *in, json_t *out, struct error *err)
 static int s3_begin(const json_t *in, json_t *out, struct error *err)
 {
     const struct buf nothing = {0};
-    struct s3_call call = {.method = "POST", .object = text_of(in, "object"), .query = "uploads=", .body = &nothing};
+    struct s3_call call = {.method = "POST", .object = json_text(in, "object"), .query = "uploads=", .body = &nothing};
     const int status = s3_send(in, &call, err) == STATUS_OK ? expect(&call, "<UploadId>", err) : (int)err->code;
     json_object_set_new(out, "region", json_string(region_of(in)));
     set_text(out, "upload", xml_text(call.response.data, "UploadId"));
@@ -272,8 +273,9 @@ static int s3_write(const json_t *in, const struct store_part *part, struct buf 
 {
     struct buf query = {0};
     buf_printf(&query, "partNumber=%" PRId64, part->number);
-    add_parameter(&query, "uploadId", text_of(in, "upload"));
-    struct s3_call call = {.method = "PUT", .object = text_of(in, "object"), .query = query.data, .body = &part->data};
+    add_parameter(&query, "uploadId", json_text(in, "upload"));
+    struct s3_call call = {
+        .method = "PUT", .object = json_text(in, "object"), .query = query.data, .body = &part->data};
     int status = s3_send(in, &call, err);
     const char *etag = call.answer.etag;
     if (status == STATUS_OK && (*etag == '\0' || strpbrk(etag, "<&") != NULL || !utf8_valid(etag, strlen(etag)))) {
@@ -287,7 +289,7 @@ static int s3_write(const json_t *in, const struct store_part *part, struct buf 
 
 static int s3_put(const json_t *in, const struct store_part *whole, struct error *err)
 {
-    struct s3_call call = {.method = "PUT", .object = text_of(in, "object"), .body = &whole->data};
+    struct s3_call call = {.method = "PUT", .object = json_text(in, "object"), .body = &whole->data};
     const int status = s3_send(in, &call, err);
     buf_free(&call.response);
     return status;
@@ -316,7 +318,7 @@ static bool has_etag_of_parts(const char *etag, const json_t *parts)
 static bool is_stored(const json_t *in)
 {
     struct error ignored = ERROR_INIT;
-    struct s3_call call = {.method = "GET", .object = text_of(in, "object"), .range = "0-0"};
+    struct s3_call call = {.method = "GET", .object = json_text(in, "object"), .range = "0-0"};
     const char *total = s3_send(in, &call, &ignored) == STATUS_OK ? strchr(call.answer.range, '/') : NULL;
     buf_free(&call.response);
     return total != NULL && strtoll(total + 1, NULL, 10) == number_of(in, "size") &&
@@ -334,8 +336,8 @@ static int s3_complete(const json_t *in, json_t *out, struct error *err)
                    json_string_value(json_array_get(etags, i)));
     }
     buf_puts(&body, "</CompleteMultipartUpload>");
-    add_parameter(&query, "uploadId", text_of(in, "upload"));
-    struct s3_call call = {.method = "POST", .object = text_of(in, "object"), .query = query.data, .body = &body};
+    add_parameter(&query, "uploadId", json_text(in, "upload"));
+    struct s3_call call = {.method = "POST", .object = json_text(in, "object"), .query = query.data, .body = &body};
     int status = s3_send(in, &call, err) == STATUS_OK ? expect(&call, "CompleteMultipartUpload", err) : (int)err->code;
     if (status == STATUS_NOT_FOUND && is_stored(in)) { /* the response to an earlier attempt was lost */
         *err = (struct error)ERROR_INIT;
@@ -349,18 +351,18 @@ static int s3_complete(const json_t *in, json_t *out, struct error *err)
 
 static int s3_abort(const json_t *in, json_t *out, struct error *err)
 {
-    if (*text_of(in, "upload") != '\0') {
-        return send_delete(in, text_of(in, "upload"), err);
+    if (*json_text(in, "upload") != '\0') {
+        return send_delete(in, json_text(in, "upload"), err);
     }
     struct buf query = {0};
-    add_parameter(&query, "prefix", text_of(in, "object"));
+    add_parameter(&query, "prefix", json_text(in, "object"));
     add_parameter(&query, "uploads", "");
     struct s3_call call = {.method = "GET", .object = "", .query = query.data};
     int status = s3_send(in, &call, err);
     const char *at = call.response.data;
     for (char *entry = NULL; status == STATUS_OK && (entry = xml_next(&at, "Upload")) != NULL; free(entry)) {
         char *key = xml_text(entry, "Key"), *upload = xml_text(entry, "UploadId");
-        if (str_eq(key, text_of(in, "object")) && *upload != '\0') { /* without an ID, this would delete the object */
+        if (str_eq(key, json_text(in, "object")) && *upload != '\0') { /* without an ID, this would delete the object */
             status = send_delete(in, upload, err);
         }
         free(key);
@@ -377,7 +379,7 @@ static int s3_read(const json_t *in, int64_t from, int64_t len, struct buf *out,
 {
     for (;;) {
         char *range = xasprintf("%" PRId64 "-%" PRId64, from + (int64_t)out->len, from + len - 1);
-        struct s3_call call = {.method = "GET", .object = text_of(in, "object"), .range = range, .resumable = true};
+        struct s3_call call = {.method = "GET", .object = json_text(in, "object"), .range = range, .resumable = true};
         const int status = s3_send(in, &call, err);
         const bool resumes = status != STATUS_OK && can_resume(&call);
         free(range);

@@ -1,6 +1,7 @@
 /* The simplestreams protocol of the public image servers. streams/v1/index.json names the product lists, a product has
  * versions, and a version has files. */
 #include "download.h"
+#include "proto/core/json_text.h"
 #include "proto/core/url.h"
 #include "server/model/instances/instance_type.h"
 #include <stdcountof.h>
@@ -27,7 +28,7 @@ static const json_t *item_of(const json_t *items, const char *const *types)
     for (; *types != NULL; types++) {
         json_object_foreach((json_t *)(uintptr_t)items, key, item)
         {
-            if (strcmp(text_of(item, "ftype"), *types) == 0) {
+            if (strcmp(json_text(item, "ftype"), *types) == 0) {
                 return item;
             }
         }
@@ -69,10 +70,10 @@ static bool find_files(const json_t *version, const struct image_form *form, str
     out->machine = form->machine;
     out->meta = item_of(items, form->root != NULL ? split : whole);
     out->root = item_of(items, (const char *const[]){form->root, NULL});
-    out->fingerprint = text_of(out->meta, form->hash);
+    out->fingerprint = json_text(out->meta, form->hash);
     return strlen(out->fingerprint) == 64 && strspn(out->fingerprint, "0123456789abcdef") == 64 &&
-           *text_of(out->meta, "path") != '\0' && size_of(out->meta) > 0 &&
-           (form->root == NULL || (size_of(out->root) > 0 && *text_of(out->root, "path") != '\0'));
+           *json_text(out->meta, "path") != '\0' && size_of(out->meta) > 0 &&
+           (form->root == NULL || (size_of(out->root) > 0 && *json_text(out->root, "path") != '\0'));
 }
 
 /* Returns the next name of a list such as "a,b" or "a, b" and its length, or NULL at the end. */
@@ -96,9 +97,9 @@ static bool same_name(const char *alias, size_t len, const char *wanted)
  * own server. */
 static bool has_alias(const json_t *product, const char *wanted, const char *server)
 {
-    const char *architecture = text_of(product, "arch"), *end = strrchr(wanted, '/');
+    const char *architecture = json_text(product, "arch"), *end = strrchr(wanted, '/');
     const bool ubuntu = strstr(server, "://cloud-images.ubuntu.com") != NULL;
-    const char *list = text_of(product, "aliases");
+    const char *list = json_text(product, "aliases");
     size_t len = 0;
     for (const char *alias = next_alias(&list, &len); alias != NULL; alias = next_alias(&list, &len)) {
         const size_t skip = ubuntu && len > 7 && strncmp(alias, "ubuntu/", 7) == 0 ? 7 : 0;
@@ -202,12 +203,12 @@ static int64_t date_of(const char *serial)
 static json_t *describe_image(const struct image_candidate *in)
 {
     const json_t *product = in->product;
-    const char *label = text_of(in->version, "label"), *variant = text_of(product, "variant"),
-               *path = text_of(in->meta, "path");
+    const char *label = json_text(in->version, "label"), *variant = json_text(product, "variant"),
+               *path = json_text(in->meta, "path");
     const char *name = strrchr(path, '/');
     struct buf description = {0};
     json_t *properties = json_object(), *files = json_array();
-    buf_printf(&description, "%s %s", text_of(product, "os"), text_of(product, "release_title"));
+    buf_printf(&description, "%s %s", json_text(product, "os"), json_text(product, "release_title"));
     if (*label != '\0') {
         buf_printf(&description, " (%s)", label);
     }
@@ -216,24 +217,24 @@ static json_t *describe_image(const struct image_candidate *in)
     }
     static const char *const same[] = {"os", "release", "version", "variant"};
     for (size_t i = 0; i < countof(same); i++) {
-        set_property(properties, same[i], text_of(product, same[i]));
+        set_property(properties, same[i], json_text(product, same[i]));
     }
-    set_property(properties, "architecture", text_of(product, "arch"));
+    set_property(properties, "architecture", json_text(product, "arch"));
     set_requirements(properties, product);
     set_property(properties, "label", label);
     set_property(properties, "serial", in->serial);
     set_property(properties, "description", description.data);
-    set_property(properties, "type", in->root != NULL ? text_of(in->root, "ftype") : "tar.gz");
+    set_property(properties, "type", in->root != NULL ? json_text(in->root, "ftype") : "tar.gz");
     json_array_append_new(files, json_pack("{s:s, s:I}", "url", path, "size", (json_int_t)size_of(in->meta)));
     if (in->root != NULL) {
         json_array_append_new(
-            files, json_pack("{s:s, s:I}", "url", text_of(in->root, "path"), "size", (json_int_t)size_of(in->root)));
+            files, json_pack("{s:s, s:I}", "url", json_text(in->root, "path"), "size", (json_int_t)size_of(in->root)));
     }
     buf_free(&description);
     const json_int_t size = size_of(in->meta), root_size = in->root != NULL ? size_of(in->root) : 0;
     return json_pack("{s:s, s:s, s:s, s:I, s:s, s:I, s:i, s:o, s:o}", "type",
                      instance_type_name(in->machine ? INSTANCE_TYPE_MACHINE : INSTANCE_TYPE_CONTAINER), "fingerprint",
-                     in->fingerprint, "architecture", architecture_name(architecture_id(text_of(product, "arch"))),
+                     in->fingerprint, "architecture", architecture_name(architecture_id(json_text(product, "arch"))),
                      "size", size + root_size, "filename", name != NULL ? name + 1 : path, "created_at",
                      (json_int_t)date_of(in->serial), "expires_at", 0, "properties", properties, "files", files);
 }
@@ -260,15 +261,15 @@ static void find_newest(const json_t *product, bool machine, const char *prefix,
 /* With `by_alias` unset, only a fingerprint matches. */
 static json_t *choose_of_type(const json_t *products, const json_t *wish, bool machine, bool by_alias)
 {
-    const char *wanted = text_of(wish, "alias"), *id;
+    const char *wanted = json_text(wish, "alias"), *id;
     const size_t len = strlen(wanted);
     const bool maybe_hash = len >= 6 && len <= 64 && strspn(wanted, "0123456789abcdef") == len;
     struct image_candidate best = {0};
     json_t *product;
     json_object_foreach(json_object_get(products, "products"), id, product)
     {
-        const size_t preference = preference_of(wish, text_of(product, "arch"));
-        const bool called = by_alias && has_alias(product, wanted, text_of(wish, "server"));
+        const size_t preference = preference_of(wish, json_text(product, "arch"));
+        const bool called = by_alias && has_alias(product, wanted, json_text(wish, "server"));
         if (preference != SIZE_MAX && (called || maybe_hash)) {
             find_newest(product, machine, called ? "" : wanted, preference, &best);
         }
@@ -279,7 +280,7 @@ static json_t *choose_of_type(const json_t *products, const json_t *wish, bool m
 /* An alias names a container's image unless a machine's is requested. A fingerprint names an image of either type. */
 json_t *streams_choose(const json_t *products, const json_t *wish)
 {
-    const bool machine = instance_type_is_machine(text_of(wish, "type"));
+    const bool machine = instance_type_is_machine(json_text(wish, "type"));
     json_t *image = choose_of_type(products, wish, machine, true);
     return image != NULL ? image : choose_of_type(products, wish, !machine, false);
 }
@@ -287,7 +288,7 @@ json_t *streams_choose(const json_t *products, const json_t *wish)
 static json_t *aliases_of(const json_t *product)
 {
     json_t *aliases = json_array();
-    const char *list = text_of(product, "aliases");
+    const char *list = json_text(product, "aliases");
     size_t len = 0;
     for (const char *alias = next_alias(&list, &len); alias != NULL; alias = next_alias(&list, &len)) {
         json_array_append_new(aliases, json_pack("{s:s%}", "name", alias, len));
@@ -297,8 +298,8 @@ static json_t *aliases_of(const json_t *product)
 
 static bool matches_request(const struct image_candidate *found, const json_t *wish)
 {
-    const char *name = text_of(wish, "alias");
-    return wish == NULL || has_alias(found->product, name, text_of(wish, "server")) ||
+    const char *name = json_text(wish, "alias");
+    return wish == NULL || has_alias(found->product, name, json_text(wish, "server")) ||
            (*name != '\0' && strncmp(found->fingerprint, name, strlen(name)) == 0);
 }
 
@@ -361,7 +362,7 @@ static int complete_urls(const char *server, json_t *image, struct error *err)
     json_t *file;
     json_array_foreach(json_object_get(image, "files"), i, file)
     {
-        char *url = server_url(server, text_of(file, "url"));
+        char *url = server_url(server, json_text(file, "url"));
         json_object_set_new(file, "url", json_string(url));
         free(url);
         if (size_of(file) > IMAGE_BYTES_MAX) {
@@ -387,7 +388,7 @@ static int for_each_product_list(const char *server, products_user use, void *ud
         json_t *products = NULL;
         const json_t *names = json_object_get(list, "products");
         const bool empty = json_is_array(names) && json_array_size(names) == 0; /* its file need not exist */
-        if (status != STATUS_OK || !more || empty || strcmp(text_of(list, "datatype"), "image-downloads") != 0) {
+        if (status != STATUS_OK || !more || empty || strcmp(json_text(list, "datatype"), "image-downloads") != 0) {
             continue;
         }
         if (++count > LISTS_MAX) {
@@ -395,7 +396,7 @@ static int for_each_product_list(const char *server, products_user use, void *ud
                 error_set(err, STATUS_INVALID_ARGUMENT, "The image server has more than %d image lists", LISTS_MAX);
             break;
         }
-        status = load_json(server, text_of(list, "path"), &products, err);
+        status = load_json(server, json_text(list, "path"), &products, err);
         more = status == STATUS_OK && use(ud, products);
         json_decref(products);
     }
@@ -417,7 +418,7 @@ static bool choose_from_list(void *ud, const json_t *products)
 
 int streams_resolve(const json_t *in, json_t **image, struct error *err)
 {
-    const char *server = text_of(in, "server");
+    const char *server = json_text(in, "server");
     struct choice choice = {.wish = in};
     int status = for_each_product_list(server, choose_from_list, &choice, err);
     *image = choice.image;
@@ -426,7 +427,8 @@ int streams_resolve(const json_t *in, json_t **image, struct error *err)
     }
     if (*image == NULL) {
         return error_set(err, STATUS_NOT_FOUND, "The image server has no %simage \"%.200s\" for this architecture",
-                         instance_type_is_machine(text_of(in, "type")) ? "virtual machine " : "", text_of(in, "alias"));
+                         instance_type_is_machine(json_text(in, "type")) ? "virtual machine " : "",
+                         json_text(in, "alias"));
     }
     return complete_urls(server, *image, err);
 }

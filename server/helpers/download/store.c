@@ -1,6 +1,7 @@
 /* The commands that are the same for all stores: parts, encryption and the test. See store.h. */
 #include "store.h"
 
+#include "proto/core/json_text.h"
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -25,7 +26,7 @@ int64_t number_of(const json_t *in, const char *key)
 
 bool store_is_directory(const json_t *in)
 {
-    return *text_of(in, "directory") != '\0';
+    return *json_text(in, "directory") != '\0';
 }
 
 static const struct store *store_of(const json_t *in)
@@ -62,7 +63,7 @@ int store_abort(const json_t *in, json_t *out, struct error *err)
 
 static bool is_encrypted(const json_t *in)
 {
-    return *text_of(in, "encryption_keys") != '\0';
+    return *json_text(in, "encryption_keys") != '\0';
 }
 
 /* Reads the part's bytes, and sets "bytes" and "last". All parts but the last have one size, as some servers demand. */
@@ -92,7 +93,7 @@ static int read_part(const json_t *in, struct store_part *part, json_t *out, str
                    : error_set(err, STATUS_DATA_LOSS, "Failed to read the backup's file");
     }
     struct cipher cipher;
-    if (cipher_create(text_of(in, "encryption_keys"), text_of(in, "salt"), text_of(in, "name"), &cipher, err) !=
+    if (cipher_create(json_text(in, "encryption_keys"), json_text(in, "salt"), json_text(in, "name"), &cipher, err) !=
         STATUS_OK) {
         return (int)err->code;
     }
@@ -141,7 +142,7 @@ static int open_cipher(const json_t *in, struct cipher *out, struct error *err)
     struct buf header = {0};
     int status = get_range(in, 0, CIPHER_HEADER_BYTES, &header, err);
     if (status == STATUS_OK) {
-        status = cipher_open(text_of(in, "encryption_keys"), (uint8_t *)header.data, text_of(in, "name"), out, err);
+        status = cipher_open(json_text(in, "encryption_keys"), (uint8_t *)header.data, json_text(in, "name"), out, err);
     }
     buf_free(&header);
     return status;
@@ -242,7 +243,7 @@ static int decrypt_whole(const json_t *in, struct buf *data, struct error *err)
     if (data->len < CIPHER_HEADER_BYTES) {
         return error_set(err, STATUS_DATA_LOSS, "The object is incomplete");
     }
-    if (cipher_open(text_of(in, "encryption_keys"), (uint8_t *)data->data, text_of(in, "name"), &cipher, err) !=
+    if (cipher_open(json_text(in, "encryption_keys"), (uint8_t *)data->data, json_text(in, "name"), &cipher, err) !=
         STATUS_OK) {
         return (int)err->code;
     }
@@ -281,8 +282,8 @@ int store_check_key(const json_t *in, json_t *out, struct error *err)
     struct buf header = {0};
     struct cipher cipher;
     const int status = get_range(in, 0, CIPHER_HEADER_BYTES, &header, err);
-    const bool fits = status == STATUS_OK && cipher_open(text_of(in, "encryption_keys"), (uint8_t *)header.data,
-                                                         text_of(in, "name"), &cipher, ERROR_IGNORED) == STATUS_OK;
+    const bool fits = status == STATUS_OK && cipher_open(json_text(in, "encryption_keys"), (uint8_t *)header.data,
+                                                         json_text(in, "name"), &cipher, ERROR_IGNORED) == STATUS_OK;
     json_object_set_new(out, "fits", json_boolean(fits));
     buf_free(&header);
     return status;

@@ -1,6 +1,7 @@
 /* See supervisors.h. */
 #include "supervisors.h"
 
+#include "proto/core/fnv.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -50,10 +51,7 @@ static const char *boot_id(void)
  * is a hash (FNV-1a); a collision is harmless, because each record repeats its `parent`. */
 static void records_directory(const char *parent, char path[DIRECTORY_PATH_BYTES])
 {
-    uint32_t hash = 2166136261U;
-    for (const char *at = parent; *at != '\0'; at++) {
-        hash = (hash ^ (unsigned char)*at) * 16777619U;
-    }
+    const uint32_t hash = fnv32(FNV32_BASIS, parent, strlen(parent));
     snprintf(path, DIRECTORY_PATH_BYTES, SUPERVISORS_DIRECTORY "/%08" PRIx32, hash);
 }
 

@@ -1,6 +1,7 @@
 /* See ovsdb_messages.h. */
 #include "ovsdb_messages.h"
 
+#include "proto/core/json_text.h"
 #include <string.h>
 
 enum scan { SCAN_INCOMPLETE, SCAN_COMPLETE, SCAN_INVALID };
@@ -51,18 +52,12 @@ int ovsdb__next_message(struct ovsdb_reader *reader, json_t **out, struct error 
     return STATUS_OK;
 }
 
-static const char *text_of(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
-
 /* `operation` is NULL if the server refused the request as a whole, or the commit. */
 static int describe_failure(const json_t *failure, const json_t *operation, struct error *err)
 {
-    const char *reason = json_is_string(failure) ? json_string_value(failure) : text_of(failure, "error");
-    const char *details = text_of(failure, "details");
-    const bool waited = str_eq(text_of(operation, "op"), "wait") && str_eq(reason, "timed out");
+    const char *reason = json_is_string(failure) ? json_string_value(failure) : json_text(failure, "error");
+    const char *details = json_text(failure, "details");
+    const bool waited = str_eq(json_text(operation, "op"), "wait") && str_eq(reason, "timed out");
     if (str_eq(reason, "canceled")) { /* The server has lost the database, perhaps during the commit. */
         return error_set(err, STATUS_UNKNOWN, "The server cancelled the transaction");
     }
@@ -71,8 +66,8 @@ static int describe_failure(const json_t *failure, const json_t *operation, stru
     if (operation == NULL) {
         return error_prefix(err, "The transaction failed");
     }
-    return error_prefix(err, "Operation \"%s\" on table \"%s\" failed", text_of(operation, "op"),
-                        text_of(operation, "table"));
+    return error_prefix(err, "Operation \"%s\" on table \"%s\" failed", json_text(operation, "op"),
+                        json_text(operation, "table"));
 }
 
 int ovsdb__check_reply(const json_t *reply, const json_t *operations, struct error *err)

@@ -1,4 +1,5 @@
 /* The built-in functions that convert values to numbers and strings. */
+#include "proto/core/fnv.h"
 #include "tree.h"
 #include <math.h>
 #include <string.h>
@@ -121,12 +122,12 @@ value_t universe__hash(struct starlark *run, value_t self, const struct argument
     }
     const struct text *text = as_text(value);
     const char *end = text->at + text->len;
-    uint32_t hash = value.kind == KIND_STRING ? 0 : 2166136261;
+    uint32_t hash = value.kind == KIND_STRING ? 0 : FNV32_BASIS;
     run__spend(run, text->len / 16);
     for (const char *at = text->at; at < end;) {
         size_t len = 1;
         if (value.kind == KIND_BYTES) {
-            hash = (hash ^ (unsigned char)*at) * 16777619;
+            hash = fnv32(hash, at, len);
         } else {
             hash = hash * 31 + text__character(at, end, &len);
         }

@@ -2,16 +2,11 @@
 #include "catalog_restore.h"
 
 #include "catalog_private.h"
+#include "proto/core/json_text.h"
 #include <stdlib.h>
 #include <string.h>
 
 enum { SERVER_ID_DIGITS = 16 }; /* the ID of a cluster is a UUID, unless it has kept that of its first member */
-
-static const char *text_of(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
 
 /* ---- the configuration ---- */
 
@@ -145,9 +140,9 @@ static void read_objects(const json_t *records, enum stored_kind kind, struct re
         const json_t *record = json_array_get(records, i);
         const struct stored_name name = {.cluster = choice->configuration->name.cluster,
                                          .kind = kind,
-                                         .project = arena_strdup(arena, text_of(record, "project")),
-                                         .pool = arena_strdup(arena, text_of(record, "parent")),
-                                         .name = arena_strdup(arena, text_of(record, "name")),
+                                         .project = arena_strdup(arena, json_text(record, "project")),
+                                         .pool = arena_strdup(arena, json_text(record, "parent")),
+                                         .name = arena_strdup(arena, json_text(record, "name")),
                                          .epoch = choice->configuration->name.epoch,
                                          .id = json_integer_value(json_object_get(record, "id"))};
         choice->objects = arena_grow(arena, choice->objects, choice->object_count, sizeof *choice->objects);
@@ -248,7 +243,7 @@ static int adopt_former(const struct restoring *in, const json_t *configuration,
     const char *cluster = in->choice->configuration->name.cluster;
     const int64_t first_ms = span_of(catalog, cluster).first_ms;
     const char *former = json_object_get(configuration, "former_cluster") != NULL
-                             ? arena_strdup(in->arena, text_of(configuration, "former_cluster"))
+                             ? arena_strdup(in->arena, json_text(configuration, "former_cluster"))
                              : guess_former(in, cluster, first_ms);
     if (span_of(catalog, former).last_ms >= first_ms) {
         former = "";
@@ -347,7 +342,7 @@ static bool has_left_sets(const struct restoring *in, const struct restored_obje
 {
     const json_t *record = json_array_get(in->volumes, (size_t)(volume - in->choice->objects));
     const struct candidates *list = candidates_of(in, volume);
-    bool has_left = *text_of(json_object_get(record, "config"), "backups.schedule") != '\0';
+    bool has_left = *json_text(json_object_get(record, "config"), "backups.schedule") != '\0';
     for (size_t i = 0; i < list->own_count && !has_left; i++) {
         const struct stored *other = list->own[i];
         has_left = other->order > part->order && other->name.created_ms < in->before_ms && other->instance != NULL &&

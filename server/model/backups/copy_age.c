@@ -1,7 +1,9 @@
 /* See copy_age.h. */
 #include "copy_age.h"
 
-enum { TOLERANCE_S = 5 * 60, NS_PER_S = 1000000000 };
+#include "proto/core/time_units.h"
+
+enum { TOLERANCE_S = 5 * 60 };
 
 bool copy_is_future(int64_t copy_ns, int64_t now_ns)
 {

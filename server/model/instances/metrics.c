@@ -1,6 +1,7 @@
 /* The table of metric families and the Prometheus text format; see metrics.h. */
 #include "metrics.h"
 
+#include "proto/core/time_units.h"
 #include <inttypes.h>
 #include <string.h>
 
@@ -94,7 +95,6 @@ void metrics_add(struct metrics *metrics, const struct metrics_owner *owner, enu
 void metrics_add_time(struct metrics *metrics, const struct metrics_owner *owner, const char *const *labels,
                       uint64_t ns)
 {
-    enum { NS_PER_S = 1000000000 };
     if (metrics->take != NULL) {
         metrics->take(metrics->ud, CPU_SECONDS, labels, ns);
         return;

@@ -2,15 +2,10 @@
 #include "oci_process.h"
 
 #include "oci_rules.h"
+#include "proto/core/json_text.h"
 #include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
-
-static const char *text_of(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
 
 static json_t *strings_of(const json_t *list)
 {
@@ -27,8 +22,8 @@ static json_t *volumes_of_mounts(const json_t *mounts)
     json_t *out = json_object();
     for (size_t i = 0; i < json_array_size(mounts); i++) {
         const json_t *mount = json_array_get(mounts, i);
-        const char *path = text_of(mount, "destination");
-        if (str_eq(text_of(mount, "source"), "none") && str_eq(text_of(mount, "type"), "tmpfs")) {
+        const char *path = json_text(mount, "destination");
+        if (str_eq(json_text(mount, "source"), "none") && str_eq(json_text(mount, "type"), "tmpfs")) {
             json_object_set_new(out, path, json_string(""));
         }
     }
@@ -42,9 +37,9 @@ json_t *oci_process_read(const json_t *config)
     if (!json_is_object(process)) {
         return NULL;
     }
-    json_t *own = json_loads(text_of(annotations, OCI_OWN_ANNOTATION), 0, NULL);
+    json_t *own = json_loads(json_text(annotations, OCI_OWN_ANNOTATION), 0, NULL);
     json_t *args = strings_of(json_object_get(process, "args"));
-    const char *directory = text_of(process, "cwd");
+    const char *directory = json_text(process, "cwd");
     if (!json_is_object(own)) {
         json_decref(own);
         own = json_pack("{s:o, s:I, s:o}", "user",
@@ -58,7 +53,7 @@ json_t *oci_process_read(const json_t *config)
     json_object_set_new(own, "args", args);
     json_object_set_new(own, "env", strings_of(json_object_get(process, "env")));
     json_object_set_new(own, "cwd", json_string(*directory == '/' ? directory : "/"));
-    json_object_set_new(own, "stop", json_integer(signal_parse(text_of(annotations, OCI_STOP_SIGNAL_ANNOTATION))));
+    json_object_set_new(own, "stop", json_integer(signal_parse(json_text(annotations, OCI_STOP_SIGNAL_ANNOTATION))));
     return own;
 }
 
@@ -97,7 +92,7 @@ int oci_process_override(json_t *process, const struct oci_overrides *overrides,
         json_object_set_new(process, "user", json_string(overrides->uid));
     }
     if (overrides->gid != NULL) {
-        const char *user = text_of(process, "user");
+        const char *user = json_text(process, "user");
         json_object_set_new(process, "user", json_sprintf("%.*s:%s", (int)strcspn(user, ":"), user, overrides->gid));
     }
     return override_command(process, overrides, err);
@@ -126,7 +121,7 @@ void oci_process_store(const json_t *process, json_t *config)
     json_t *standard = json_object_get(config, "process"), *own = json_deep_copy(process);
     json_object_set(standard, "args", json_object_get(process, "args"));
     json_object_set(standard, "cwd", json_object_get(process, "cwd"));
-    store_ids(text_of(process, "user"), standard);
+    store_ids(json_text(process, "user"), standard);
     for (size_t i = 0; i < countof(standard_keys); i++) {
         json_object_del(own, standard_keys[i]);
     }

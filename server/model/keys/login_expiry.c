@@ -1,12 +1,12 @@
 /* See login_expiry.h. */
 #include "login_expiry.h"
 
+#include "proto/core/time_units.h"
 #include "server/model/expiry.h"
 
 enum {
     LOGIN_SECONDS_MIN = 60 * 60,
     LOGIN_SECONDS_MAX = 365 * 24 * 60 * 60, /* browsers keep a cookie for 400 days at most */
-    NS_PER_S = 1000000000,
 };
 
 /* Months and years count from a fixed date, so that a value always means the same. Returns 0 for an invalid one. */

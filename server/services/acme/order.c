@@ -3,13 +3,14 @@
 
 #include "proto/core/speedup.h"
 #include "proto/core/time_text.h"
+#include "proto/core/time_units.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/keys/acme_rules.h"
 #include <stdatomic.h>
 #include <string.h>
 
-enum { CHECK_MS = 60000, DELIVERY_RETRY_MS = 5000, NS_PER_S = 1000000000 };
+enum { CHECK_MS = 60000, DELIVERY_RETRY_MS = 5000 };
 
 #define INTERRUPTED "The order was interrupted"
 

@@ -2,13 +2,13 @@
 #include "acme.h"
 
 #include "proto/core/speedup.h"
+#include "proto/core/time_units.h"
 
 enum {
     /* With doubling, fewer than five orders fail in the first hour, which is the common authorities' limit. */
     RETRY_S_MIN = 300,
     RETRY_S_MAX = 6 * 3600,
     DOUBLINGS_MAX = 8,
-    NS_PER_S = 1000000000,
 };
 
 struct reading {

@@ -18,6 +18,7 @@
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/keys/login_expiry.h"
 
+#include "proto/core/time_units.h"
 #include <stdcountof.h>
 #include <string.h>
 
@@ -33,7 +34,6 @@ enum {
     EXPIRY_RETRY_MS = 10 * 1000,
     UUID_SIZE = 37,
 };
-static const int64_t NS_PER_S = 1000000000;
 
 struct login_write {
     const struct caller *caller;

@@ -63,8 +63,6 @@ int backup_import_file(struct rpc_call *call, const char *method, const Protobuf
                        Covey__V1__Operation **response, struct error *err);
 
 /* ---- restore.c ---- */
-/* A string in a backup's index, or "". */
-const char *backup_text(const json_t *object, const char *key);
 /* Inside a transaction: checks that the pool exists, and has the driver `needed` unless that is NULL. */
 int backup_check_driver(struct sql *sql, const char *pool, const char *needed, struct error *err);
 

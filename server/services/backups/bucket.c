@@ -2,6 +2,7 @@
 #include "bucket.h"
 
 #include "backups.h"
+#include "proto/core/json_text.h"
 #include "restic.h"
 #include "server/agent/images/download.h"
 #include "server/model/backups/encryption_keys.h"
@@ -272,9 +273,9 @@ int bucket_run(const char *verb, json_t *command, json_t **out, struct error *er
 {
     int status = host_run_bucket_request(verb, json_incref(command), out, err);
     if (status != STATUS_OK) {
-        status = error_prefix(err, "%s", backup_text(command, "label"));
+        status = error_prefix(err, "%s", json_text(command, "label"));
     }
-    target_checks_observe(backup_text(command, "observed_target"), status);
+    target_checks_observe(json_text(command, "observed_target"), status);
     json_decref(command);
     return status;
 }
@@ -292,7 +293,7 @@ static void add_page(const struct bucket *bucket, const char *prefix, const json
     size_t i = 0;
     json_array_foreach(json_object_get(page, "objects"), i, object)
     {
-        const char *name = backup_text(object, "key");
+        const char *name = json_text(object, "key");
         if (str_prefix(name, bucket->path) && str_prefix(name + strlen(bucket->path), prefix)) {
             *list = arena_grow(arena, *list, *count, sizeof **list);
             (*list)[(*count)++] = (struct stored){arena_strdup(arena, name + strlen(bucket->path)),
@@ -319,7 +320,7 @@ static int list_objects(const struct bucket *bucket, const char *prefix, struct 
             return (int)err->code;
         }
         add_page(bucket, prefix, page, arena, out, count);
-        next = arena_strdup(arena, backup_text(page, "next"));
+        next = arena_strdup(arena, json_text(page, "next"));
         after = "";
         json_decref(page);
         if (may_skip && *next != '\0' && *count > 0 && str_prefix((*out)[*count - 1].key, BUCKET_RESTIC_DIRECTORY)) {
@@ -437,7 +438,7 @@ int bucket_get(const struct bucket *bucket, const char *key, struct buf *out, st
         return (int)err->code;
     }
     size_t size = 0;
-    uint8_t *data = base64_decode(backup_text(answer, "data"), &size);
+    uint8_t *data = base64_decode(json_text(answer, "data"), &size);
     if (data != NULL) {
         buf_add(out, data, size);
     }

@@ -4,6 +4,8 @@
 #include "earlier_project.h"
 #include "listing.h"
 #include "proto/core/hint.h"
+#include "proto/core/json_text.h"
+#include "proto/core/time_units.h"
 #include "server/core/base/advice.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/backups/catalog_restore.h"
@@ -12,8 +14,6 @@
 #include "superseded.h"
 #include <stdlib.h>
 #include <string.h>
-
-enum { NS_PER_MS = 1000000 };
 
 static const char *rehearsal_result(const struct stored *backup)
 {
@@ -385,7 +385,7 @@ static void note_unseen_targets(struct cluster_choice *in)
         }
     }
     for (size_t i = 0; i < json_array_size(used); i++) {
-        const char *name = backup_text(json_array_get(used, i), "name");
+        const char *name = json_text(json_array_get(used, i), "name");
         if (bucket_settings(name, in->arena).count == 0) {
             catalog_note(&in->choice.notes, false, in->arena,
                          arena_printf(in->arena,

@@ -6,6 +6,7 @@
 #include "backups.h"
 #include "exclusions.h"
 #include "listing.h"
+#include "proto/core/json_text.h"
 #include "server/cluster/backup_identity.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
@@ -67,7 +68,7 @@ static int read_list(const struct listed *list, const char *project, const char 
         json_object_del(record, "used_by");
         json_object_update_new(record, json_pack("{s:s, s:s}", "project", project, "parent", parent));
         const json_t *managed = json_object_get(record, "managed"); /* only networks have it */
-        if (managed == NULL || (json_is_true(managed) && !str_eq(backup_text(record, "status"), "Pending"))) {
+        if (managed == NULL || (json_is_true(managed) && !str_eq(json_text(record, "status"), "Pending"))) {
             json_array_append(out, record);
         }
     }
@@ -80,9 +81,9 @@ static int read_list(const struct listed *list, const char *project, const char 
 
 static bool has_own(const json_t *project, const struct listed *list)
 {
-    bool own = str_eq(backup_text(project, "name"), "default");
+    bool own = str_eq(json_text(project, "name"), "default");
     for (size_t i = 0; i < 2 && !own && list->features[i] != NULL; i++) {
-        parse_bool(backup_text(json_object_get(project, "config"), list->features[i]), &own);
+        parse_bool(json_text(json_object_get(project, "config"), list->features[i]), &own);
     }
     return own;
 }
@@ -100,10 +101,10 @@ static int read_lists(const struct listed *list, json_t *configuration, struct e
     json_object_set_new(configuration, list->field, out);
     json_array_foreach(json_object_get(configuration, list->parents != NULL ? list->parents : "projects"), i, owner)
     {
-        const char *name = backup_text(owner, "name");
+        const char *name = json_text(owner, "name");
         int status = STATUS_OK;
         if (list->parents != NULL) {
-            status = read_list(list, backup_text(owner, "project"), name, out, err);
+            status = read_list(list, json_text(owner, "project"), name, out, err);
         } else if (has_own(owner, list)) {
             status = read_list(list, name, "", out, err);
         }
@@ -228,7 +229,7 @@ static int remove_rehearsals(json_t *configuration, struct error *err)
     for (size_t i = 0; i < countof(lists_by_project); i++) {
         json_t *records = json_object_get(configuration, lists_by_project[i].list);
         for (size_t k = json_array_size(records); k-- > 0;) {
-            const char *project = backup_text(json_array_get(records, k), lists_by_project[i].project_field);
+            const char *project = json_text(json_array_get(records, k), lists_by_project[i].project_field);
             bool temporary = false;
             if (backup_rehearsal_owns(project, &temporary, err) != STATUS_OK) {
                 return (int)err->code;

@@ -3,6 +3,7 @@
 #include "set.h"
 
 #include "earlier_project.h"
+#include "proto/core/json_text.h"
 #include "server/model/networks/zone_keys.h"
 #include <stdcountof.h>
 #include <string.h>
@@ -40,7 +41,7 @@ static const json_t *find_record(const json_t *records, const char *project, con
     size_t i = 0;
     json_array_foreach(records, i, record)
     {
-        if (str_eq(backup_text(record, "name"), name) && str_eq(backup_text(record, "project"), project)) {
+        if (str_eq(json_text(record, "name"), name) && str_eq(json_text(record, "project"), project)) {
             return record;
         }
     }
@@ -53,7 +54,7 @@ static const json_t *select_record(struct selection *in, const char *field, cons
     const json_t *all = json_object_get(in->configuration, field), *record = find_record(all, project, name);
     json_t *selected = json_object_get(in->out, field);
     record = record != NULL ? record : find_record(all, "default", name);
-    if (record == NULL || find_record(selected, backup_text(record, "project"), name) != NULL) {
+    if (record == NULL || find_record(selected, json_text(record, "project"), name) != NULL) {
         return NULL;
     }
     json_array_append_new(selected, copy_without_secrets(record));
@@ -76,8 +77,8 @@ static void select_member_config(struct selection *in, const json_t *network)
     size_t i = 0;
     json_array_foreach(json_object_get(in->configuration, "network_member_config"), i, row)
     {
-        if (str_eq(backup_text(row, "project"), backup_text(network, "project")) &&
-            str_eq(backup_text(row, "network"), backup_text(network, "name"))) {
+        if (str_eq(json_text(row, "project"), json_text(network, "project")) &&
+            str_eq(json_text(row, "network"), json_text(network, "name"))) {
             json_array_append_new(json_object_get(in->out, "network_member_config"), json_deep_copy(row));
         }
     }
@@ -88,13 +89,13 @@ static void select_network(struct selection *in, const char *project, const char
     static const char *const zones[] = {"dns.zone.forward", "dns.zone.reverse.ipv4", "dns.zone.reverse.ipv6"};
     for (const json_t *network = select_record(in, "networks", project, name); network != NULL;) {
         const json_t *config = json_object_get(network, "config");
-        const char *own = backup_text(network, "project");
+        const char *own = json_text(network, "project");
         select_member_config(in, network);
-        select_listed(in, "acls", own, backup_text(config, "security.acls"));
+        select_listed(in, "acls", own, json_text(config, "security.acls"));
         for (size_t i = 0; i < countof(zones); i++) {
-            select_listed(in, "zones", own, backup_text(config, zones[i]));
+            select_listed(in, "zones", own, json_text(config, zones[i]));
         }
-        network = select_record(in, "networks", "default", backup_text(config, "network")); /* its uplink */
+        network = select_record(in, "networks", "default", json_text(config, "network")); /* its uplink */
     }
 }
 
@@ -104,10 +105,10 @@ static void select_for_devices(struct selection *in, const char *project, json_t
     const char *name = NULL;
     json_object_foreach(devices, name, device)
     {
-        if (str_eq(backup_text(device, "type"), "nic")) {
-            select_network(in, project, backup_text(device, "network"));
-            select_network(in, "default", backup_text(device, "parent"));
-            select_listed(in, "acls", project, backup_text(device, "security.acls"));
+        if (str_eq(json_text(device, "type"), "nic")) {
+            select_network(in, project, json_text(device, "network"));
+            select_network(in, "default", json_text(device, "parent"));
+            select_listed(in, "acls", project, json_text(device, "security.acls"));
         }
     }
 }
@@ -136,8 +137,8 @@ static void select_named_acls(struct selection *in)
         for (size_t d = 0; d < countof(directions); d++) {
             json_array_foreach(json_object_get(acl, directions[d]), k, rule)
             {
-                select_listed(in, "acls", backup_text(acl, "project"), backup_text(rule, "source"));
-                select_listed(in, "acls", backup_text(acl, "project"), backup_text(rule, "destination"));
+                select_listed(in, "acls", json_text(acl, "project"), json_text(rule, "source"));
+                select_listed(in, "acls", json_text(acl, "project"), json_text(rule, "destination"));
             }
         }
     }

@@ -2,12 +2,12 @@
 #include "earlier_project.h"
 
 #include "backups.h"
+#include "proto/core/json_text.h"
+#include "proto/core/time_units.h"
 #include "server/core/base/advice.h"
 #include "server/core/base/project.h"
 #include "server/model/keys/project_name.h"
 #include "stored.h"
-
-enum { NS_PER_MS = 1000000 };
 
 /* What a backup records of its source. A field is 0 if it is unknown. */
 struct source {
@@ -24,7 +24,7 @@ static struct project_identity identity_in(const json_t *configuration, const ch
     const json_t *records = json_object_get(configuration, "project_ids");
     for (size_t i = 0; i < json_array_size(records); i++) {
         const json_t *record = json_array_get(records, i);
-        if (str_eq(backup_text(record, "name"), project)) {
+        if (str_eq(json_text(record, "name"), project)) {
             return (struct project_identity){json_integer_value(json_object_get(record, "id")),
                                              json_integer_value(json_object_get(record, "former_id")),
                                              json_integer_value(json_object_get(record, "named_ns"))};
@@ -72,7 +72,7 @@ static int read_source(const struct bucket *bucket, const struct stored *backup,
     struct error why = ERROR_INIT;
     json_auto_t *index = NULL;
     const int status = stored_read_index(bucket, backup, arena, &index, &why);
-    *out = (struct source){recorded_project(backup_text(index, "dependencies")), stored_origin_ns(index)};
+    *out = (struct source){recorded_project(json_text(index, "dependencies")), stored_origin_ns(index)};
     if (status == STATUS_OK || status == STATUS_DATA_LOSS || status == STATUS_INVALID_ARGUMENT) {
         return STATUS_OK;
     }

@@ -6,6 +6,7 @@
 #include "proto/core/speedup.h"
 #include "server/model/backups/copy_age.h"
 
+#include "proto/core/time_units.h"
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,7 +15,6 @@
 enum {
     LIST_MS = 15 * 60 * 1000,  /* between the lists of a target that works */
     CLOCK_STEP_MS = 60 * 1000, /* a larger step of the clock changes which backups lie in the future */
-    NS_PER_MS = 1000000,
 };
 
 struct object_key { /* without padding, because it is hashed */

@@ -3,10 +3,9 @@
 
 #include "former.h"
 #include "inventory.h"
+#include "proto/core/time_units.h"
 #include "server/services/backups/maintenance/verdicts.h"
 #include <string.h>
-
-enum { NS_PER_MS = 1000000 };
 
 /* Returns why verdicts are unknown, or NULL. */
 static const char *read_verdicts(const struct bucket *bucket, struct stored *backups, size_t count, struct arena *arena)

@@ -1,11 +1,10 @@
 /* Stores the marks of backups, and chooses their order. See listing.h. */
 #include "listing.h"
 
+#include "proto/core/time_units.h"
 #include "server/model/backups/consistency.h"
 #include <stdlib.h>
 #include <string.h>
-
-enum { NS_PER_MS = 1000000 };
 
 /* ---- order ---- */
 

@@ -1,6 +1,7 @@
 /* The steps that a restic backup adds to those of an archive. See restic.h. */
 #include "restic.h"
 
+#include "proto/core/json_text.h"
 #include "proto/core/speedup.h"
 #include "proto/core/url.h"
 #include "repository.h"
@@ -113,7 +114,7 @@ static int remove_unused_keys(const struct bucket *bucket, const char *path, str
 
 static int create_repository(struct op *op, const struct bucket *bucket, const json_t *repository, struct error *err)
 {
-    const char *path = restic_text(repository, "path");
+    const char *path = json_text(repository, "path");
     const struct restic_job job = {
         .repository = repository, .command = "restic-init", .watch = watch_creation, .ud = op};
     bool exists = false;
@@ -132,7 +133,7 @@ static int ensure_repository(struct op *op, const struct bucket *bucket, const j
     struct bucket patient = *bucket;
     bool exists = false;
     patient.patient = true;
-    const int found = find_config(&patient, restic_text(repository, "path"), op_arena(op), &exists, err);
+    const int found = find_config(&patient, json_text(repository, "path"), op_arena(op), &exists, err);
     if (found != STATUS_OK || exists) {
         return found;
     }

@@ -3,6 +3,7 @@
 
 #include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
+#include "proto/core/json_text.h"
 #include "server/agent/restic/readers.h"
 #include "server/core/base/bytes.h"
 #include "server/helpers/common/disk_reader_wire.h"
@@ -23,7 +24,7 @@ struct reading {
 
 static const char *snapshot_name(const json_t *volume)
 {
-    const char *prefix = restic_text(volume, "prefix");
+    const char *prefix = json_text(volume, "prefix");
     return strrchr(prefix, '/') != NULL ? strrchr(prefix, '/') + 1 : prefix;
 }
 
@@ -71,7 +72,7 @@ static const json_t *find_devices(const json_t *record, const char *snapshot)
     const json_t *config = json_object_get(json_object_get(record, "index"), "config");
     const json_t *snapshots = json_object_get(config, "snapshots"), *owner = json_object_get(config, "container");
     for (size_t i = 0; i < json_array_size(snapshots); i++) {
-        if (!str_empty(snapshot) && str_eq(restic_text(json_array_get(snapshots, i), "name"), snapshot)) {
+        if (!str_empty(snapshot) && str_eq(json_text(json_array_get(snapshots, i), "name"), snapshot)) {
             owner = json_array_get(snapshots, i);
         }
     }
@@ -86,12 +87,12 @@ static struct attachment find_attachment(const json_t *devices, const char *path
     const json_t *device = NULL;
     json_object_foreach((json_t *)devices, name, device)
     {
-        const char *point = normalize_path(restic_text(device, "path"), arena);
+        const char *point = normalize_path(json_text(device, "path"), arena);
         const bool covers = !str_empty(point) && str_prefix(path, point) && strchr("/", path[strlen(point)]) != NULL;
-        if (covers && str_eq(restic_text(device, "type"), "disk") &&
+        if (covers && str_eq(json_text(device, "type"), "disk") &&
             (found.point == NULL || strlen(point) > strlen(found.point))) {
-            found = (struct attachment){point, arena_strdup(arena, restic_text(device, "pool")),
-                                        arena_strdup(arena, restic_text(device, "source"))};
+            found = (struct attachment){point, arena_strdup(arena, json_text(device, "pool")),
+                                        arena_strdup(arena, json_text(device, "source"))};
         }
     }
     return found;
@@ -100,14 +101,14 @@ static struct attachment find_attachment(const json_t *devices, const char *path
 /* Returns the key of the volume's backup in the instance's set, or "". */
 static const char *find_key_in_set(const json_t *record, const struct attachment *disk, struct arena *arena)
 {
-    json_t *dependencies = json_loads(restic_text(json_object_get(record, "index"), "dependencies"), 0, NULL);
+    json_t *dependencies = json_loads(json_text(json_object_get(record, "index"), "dependencies"), 0, NULL);
     const json_t *volumes = json_object_get(dependencies, "volumes");
     const char *key = "";
     for (size_t i = 0; i < json_array_size(volumes); i++) {
         const json_t *volume = json_array_get(volumes, i);
-        if (str_eq(restic_text(volume, "parent"), disk->pool) &&
-            volume_source_names(disk->source, restic_text(volume, "name"))) {
-            key = arena_strdup(arena, restic_text(volume, "key"));
+        if (str_eq(json_text(volume, "parent"), disk->pool) &&
+            volume_source_names(disk->source, json_text(volume, "name"))) {
+            key = arena_strdup(arena, json_text(volume, "key"));
         }
     }
     json_decref(dependencies);
@@ -203,7 +204,7 @@ static int open_path(struct reading *in, const ProtobufCMessage *request, struct
         in->path = path;
         return restic_reader_open(the_daemon->host, &in->backup, volume, in->call, &in->disk, err);
     }
-    in->path = arena_printf(arena, "%s/rootfs%s", restic_text(volume, "prefix"), path);
+    in->path = arena_printf(arena, "%s/rootfs%s", json_text(volume, "prefix"), path);
     return STATUS_OK;
 }
 
@@ -223,7 +224,7 @@ static int check_call(void *ud, const struct restic_progress *progress, struct e
 static json_t *helper_request(const struct reading *in, bool itself, const char *after)
 {
     const size_t length = strlen(in->path) - (itself ? strlen(in->name) + 1 : 0);
-    return json_pack("{s:s, s:s%, s:s, s:s}", "snapshot", restic_text(in->backup.record, "snapshot"), "path", in->path,
+    return json_pack("{s:s, s:s%, s:s, s:s}", "snapshot", json_text(in->backup.record, "snapshot"), "path", in->path,
                      length, "name", itself ? in->name : "", "after", after);
 }
 

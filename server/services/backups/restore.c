@@ -4,6 +4,7 @@
 
 #include "backups.h"
 
+#include "proto/core/json_text.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
 #include "server/services/instances/create/disk_source.h"
@@ -11,12 +12,6 @@
 #include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
-
-const char *backup_text(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
 
 /* The index has these numeric fields as strings. A new instance needs none of them. */
 static ProtobufCMessage *read_message(const ProtobufCMessageDescriptor *descriptor, json_t *object, struct arena *arena,
@@ -154,7 +149,7 @@ static void read_volume(struct backup_instance *in, const json_t *volume, const 
     json_t *value;
     const char *key;
     struct backup_volume_settings one = {.snapshot = snapshot,
-                                         .description = arena_strdup(in->arena, backup_text(volume, "description"))};
+                                         .description = arena_strdup(in->arena, json_text(volume, "description"))};
     json_object_foreach(json_object_get(volume, "config"), key, value)
     {
         if (str_prefix(key, "user.") && json_is_string(value) && one.config.count <= SETTINGS_MAX) {
@@ -174,7 +169,7 @@ static void read_volumes(struct backup_instance *in, const json_t *config)
     read_volume(in, json_object_get(config, "volume"), NULL);
     json_array_foreach(json_object_get(config, "volume_snapshots"), i, one)
     {
-        const char *name = backup_text(one, "name");
+        const char *name = json_text(one, "name");
         for (size_t k = 0; k < in->from.count; k++) {
             if (str_eq(in->from.snapshots[k]->name, name)) {
                 read_volume(in, one, in->from.snapshots[k]->name);
@@ -185,16 +180,16 @@ static void read_volumes(struct backup_instance *in, const json_t *config)
 
 const char *backup_needed_driver(const json_t *index, struct arena *arena)
 {
-    return str_eq(backup_text(index, "optimized"), "true") ? arena_strdup(arena, backup_text(index, "backend")) : NULL;
+    return str_eq(json_text(index, "optimized"), "true") ? arena_strdup(arena, json_text(index, "backend")) : NULL;
 }
 
 int backup_instance_read(json_t *index, struct arena *arena, struct backup_instance *out, struct error *err)
 {
     json_t *config = json_object_get(index, "config");
     *out = (struct backup_instance){.arena = arena,
-                                    .name = arena_strdup(arena, backup_text(index, "name")),
-                                    .type = arena_strdup(arena, backup_text(index, "type")),
-                                    .pool = arena_strdup(arena, backup_text(index, "pool")),
+                                    .name = arena_strdup(arena, json_text(index, "name")),
+                                    .type = arena_strdup(arena, json_text(index, "type")),
+                                    .pool = arena_strdup(arena, json_text(index, "pool")),
                                     .driver = backup_needed_driver(index, arena),
                                     .from.disk_bytes = json_integer_value(json_object_get(index, "disk_bytes"))};
     if (!instance_type_valid(out->type)) {

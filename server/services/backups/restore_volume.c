@@ -2,6 +2,7 @@
  * server/services/volumes/import.h. */
 #include "backups.h"
 
+#include "proto/core/json_text.h"
 #include "proto/core/url.h"
 #include "restore.h"
 #include "server/core/base/project.h"
@@ -20,10 +21,10 @@ struct volume_restore {
 int backup_volume_read(const json_t *index, struct arena *arena, struct volume_import *out, struct error *err)
 {
     const json_t *config = json_object_get(index, "config");
-    const char *content = backup_text(json_object_get(config, "volume"), "content_type");
-    if (strcmp(backup_text(index, "type"), "custom") != 0) {
+    const char *content = json_text(json_object_get(config, "volume"), "content_type");
+    if (strcmp(json_text(index, "type"), "custom") != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The backup is of type \"%.64s\", not of a custom volume",
-                         backup_text(index, "type"));
+                         json_text(index, "type"));
     }
     if (content[0] != '\0' && strcmp(content, "filesystem") != 0 &&
         volume_content_number(content) == CONTENT_FILESYSTEM) {
@@ -59,7 +60,7 @@ static int read_request(const Request *request, struct volume_restore *out, stru
                                               : backup_volume_read(index, out->arena, &out->import, err);
     out->driver = backup_needed_driver(index, out->arena);
     if (str_empty(request->name)) {
-        out->import.place.name = arena_strdup(out->arena, backup_text(index, "name"));
+        out->import.place.name = arena_strdup(out->arena, json_text(index, "name"));
     }
     json_decref(index);
     if (status != STATUS_OK) {

@@ -2,6 +2,7 @@
 #include "retention.h"
 
 #include "listing.h"
+#include "proto/core/time_units.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/local_time.h"
 #include "server/core/base/project.h"
@@ -16,7 +17,6 @@
 
 enum {
     MS_PER_MINUTE = 60 * 1000,
-    NS_PER_MS = 1000000,
 };
 
 /* ---- the keys ---- */

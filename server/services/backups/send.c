@@ -3,6 +3,7 @@
 
 #include "facts.h"
 #include "listing.h"
+#include "proto/core/json_text.h"
 #include "restic.h"
 #include "retention.h"
 #include "server/core/scheduler/run_queue.h"
@@ -126,7 +127,7 @@ static void add_dependencies(const struct backup_set *set, struct backup_part *p
         json_array_append_new(volumes, describe_volume(set, &set->attached[i], arena));
     }
     json_object_set_new(dependencies, "volumes", volumes);
-    json_object_set_new(dependencies, "configuration", json_string(backup_text(configuration, "key")));
+    json_object_set_new(dependencies, "configuration", json_string(json_text(configuration, "key")));
     json_object_set_new(index, "dependencies", json_string(dump_json(dependencies, arena)));
     part->request.index = dump_json(index, arena);
 }

@@ -4,6 +4,7 @@
 #include "set.h"
 
 #include "policy.h"
+#include "proto/core/time_units.h"
 #include "server/core/base/daemon.h"
 #include "server/model/keys/key_table.h"
 #include "server/model/storage/compression.h"
@@ -13,8 +14,6 @@
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
-
-enum { NS_PER_MS = 1000000 };
 
 static bool may_freeze(const struct instance *instance)
 {

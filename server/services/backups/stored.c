@@ -3,13 +3,13 @@
 #include "stored.h"
 
 #include "covey/v1/backup_recovery.pb-c.h"
+#include "proto/core/json_text.h"
+#include "proto/core/time_units.h"
 #include "restic.h"
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
-
-enum { NS_PER_MS = 1000000 };
 
 int stored_read_before(const Google__Protobuf__Timestamp *before, int64_t *before_ms, struct error *err)
 {
@@ -85,8 +85,8 @@ int stored_read_index(const struct bucket *bucket, const struct stored *backup, 
 
 int64_t stored_origin_ns(const json_t *index)
 {
-    const char *field = str_eq(backup_text(index, "type"), "custom") ? "volume" : "container";
-    const char *text = backup_text(json_object_get(json_object_get(index, "config"), field), "created_at");
+    const char *field = str_eq(json_text(index, "type"), "custom") ? "volume" : "container";
+    const char *text = json_text(json_object_get(json_object_get(index, "config"), field), "created_at");
     int64_t ns = 0;
     return time_parse_rfc3339(text, &ns) == 0 && ns > 0 ? ns : 0;
 }
@@ -154,9 +154,9 @@ static uint64_t member_with_volumes(struct rpc_call *call, const Covey__V1__Impo
     size_t i = 0;
     json_array_foreach(json_object_get(plan, "notes"), i, note)
     {
-        finds_all = finds_all && !str_eq(backup_text(note, "missing_kind"), "volume");
+        finds_all = finds_all && !str_eq(json_text(note, "missing_kind"), "volume");
     }
-    if (!finds_all || target_resolve(the_daemon, backup_text(plan, "location"), &member, ERROR_IGNORED) != STATUS_OK) {
+    if (!finds_all || target_resolve(the_daemon, json_text(plan, "location"), &member, ERROR_IGNORED) != STATUS_OK) {
         member = 0;
     }
     json_decref(metadata);

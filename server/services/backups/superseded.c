@@ -3,6 +3,7 @@
 
 #include "covey/internal/v1/backup_subjects.rpc.h"
 #include "former.h"
+#include "proto/core/time_units.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/model/sql_values.h"
 #include "server/services/backups/maintenance/verdicts.h"
@@ -10,7 +11,6 @@
 
 enum {
     LEADER_MS = 3000, /* that a list waits for its marks */
-    NS_PER_MS = 1000000,
 };
 
 typedef Covey__Internal__V1__BackupSubjectList SubjectList;

@@ -2,6 +2,7 @@
 #include "target.h"
 
 #include "covey/internal/v1/backup_target.call.h"
+#include "proto/core/json_text.h"
 #include "restic.h"
 #include "server/agent/restic/program.h"
 #include "server/agent/restic/trial.h"
@@ -35,7 +36,7 @@ static int write_probe(const struct bucket *bucket, const char *key, struct aren
     if (bucket_run("s3-probe", bucket_command(bucket, key, arena), &answer, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *region = arena_strdup(arena, backup_text(answer, "region"));
+    *region = arena_strdup(arena, json_text(answer, "region"));
     json_decref(answer);
     return STATUS_OK;
 }

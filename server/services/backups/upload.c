@@ -3,6 +3,7 @@
 #include "bucket.h"
 
 #include "backups.h"
+#include "proto/core/json_text.h"
 #include "server/cluster/agents.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -75,7 +76,7 @@ int upload_file(const struct upload *upload, const char *key, int64_t *size, str
         return (int)err->code;
     }
     random_hex(salt, BUCKET_SALT_BYTES);
-    json_object_update_new(command, json_pack("{s:s, s:s}", "upload", backup_text(begun, "upload"), "salt", salt));
+    json_object_update_new(command, json_pack("{s:s, s:s}", "upload", json_text(begun, "upload"), "salt", salt));
     json_object_set(command, "region", json_object_get(begun, "region"));
     json_decref(begun);
     json_t *etags = json_array();

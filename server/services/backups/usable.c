@@ -4,10 +4,9 @@
 
 #include "ages.h"
 #include "listing.h"
+#include "proto/core/time_units.h"
 #include "server/services/backups/recover/recover.h"
 #include "superseded.h"
-
-enum { NS_PER_MS = 1000000 };
 
 static bool lists_object(const struct listing *listing, const struct stored_name *object)
 {

@@ -4,6 +4,7 @@
  * beside one thread for the confirmations. */
 #include "internal.h"
 
+#include "proto/core/time_units.h"
 #include "server/agent/ceph/tool.h"
 #include "server/agent/system/threads.h"
 #include "server/agent/transfer/shared_pools.h"
@@ -24,7 +25,6 @@ enum {
     UNMAP_UNANSWERED_MS = 5000, /* if not even the announcement has arrived */
     SILENCES_MAX = 2,           /* an election of the monitors can outlast one question */
     POLL_MS = 3000,
-    NS_PER_S = 1000 * 1000 * 1000,
 };
 
 static struct {

@@ -2,21 +2,16 @@
 #include "backup_keys.h"
 
 #include "proto/core/hint.h"
+#include "proto/core/json_text.h"
 #include "server/model/backups/encryption_keys.h"
 #include <stdcountof.h>
 #include <string.h>
 
 #define TARGET_PREFIX "backups.target."
 
-static const char *value_of(const json_t *config, const char *key)
-{
-    const char *value = json_string_value(json_object_get(config, key));
-    return value != NULL ? value : "";
-}
-
 static const char *field_of(const json_t *config, const char *target, const char *field, struct arena *arena)
 {
-    return value_of(config, arena_printf(arena, TARGET_PREFIX "%s.%s", target, field));
+    return json_text(config, arena_printf(arena, TARGET_PREFIX "%s.%s", target, field));
 }
 
 /* A target can be defined with one key after another, and stores nothing until it is complete. */
@@ -62,9 +57,9 @@ static int check_format(const struct backup_keys_change *change, const char *tar
 static int retire_keys(struct sql *sql, const struct backup_keys_change *change, const char *target, struct error *err)
 {
     struct arena *arena = change->arena;
-    const char *name = arena_printf(arena, RETIRED_KEYS_PREFIX "%s", target), *given = value_of(change->after, name);
+    const char *name = arena_printf(arena, RETIRED_KEYS_PREFIX "%s", target), *given = json_text(change->after, name);
     const char *active = field_of(change->after, target, "encryption_key", arena);
-    const char *retired = str_eq(target, change->forgetting) ? "" : value_of(change->before, name);
+    const char *retired = str_eq(target, change->forgetting) ? "" : json_text(change->before, name);
     if (*encryption_keys_without(retired, encryption_keys_join(active, given, arena), arena) != '\0') {
         error_set(err, STATUS_FAILED_PRECONDITION, "Backups in \"%.64s\" may need the keys in %s", target, name);
         error_field(err, "config.%s", name);

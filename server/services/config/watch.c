@@ -1,11 +1,13 @@
 /* Calls the watchers of server keys. See watch.h. */
 #include "watch.h"
 
+#include "proto/core/fnv.h"
 #include "server.h"
 #include "server/core/base/background_task.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/view.h"
 #include <stdatomic.h>
+#include <string.h>
 
 struct watch {
     const struct config_watcher *watcher;
@@ -150,10 +152,7 @@ static void request_notification(void)
 
 static uint64_t hash_text(uint64_t hash, const char *text)
 {
-    do {
-        hash = (hash ^ (unsigned char)*text) * UINT64_C(0x100000001b3); /* FNV-1a */
-    } while (*text++ != '\0');
-    return hash;
+    return fnv64(hash, text, strlen(text) + 1);
 }
 
 /* Most views change only members or certificates, and must not cost a thread. */

@@ -8,12 +8,12 @@
 #include "server/core/base/daemon.h"
 #include "server/model/storage/pool_fill.h"
 
+#include "proto/core/time_units.h"
 #include <math.h>
 #include <string.h>
 #include <utlist.h>
 
 enum {
-    NS_PER_S = 1000000000,
     RECENT_STEP_S = 50,
     RECENT_S = 3600 + 2 * 60,
     STORED_STEP_S = 1800,

@@ -8,6 +8,7 @@
 #include "server/core/base/daemon.h"
 #include "server/model/instances/metrics.h"
 
+#include "proto/core/time_units.h"
 #include <stdlib.h>
 #include <string.h>
 #include <uthash.h>
@@ -17,7 +18,6 @@ enum {
     SWEEP_EVERY = 60,            /* passes */
     FORMER_INSTANCES_MAX = 2000, /* files that are kept besides those of running instances */
     NAME_LENGTH = 32,
-    NS_PER_S = 1000000000,
 };
 
 struct measurement {

@@ -9,10 +9,11 @@
 #include "server/cluster/noun.h"
 #include "server/services/instances/instance.h"
 
+#include "proto/core/time_units.h"
 #include <stdatomic.h>
 #include <stdcountof.h>
 
-enum { READ_MS = 5000, NS_PER_S = 1000000000 };
+enum { READ_MS = 5000 };
 
 typedef Covey__V1__UsageHistory History;
 typedef Covey__Internal__V1__ReadHistoryRequest ReadRequest;

@@ -6,6 +6,7 @@
 #include "tcp.h"
 #include "udp.h"
 
+#include "proto/core/time_units.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,7 +17,6 @@ enum {
     CONNECTIONS_MAX = 256, /* beyond it, the oldest connection that serves no peer is closed */
     ACCEPTS_MAX = 16,      /* in one pass, so that a new connection is read before others can displace it */
     ACCEPT_PAUSE_MS = 100, /* after the process has run out of descriptors */
-    NS_PER_S = 1000000000,
 };
 
 enum { POLL_WAKE, POLL_LISTENER, POLL_UDP, POLL_CONNECTIONS };

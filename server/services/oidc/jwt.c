@@ -3,6 +3,7 @@
 
 #include "server/model/keys/key_table.h"
 
+#include "proto/core/json_text.h"
 #include <cjose/cjose.h>
 #include <stdcountof.h>
 #include <stdlib.h>
@@ -23,12 +24,6 @@ struct jwt_keys {
     struct key items[JWT_KEYS_MAX];
 };
 
-static const char *text_of(const json_t *object, const char *name)
-{
-    const char *text = json_string_value(json_object_get(object, name));
-    return text != NULL ? text : "";
-}
-
 int jwt_refuse(struct error *err, const char *format, ...)
 {
     va_list args;
@@ -43,7 +38,7 @@ int jwt_refuse(struct error *err, const char *format, ...)
 
 static bool import_key(const json_t *source, struct key *out)
 {
-    const char *type = text_of(source, "kty"), *use = text_of(source, "use"), *algorithm = text_of(source, "alg");
+    const char *type = json_text(source, "kty"), *use = json_text(source, "use"), *algorithm = json_text(source, "alg");
     const bool is_rsa = str_eq(type, "RSA");
     if ((!is_rsa && !str_eq(type, "EC")) || (*use != '\0' && !str_eq(use, "sig")) ||
         (*algorithm != '\0' && !words_contain(algorithms, algorithm))) {
@@ -55,7 +50,7 @@ static bool import_key(const json_t *source, struct key *out)
         cjose_jwk_release(jwk);
         return false;
     }
-    *out = (struct key){jwk, xstrdup(text_of(source, "kid")), xstrdup(algorithm), is_rsa};
+    *out = (struct key){jwk, xstrdup(json_text(source, "kid")), xstrdup(algorithm), is_rsa};
     return true;
 }
 
@@ -119,7 +114,7 @@ int jwt_decode(const char *text, struct jwt *out, struct error *err)
     if (second == NULL || out->header == NULL || out->claims == NULL) {
         return jwt_refuse(err, "it is not a signed JWT; opaque tokens require oidc.tokens=userinfo");
     }
-    const char *algorithm = text_of(out->header, "alg");
+    const char *algorithm = json_text(out->header, "alg");
     if (str_eq(algorithm, "none") || second[1] == '\0') {
         return jwt_refuse(err, "it is unsigned");
     }
@@ -173,7 +168,7 @@ int jwt_check_claims(const struct jwt *jwt, const struct jwt_expectation *expect
                      struct error *err)
 {
     const json_t *end = json_object_get(jwt->claims, "exp"), *start = json_object_get(jwt->claims, "nbf");
-    if (!str_eq(text_of(jwt->claims, "iss"), expected->issuer)) {
+    if (!str_eq(json_text(jwt->claims, "iss"), expected->issuer)) {
         return jwt_refuse(err, "its issuer is not %s", expected->issuer);
     }
     if (!is_time(end) || (start != NULL && !is_time(start))) {
@@ -196,7 +191,7 @@ int jwt_check_claims(const struct jwt *jwt, const struct jwt_expectation *expect
 /* cjose keeps state from a verification in the token, so each key gets its own copy. */
 static bool is_signed_by(const struct jwt *jwt, const struct key *key)
 {
-    const char *algorithm = text_of(jwt->header, "alg");
+    const char *algorithm = json_text(jwt->header, "alg");
     if (key->is_rsa == str_prefix(algorithm, "ES") || (*key->algorithm != '\0' && !str_eq(key->algorithm, algorithm))) {
         return false;
     }
@@ -209,7 +204,7 @@ static bool is_signed_by(const struct jwt *jwt, const struct key *key)
 
 int jwt_verify(const struct jwt *jwt, const struct jwt_keys *keys, struct error *err)
 {
-    const char *id = text_of(jwt->header, "kid");
+    const char *id = json_text(jwt->header, "kid");
     bool named = false;
     for (size_t i = 0; i < keys->count; i++) {
         const struct key *key = &keys->items[i];

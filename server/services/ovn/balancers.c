@@ -2,6 +2,7 @@
  * port. They are attached to the router for traffic from outside, and to the inner switch for traffic from NICs. */
 #include "network.h"
 
+#include "proto/core/json_text.h"
 #include "server/lib/ovsdb/ovsdb_values.h"
 #include "server/model/networks/acl_rules.h"
 #include "server/model/networks/balancer_rules.h"
@@ -20,12 +21,6 @@ struct listener {
     json_t *targets;      /* the addresses of all targets, as keys */
     struct buf withdrawn; /* the value of OVN_OPTION_WITHDRAWN */
 };
-
-static const char *field(const json_t *object, const char *name)
-{
-    const char *value = json_string_value(json_object_get(object, name));
-    return value != NULL ? value : "";
-}
 
 /* An address as it is written before a port. */
 static const char *host_text(const struct logical_network *network, const struct subnet *address)
@@ -54,10 +49,10 @@ struct target {
 static int read_target(struct listener *listener, const json_t *source, struct target *out, struct error *err)
 {
     struct subnet address;
-    if (parse_target(listener, field(source, "target_address"), &address, err) != STATUS_OK) {
+    if (parse_target(listener, json_text(source, "target_address"), &address, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *out = (struct target){.host = host_text(listener->network, &address), .ports = field(source, "target_port")};
+    *out = (struct target){.host = host_text(listener->network, &address), .ports = json_text(source, "target_port")};
     out->walk = port_walk_begin(out->ports);
     const char *text = ovn_address_text(listener->network, &address);
     out->rank = json_integer_value(json_object_get(listener->network->withdrawn, text));
@@ -129,9 +124,10 @@ static void add_draining(struct listener *listener, const char *ports, const str
 
 static int add_ports(struct listener *listener, const json_t *specification, struct error *err)
 {
-    json_t *vips = json_object_get(listener->vips, field(specification, "protocol"));
+    json_t *vips = json_object_get(listener->vips, json_text(specification, "protocol"));
     if (vips == NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid protocol \"%.16s\"", field(specification, "protocol"));
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid protocol \"%.16s\"",
+                         json_text(specification, "protocol"));
     }
     /* A port of a forward is its own target. */
     const json_t *names = json_object_get(specification, "target_backend");
@@ -144,8 +140,8 @@ static int add_ports(struct listener *listener, const json_t *specification, str
             return (int)err->code;
         }
     }
-    const char *ports = field(specification, "listen_port");
-    if (str_eq(field(specification, "protocol"), "tcp")) {
+    const char *ports = json_text(specification, "listen_port");
+    if (str_eq(json_text(specification, "protocol"), "tcp")) {
         add_draining(listener, ports, targets, count);
     }
     add_vips(listener, vips, host_text(listener->network, &listener->address), ports, targets,
@@ -157,7 +153,7 @@ static int add_ports(struct listener *listener, const json_t *specification, str
 
 static const char *setting(const struct listener *listener, const char *key)
 {
-    const char *value = field(listener->config, key);
+    const char *value = json_text(listener->config, key);
     return *value != '\0' ? value : key_find(&balancer_keys, NULL, key)->fallback;
 }
 
@@ -255,7 +251,7 @@ static void want_draining_row(const struct listener *listener, struct ovn_rows *
 
 static int want_default_target(const struct listener *listener, struct ovn_rows *rows, struct error *err)
 {
-    const char *text = field(listener->config, "target_address");
+    const char *text = json_text(listener->config, "target_address");
     struct subnet target;
     if (*text == '\0') {
         return STATUS_OK;
@@ -274,7 +270,8 @@ static int want_listener(struct listener *listener, const json_t *content, struc
 {
     const json_t *backends = json_object_get(content, "backends");
     for (size_t i = 0; i < json_array_size(backends); i++) {
-        json_object_set(listener->backends, field(json_array_get(backends, i), "name"), json_array_get(backends, i));
+        json_object_set(listener->backends, json_text(json_array_get(backends, i), "name"),
+                        json_array_get(backends, i));
     }
     const json_t *ports = json_object_get(content, "ports");
     for (size_t i = 0; i < json_array_size(ports); i++) {

@@ -6,6 +6,7 @@
 #include "server/model/networks/port_lists.h"
 #include "server/model/syntax.h"
 
+#include "proto/core/json_text.h"
 #include <sys/socket.h>
 
 /* The alternatives of one criterion. Single values of a field are collected into one set. */
@@ -44,15 +45,9 @@ static bool finish(struct alternatives *alternatives, const char *const protocol
     return any;
 }
 
-static const char *field(const json_t *rule, const char *name)
-{
-    const char *value = json_string_value(json_object_get(rule, name));
-    return value != NULL ? value : "";
-}
-
 static int invalid(const json_t *rule, const char *name, struct error *err)
 {
-    return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid %s \"%.64s\"", name, field(rule, name));
+    return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid %s \"%.64s\"", name, json_text(rule, name));
 }
 
 /* ---- subjects ---- */
@@ -131,7 +126,7 @@ static bool add_subject(const struct logical_network *network, struct alternativ
 static int match_subjects(const struct logical_network *network, const json_t *rule, const char *name, const char *side,
                           struct buf *out, bool *possible, json_t *subjects, struct error *err)
 {
-    const char *at = field(rule, name);
+    const char *at = json_text(rule, name);
     if (*at == '\0') {
         return STATUS_OK;
     }
@@ -153,7 +148,7 @@ static int match_ports(const json_t *rule, const char *name, const char *protoco
                        struct error *err)
 {
     struct alternatives alternatives = {0};
-    const char *at = field(rule, name);
+    const char *at = json_text(rule, name);
     int64_t first = 0;
     int64_t last = 0;
     while (port_list_next_range(&at, &first, &last)) {
@@ -171,10 +166,10 @@ static int match_icmp(const json_t *rule, const char *name, const char *protocol
                       struct error *err)
 {
     int64_t number = 0;
-    if (*field(rule, name) == '\0') {
+    if (*json_text(rule, name) == '\0') {
         return STATUS_OK;
     }
-    if (parse_i64(field(rule, name), 0, ICMP_MAX, &number) != 0) {
+    if (parse_i64(json_text(rule, name), 0, ICMP_MAX, &number) != 0) {
         return invalid(rule, name, err);
     }
     buf_printf(out, " && %s.%s == %" PRId64, protocol, part, number);
@@ -183,7 +178,7 @@ static int match_icmp(const json_t *rule, const char *name, const char *protocol
 
 static int match_protocol(const json_t *rule, struct buf *out, struct error *err)
 {
-    const char *protocol = field(rule, "protocol");
+    const char *protocol = json_text(rule, "protocol");
     const bool ports = str_eq(protocol, "tcp") || str_eq(protocol, "udp");
     if (!ports && !str_eq(protocol, "icmp4") && !str_eq(protocol, "icmp6")) {
         buf_puts(out, " && ip");

@@ -8,6 +8,7 @@
 #include "server/core/base/background_task.h"
 #include "server/core/base/cluster_calls.h"
 
+#include "proto/core/time_units.h"
 #include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,7 +21,6 @@ enum {
     REFUSAL_PAUSE_MS = 5000,
     RELABEL_S = 60 * 60, /* tokens of one user may disagree about the label, and must not cause a write each */
 };
-static const int64_t NS_PER_S = 1000000000;
 
 bool roles__needs_label(const char *label, int64_t labelled_at, const struct account *account)
 {

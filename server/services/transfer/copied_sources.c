@@ -2,13 +2,13 @@
 #include "copied_sources.h"
 
 #include "proto/core/hint.h"
+#include "proto/core/time_units.h"
 #include "server/core/operations/jobs.h"
 #include "server/core/operations/operations.h"
 #include "source_claim.h"
 
 enum {
     POLL_MS = 100,
-    NS_PER_MS = 1000 * 1000,
     /* `delete --force` first stops the instance, which aborts a copy for which the instance is frozen. */
     ABORTED_COUNTS_MS = 3000,
 };

@@ -5,12 +5,11 @@
 #include "server/agent/system/conditions.h"
 #include "server/model/keys/project_name.h"
 
+#include "proto/core/time_units.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <uthash.h>
-
-enum { NS_PER_S = 1000000000 };
 
 struct edition {
     int64_t zone, serial;

@@ -6,6 +6,7 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "proto/core/json_text.h"
 #include <cmocka.h>
 #include <stdcountof.h>
 
@@ -49,7 +50,7 @@ static void expect(const char *alias, const char *server, const char *fingerprin
         assert_null(found);
     } else {
         assert_non_null(found);
-        assert_string_equal(text_of(found, "fingerprint"), fingerprint);
+        assert_string_equal(json_text(found, "fingerprint"), fingerprint);
         assert_int_equal(json_array_size(json_object_get(found, "files")), files);
     }
     json_decref(found);
@@ -83,9 +84,9 @@ static void test_list(void **state)
     assert_int_equal(json_array_size(images), 3);
     for (size_t i = 0; i < 3; i++) {
         const json_t *image = json_array_get(images, i), *aliases = json_object_get(image, "aliases");
-        assert_string_equal(text_of(image, "fingerprint"), expected[i].fingerprint);
+        assert_string_equal(json_text(image, "fingerprint"), expected[i].fingerprint);
         assert_int_equal(json_array_size(aliases), expected[i].aliases);
-        assert_string_equal(text_of(json_array_get(aliases, 0), "name"), expected[i].alias);
+        assert_string_equal(json_text(json_array_get(aliases, 0), "name"), expected[i].alias);
     }
     json_decref(images);
 
@@ -138,8 +139,8 @@ static void test_machines(void **state)
         json_t *wish =
             json_pack("{s:s, s:s, s:[s]}", "alias", cases[i].name, "type", cases[i].type, "architectures", "x86_64");
         json_t *found = streams_choose(all, wish);
-        assert_string_equal(text_of(found, "fingerprint"), cases[i].fingerprint);
-        assert_string_equal(text_of(found, "type"), cases[i].found_type);
+        assert_string_equal(json_text(found, "fingerprint"), cases[i].fingerprint);
+        assert_string_equal(json_text(found, "type"), cases[i].found_type);
         json_decref(found);
         json_decref(wish);
     }

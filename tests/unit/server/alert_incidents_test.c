@@ -7,12 +7,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/core/time_units.h"
 #include <cmocka.h>
 #include <stdcountof.h>
 
 enum { CONDITIONS_MAX = 128, MESSAGES_MAX = 16, START_S = 1000000, STEP_S = 5, MANY = 20 };
 #define MINUTE INT64_C(60)
-#define NS_PER_S INT64_C(1000000000)
 #define NODE2 "/1.0/cluster/members/node2"
 #define POOL "/1.0/storage-pools/fast"
 #define NETWORK "/1.0/networks/net"

@@ -8,13 +8,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/core/time_units.h"
 #include <cmocka.h>
 #include <stdcountof.h>
 
 enum { CONDITIONS_MAX = 3000, START_S = 1000000 };
 #define MINUTE INT64_C(60)
 #define HOUR INT64_C(3600)
-#define NS_PER_S INT64_C(1000000000)
 
 static struct world {
     struct arena arena;

@@ -6,10 +6,10 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "proto/core/time_units.h"
 #include <cmocka.h>
 
 enum { CONDITIONS_MAX = 2100, NOW_S = 1000000 };
-#define NS_PER_S INT64_C(1000000000)
 #define POOL "/1.0/storage-pools/fast"
 
 static struct {

@@ -5,20 +5,14 @@
 #include "client/cli/core/output.h"
 #include "inspect.h"
 #include "preseed_file.h"
+#include "proto/core/time_units.h"
 #include "server/model/network_rules.h"
 #include "server/model/storage/mirror_source.h"
 #include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum {
-    NS_PER_S = 1000000000,
-    MTU_DEFAULT = 1500,
-    MTU_MAX = 65535,
-    VXLAN_OVERHEAD_IPV4 = 50,
-    VXLAN_OVERHEAD_IPV6 = 70,
-    ESP_OVERHEAD = 50
-};
+enum { MTU_DEFAULT = 1500, MTU_MAX = 65535, VXLAN_OVERHEAD_IPV4 = 50, VXLAN_OVERHEAD_IPV6 = 70, ESP_OVERHEAD = 50 };
 
 void plan_add_problem(struct plan *plan, const char *host, const char *format, ...)
 {

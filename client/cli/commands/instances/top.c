@@ -7,6 +7,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
 
+#include "proto/core/time_units.h"
 #include "server/model/keys/spelling.h"
 #include <poll.h>
 #include <stdcountof.h>
@@ -21,7 +22,6 @@ enum {
     FIRST_DELAY_MS = 1000, /* between the first two samples */
     MS = 1000,
     OTHER_LINES = 5, /* screen lines for borders, headers and the cursor */
-    NS_PER_MS = 1000 * 1000,
     PERCENT = 100,
 };
 

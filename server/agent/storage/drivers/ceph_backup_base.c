@@ -4,13 +4,8 @@
 #include "ceph.h"
 #include "path_lock.h"
 #include "proto/core/cleanup.h"
+#include "proto/core/json_text.h"
 #include <string.h>
-
-static const char *text_in(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
 
 static json_t *describe(const struct ceph_image *image, const char *snapshot)
 {
@@ -21,7 +16,7 @@ static json_t *describe(const struct ceph_image *image, const char *snapshot)
 static struct ceph_image image_of(const struct pool *pool, const json_t *state)
 {
     struct ceph_image image = ceph__locate(pool->spec);
-    ceph__name(&image, strrchr(text_in(state, "image"), '/') + 1);
+    ceph__name(&image, strrchr(json_text(state, "image"), '/') + 1);
     return image;
 }
 
@@ -36,8 +31,8 @@ static json_t *describe_origin(const char *volume, struct ceph_image *clone)
     json_t *info = QUERY(clone, "rbd", ERROR_IGNORED, "info", clone->path);
     const json_t *parent = json_object_get(info, "parent");
     struct ceph_image origin = *clone;
-    ceph__name(&origin, text_in(parent, "image"));
-    json_t *state = parent != NULL ? describe(&origin, text_in(parent, "snapshot")) : NULL;
+    ceph__name(&origin, json_text(parent, "image"));
+    json_t *state = parent != NULL ? describe(&origin, json_text(parent, "snapshot")) : NULL;
     json_decref(info);
     return state;
 }
@@ -52,7 +47,7 @@ json_t *ceph_backup_base__describe_snapshot(const char *snapshot, const json_t *
 {
     struct ceph_image clone;
     json_t *state = view != NULL ? describe_origin(snapshot, &clone) : NULL;
-    if (state == NULL || !str_eq(text_in(state, "image"), text_in(view, "image"))) {
+    if (state == NULL || !str_eq(json_text(state, "image"), json_text(view, "image"))) {
         json_decref(state);
         return NULL;
     }
@@ -65,7 +60,7 @@ json_t *ceph_backup_base__describe_base(const struct pool *pool, const json_t *v
     const struct ceph_image image = image_of(pool, view);
     json_t *entries = ceph__directory(&image, ERROR_IGNORED), *state = NULL;
     AUTO(free_memory) char *key = xasprintf(CEPH_BACKUP_ENTRY "%s", image.name);
-    const char *space = strchr(text_in(entries, key), ' ');
+    const char *space = strchr(json_text(entries, key), ' ');
     if (space != NULL) {
         AUTO(free_memory) char *snapshot = xasprintf(CEPH_BACKUP_SNAPSHOT "%s", space + 1);
         state = describe(&image, snapshot);
@@ -78,8 +73,8 @@ json_t *ceph_backup_base__describe_base(const struct pool *pool, const json_t *v
 /* A snapshot stays protected until its clone is gone, and may stay so after a crash. */
 static int remove_snapshot(const struct ceph_image *image, const json_t *listed, struct error *err)
 {
-    AUTO(free_memory) char *snapshot = xasprintf("%s@%s", image->path, text_in(listed, "name"));
-    if (str_eq(text_in(listed, "protected"), "true")) {
+    AUTO(free_memory) char *snapshot = xasprintf("%s@%s", image->path, json_text(listed, "name"));
+    if (str_eq(json_text(listed, "protected"), "true")) {
         (void)RBD(image, NULL, ERROR_IGNORED, "snap", "unprotect", snapshot); /* the removal reports that */
     }
     return RBD(image, NULL, err, "snap", "rm", "--no-progress", snapshot);
@@ -94,7 +89,7 @@ static int remove_bases(const struct ceph_image *image, const char *kept, struct
     }
     int status = STATUS_OK;
     for (size_t i = 0; i < json_array_size(list); i++) {
-        const char *name = text_in(json_array_get(list, i), "name");
+        const char *name = json_text(json_array_get(list, i), "name");
         if (str_prefix(name, CEPH_BACKUP_SNAPSHOT) && !str_eq(name, kept) &&
             remove_snapshot(image, json_array_get(list, i), err) != STATUS_OK) {
             status = (int)err->code;
@@ -124,7 +119,7 @@ int ceph_backup_base__keep(const struct pool *pool, const json_t *view, const ch
     AUTO(free_memory) char *key = xasprintf(CEPH_BACKUP_ENTRY "%s", image.name);
     struct path_lock lock;
     path_lock__take(&lock, key);
-    const int status = keep_snapshot(&image, key, text_in(view, "snapshot"), id, err);
+    const int status = keep_snapshot(&image, key, json_text(view, "snapshot"), id, err);
     path_lock__release(&lock);
     return status;
 }
@@ -161,7 +156,7 @@ int ceph_backup_base__drop_older(const struct pool *pool, int64_t limit_s, struc
         }
         ceph__name(&image, key + strlen(CEPH_BACKUP_ENTRY));
         const bool exists = is_listed(names, image.name);
-        if ((!exists || strtoll(text_in(entries, key), NULL, 10) < limit_s) &&
+        if ((!exists || strtoll(json_text(entries, key), NULL, 10) < limit_s) &&
             drop_entry(&image, key, exists, err) != STATUS_OK) {
             status = (int)err->code;
         }

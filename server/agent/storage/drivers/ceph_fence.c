@@ -8,6 +8,7 @@
  * blocklisted, because it may run OSDs. Any thread; blocks on the network. */
 #include "ceph.h"
 #include "layout.h"
+#include "proto/core/json_text.h"
 #include "server/agent/system/conditions.h"
 #include "server/agent/system/threads.h"
 #include <dirent.h>
@@ -35,16 +36,10 @@ static struct {
     int64_t next_pass_ms; /* INT64_MAX during a pass */
 } old = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-static const char *text_at(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
-
 static const char *entry_of(const json_t *entries, const char *prefix, const char *holder)
 {
     char *key = xasprintf("%s%s", prefix, holder);
-    const char *value = text_at(entries, key);
+    const char *value = json_text(entries, key);
     free(key);
     return value;
 }
@@ -63,7 +58,7 @@ int ceph__add_watchers(const struct ceph_image *image, const char *beside, struc
     }
     const json_t *watchers = json_object_get(state, "watchers");
     for (size_t i = 0; i < json_array_size(watchers); i++) {
-        const char *address = text_at(json_array_get(watchers, i), "address");
+        const char *address = json_text(json_array_get(watchers, i), "address");
         if (*address != '\0' && (beside == NULL || is_same_host(address, beside))) {
             buf_printf(out, " %s", address);
         }
@@ -116,8 +111,8 @@ int ceph__record_client(const struct ceph_image *image, const char *holder, cons
     const json_t *lock = json_array_get(locks, 0);
     struct buf record = {0};
     int status = STATUS_OK;
-    buf_puts(&record, text_at(lock, "locker"));
-    if (!str_eq(text_at(lock, "id"), holder)) {
+    buf_puts(&record, json_text(lock, "locker"));
+    if (!str_eq(json_text(lock, "id"), holder)) {
         status = error_set(err, STATUS_ABORTED, "This member has lost its lock of image %s", image->path);
     } else if ((device != NULL && add_client(image, device, &record, err) != STATUS_OK) ||
                write_record(image, holder, record.data, err) != STATUS_OK) {
@@ -147,14 +142,14 @@ int ceph__check_unfenced(const struct ceph_image *image, const char *holder, str
 static int find_clients(const struct ceph_image *image, const json_t *lock, struct buf *out, bool *known,
                         struct error *err)
 {
-    if (ceph__add_watchers(image, text_at(lock, "address"), out, err) != STATUS_OK) {
+    if (ceph__add_watchers(image, json_text(lock, "address"), out, err) != STATUS_OK) {
         return (int)err->code;
     }
     json_t *metadata = QUERY(image, "rbd", err, "image-meta", "list", image->path);
     if (metadata == NULL) {
         return (int)err->code;
     }
-    const char *record = entry_of(metadata, RECORD, text_at(lock, "id")), *locker = text_at(lock, "locker");
+    const char *record = entry_of(metadata, RECORD, json_text(lock, "id")), *locker = json_text(lock, "locker");
     const size_t length = strcspn(record, " ");
     const bool is_current = length > 0 && length == strlen(locker) && str_prefix(record, locker);
     *known = is_current || out->len > 0 || str_eq(record, PENDING);
@@ -204,9 +199,9 @@ static int blocklist_clients(const struct ceph_image *image, const json_t *lock,
                            "The host at %s cannot be fenced, because an older version of covey has locked image %s "
                            "there. Bring that member back, or switch its host off and confirm that with \"rbd "
                            "--cluster %s --id %s image-meta set %s/" CEPH_DIRECTORY " " CEPH_OFF "%s true\"",
-                           text_at(lock, "address"), image->path, image->cluster, image->user, image->pool,
-                           text_at(lock, "id"));
-        add_refusal(image, text_at(lock, "id"), err->text);
+                           json_text(lock, "address"), image->path, image->cluster, image->user, image->pool,
+                           json_text(lock, "id"));
+        add_refusal(image, json_text(lock, "id"), err->text);
     }
     for (char *rest = clients.data; rest != NULL && status == STATUS_OK;) {
         const char *address = strsep(&rest, " ");
@@ -220,7 +215,7 @@ static int blocklist_clients(const struct ceph_image *image, const json_t *lock,
 
 int ceph__break_lock(const struct ceph_image *image, const json_t *lock, bool *broken, struct error *err)
 {
-    const char *holder = text_at(lock, "id");
+    const char *holder = json_text(lock, "id");
     json_t *entries = ceph__directory(image, err);
     *broken = false;
     if (entries == NULL) {
@@ -233,7 +228,7 @@ int ceph__break_lock(const struct ceph_image *image, const json_t *lock, bool *b
     if (is_gone && (blocklist_clients(image, lock, is_off, err) != STATUS_OK ||
                     ceph__evict_writers(image, &writers, err) != STATUS_OK ||
                     RBD(image, NULL, err, "lock", "rm", "--rbd_blocklist_on_break_lock=false", image->path, holder,
-                        text_at(lock, "locker")) != STATUS_OK)) {
+                        json_text(lock, "locker")) != STATUS_OK)) {
         return (int)err->code;
     }
     *broken = is_gone;
@@ -312,7 +307,7 @@ static bool is_still_refused(const struct refusal *refusal)
     bool known = false;
     const bool refused =
         entries == NULL || (!str_eq(entry_of(entries, CEPH_OFF, refusal->holder), "true") &&
-                            str_eq(text_at(lock, "id"), refusal->holder) &&
+                            str_eq(json_text(lock, "id"), refusal->holder) &&
                             (find_clients(image, lock, &clients, &known, ERROR_IGNORED) != STATUS_OK || !known));
     buf_free(&clients);
     json_decref(locks);

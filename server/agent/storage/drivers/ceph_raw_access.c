@@ -1,6 +1,7 @@
 /* What QEMU needs to open a raw image (raw_images.h). A guest may take over its QEMU, so each image has a Ceph user of
  * its own, with the image's name. Any thread; blocks on the network. */
 #include "ceph.h"
+#include "proto/core/json_text.h"
 #include "raw_images.h"
 #include "server/helpers/machine/raw_image.h"
 #include <glob.h>
@@ -17,12 +18,6 @@ enum {
     UNPRIVILEGED_PORT_FIRST = 1024,
 };
 
-static const char *text_at(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
-
 bool raw_image__has_qemu_module(void)
 {
     glob_t found = {0};
@@ -37,7 +32,7 @@ bool raw_image__has_qemu_module(void)
 
 int ceph__check_objects(const struct ceph_image *raw, const json_t *info, struct error *err)
 {
-    return raw_image_owns_objects(text_at(info, "id"), text_at(info, "block_name_prefix"))
+    return raw_image_owns_objects(json_text(info, "id"), json_text(info, "block_name_prefix"))
                ? STATUS_OK
                : error_set(err, STATUS_DATA_LOSS, "The header of image %s, or of an ancestor, names foreign objects",
                            raw->path);
@@ -46,8 +41,8 @@ int ceph__check_objects(const struct ceph_image *raw, const json_t *info, struct
 static int allow_image(const struct ceph_image *raw, const json_t *info, const char *access, struct buf *caps,
                        struct error *err)
 {
-    const char *id = text_at(info, "id"), *prefix = text_at(info, "block_name_prefix");
-    const char *data_pool = *text_at(info, "data_pool") != '\0' ? text_at(info, "data_pool") : raw->pool;
+    const char *id = json_text(info, "id"), *prefix = json_text(info, "block_name_prefix");
+    const char *data_pool = *json_text(info, "data_pool") != '\0' ? json_text(info, "data_pool") : raw->pool;
     if (ceph__check_objects(raw, info, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -62,7 +57,7 @@ static int allow_with_ancestors(const struct ceph_image *raw, json_t *info, stru
     int status = allow_image(raw, info, "rwx", caps, err);
     json_incref(info);
     for (int count = 0; status == STATUS_OK && json_object_get(info, "parent") != NULL; count++) {
-        const char *id = text_at(json_object_get(info, "parent"), "id");
+        const char *id = json_text(json_object_get(info, "parent"), "id");
         json_t *parent =
             count < ANCESTORS_MAX ? QUERY(raw, "rbd", err, "info", "--pool", raw->pool, "--image-id", id) : NULL;
         if (count == ANCESTORS_MAX) {
@@ -116,7 +111,7 @@ static int fetch_key(const struct ceph_image *raw, json_t *info, struct arena *a
 static const char *address_of(const json_t *daemon, size_t index)
 {
     const json_t *list = json_object_get(json_object_get(daemon, "public_addrs"), "addrvec");
-    return text_at(json_array_get(list, index), "addr");
+    return json_text(json_array_get(list, index), "addr");
 }
 
 static int port_of(const char *address)

@@ -5,6 +5,7 @@
 #include "server/helpers/archive/commands.h"
 #include "server/helpers/common/confine.h"
 
+#include "proto/core/fnv.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <fts.h>
@@ -16,15 +17,11 @@
 
 uint64_t volume_entry_hash(const char *name, unsigned depth, mode_t mode, int64_t size, int64_t mtime_s)
 {
-    static const uint64_t fnv_basis = 14695981039346656037U, fnv_prime = 1099511628211U;
     const bool regular = S_ISREG(mode);
     char text[HELPER_PATH_BYTES_MAX];
-    uint64_t hash = fnv_basis;
     snprintf(text, sizeof text, "%" PRId64 " %" PRId64 " %u %.255s", regular ? size : -1, regular ? mtime_s : 0, depth,
              name);
-    for (const char *c = text; *c != '\0'; c++) {
-        hash = (hash ^ (unsigned char)*c) * fnv_prime;
-    }
+    const uint64_t hash = fnv64(FNV64_BASIS, text, strlen(text));
     return regular || S_ISLNK(mode) ? hash : 0; /* sockets, pipes and device nodes hold no data */
 }
 

@@ -3,6 +3,7 @@
 
 #include "proto/core/cleanup.h"
 #include "proto/core/file_name.h"
+#include "proto/core/time_units.h"
 #include <mntent.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,7 +15,6 @@ enum {
     PAGE_ENTRIES_MAX = 1000,
     PAGE_BYTES = 400 << 10, /* of names and targets, each of whose bytes may take six in JSON */
     TIME_SIZE = 48,
-    NS_PER_S = 1000000000,
 };
 #define LAST_TIME_S INT64_C(253402300799) /* the end of the year 9999 */
 #define DEVICES "/dev/"

@@ -2,6 +2,8 @@
  * operation then skips the groups that are done. See maintenance.h. */
 #include "maintenance.h"
 
+#include "proto/core/json_text.h"
+#include "proto/core/time_units.h"
 #include "server/core/operations/warn.h"
 #include "server/services/backups/listing.h"
 #include "server/services/backups/watch/watch.h"
@@ -9,7 +11,6 @@
 #include <string.h>
 
 enum {
-    NS_PER_MS = 1000000,
     UNCHECKED_SHOWN_MAX = 1000, /* in the operation's metadata; the target's list shows all */
 };
 
@@ -76,7 +77,7 @@ json_t *restic_snapshots_by_key(const json_t *answer)
 const json_t *restic_recorded_snapshot(const struct restic_upload *record, const json_t *snapshots)
 {
     for (size_t i = 0; i < json_array_size(snapshots); i++) {
-        if (str_eq(restic_text(json_array_get(snapshots, i), "id"), restic_text(record->record, "snapshot"))) {
+        if (str_eq(json_text(json_array_get(snapshots, i), "id"), json_text(record->record, "snapshot"))) {
             return json_array_get(snapshots, i);
         }
     }

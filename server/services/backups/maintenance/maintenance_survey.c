@@ -2,6 +2,7 @@
  * maintenance.h. */
 #include "maintenance.h"
 
+#include "proto/core/json_text.h"
 #include "server/core/base/timestamp.h"
 #include "server/core/scheduler/timetable.h"
 #include "server/services/backups/repository.h"
@@ -231,7 +232,7 @@ static Covey__V1__BackupRepository *show_repository(const struct bucket *bucket,
     covey__v1__backup_repository__init(shown);
     shown->cluster = (char *)group->cluster;
     shown->project = (char *)group->project;
-    shown->location = arena_strdup(arena, restic_text(repository, "location"));
+    shown->location = arena_strdup(arena, json_text(repository, "location"));
     shown->backups = (int64_t)group->backup_count;
     shown->verified_at = timestamp_make(group->state.done_ms[TASK_VERIFY] * 1000000, arena);
     shown->problem = (char *)group->state.obstacle;

@@ -4,6 +4,7 @@
 #include "maintenance.h"
 
 #include "proto/core/speedup.h"
+#include "proto/core/time_units.h"
 #include "server/agent/system/conditions.h"
 #include "server/agent/system/threads.h"
 #include "server/core/base/keys.h"
@@ -26,7 +27,6 @@ enum {
     OVERDUE_MS = 24 * 3600 * 1000,
     CATCH_UP_MS = 2 * 60 * 1000, /* for an overdue task, as after a downtime, before it is reported */
     WAIT_MS = 200,
-    NS_PER_MS = 1000000,
 };
 
 struct task {

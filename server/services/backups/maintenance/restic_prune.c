@@ -1,6 +1,7 @@
 /* Removes the snapshots that no backup needs from a repository, and frees their data. See maintenance.h. */
 #include "maintenance.h"
 
+#include "proto/core/json_text.h"
 #include <string.h>
 
 enum { ID_DIGITS = 64 };
@@ -21,7 +22,7 @@ static int find_recorded(const struct maintenance *in, const struct stored *back
 static int64_t time_of(const json_t *snapshot)
 {
     int64_t ns = 0;
-    return time_parse_rfc3339(restic_text(snapshot, "time"), &ns) == 0 ? ns : INT64_MAX;
+    return time_parse_rfc3339(json_text(snapshot, "time"), &ns) == 0 ? ns : INT64_MAX;
 }
 
 /* A snapshot goes only on evidence: its backup was deleted or has failed, or its record names a later one. One that
@@ -101,7 +102,7 @@ static int remove_damaged_snapshots(const struct maintenance *in, const char **f
     json_t *ids = json_object();
     int status = STATUS_OK;
     for (size_t i = 0; i < json_array_size(items); i++) {
-        json_object_set_new(ids, restic_text(json_array_get(items, i), "id"), json_true());
+        json_object_set_new(ids, json_text(json_array_get(items, i), "id"), json_true());
     }
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         const char *id = strrchr(files[i], '/') + 1;

@@ -4,6 +4,7 @@
  * only "damaged", a list of keys, and "unrepaired". */
 #include "maintenance.h"
 
+#include "proto/core/json_text.h"
 #include "server/services/backups/repository.h"
 #include "server/services/backups/target.h"
 #include <stdlib.h>
@@ -39,11 +40,11 @@ static void set_all(struct backup_group *group, struct verdict verdict)
 
 static struct verdict parse_verdict(const json_t *entry, struct arena *arena)
 {
-    struct verdict verdict = {.reason = arena_strdup(arena, backup_text(entry, "reason")),
+    struct verdict verdict = {.reason = arena_strdup(arena, json_text(entry, "reason")),
                               .failed = json_is_true(json_object_get(entry, "failed")),
                               .attempted = true};
     for (enum verdict_kind kind = VERDICT_GOOD; kind <= VERDICT_DAMAGED; kind++) {
-        if (str_eq(backup_text(entry, "kind"), verdict_name(kind))) {
+        if (str_eq(json_text(entry, "kind"), verdict_name(kind))) {
             verdict.kind = kind;
         }
     }
@@ -56,7 +57,7 @@ static void read_verdicts(const json_t *entries, struct backup_group *group, str
     json_t *by_digest = json_object();
     char digest[65];
     for (size_t i = 0; i < json_array_size(entries); i++) {
-        const char *digests = backup_text(json_array_get(entries, i), "backups");
+        const char *digests = json_text(json_array_get(entries, i), "backups");
         distinct[i] = parse_verdict(json_array_get(entries, i), arena);
         for (size_t at = 0, length = strlen(digests); at + DIGEST_DIGITS <= length; at += DIGEST_DIGITS) {
             json_object_setn_new(by_digest, digests + at, DIGEST_DIGITS, json_integer((json_int_t)i));
@@ -100,7 +101,7 @@ static void read_state(const json_t *object, struct backup_group *group, struct 
     state->done_ms[TASK_PRUNE] = json_integer_value(json_object_get(object, "pruned_ms"));
     state->verifications = json_integer_value(json_object_get(object, "verifications"));
     state->failed_parts = json_integer_value(json_object_get(object, "failed_parts"));
-    state->unrepaired = arena_strdup(arena, backup_text(object, "unrepaired"));
+    state->unrepaired = arena_strdup(arena, json_text(object, "unrepaired"));
     state->is_unconfirmed = json_is_true(json_object_get(object, "unconfirmed"));
     if (json_object_get(object, "verdicts") != NULL) {
         read_verdicts(json_object_get(object, "verdicts"), group, arena);

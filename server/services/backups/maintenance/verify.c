@@ -2,6 +2,7 @@
  * an earlier one has failed on, so that a finding ends only with a success. See maintenance.h. */
 #include "maintenance.h"
 
+#include "proto/core/json_text.h"
 #include "server/services/backups/listing.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -200,16 +201,16 @@ static bool is_lost_record(const struct verification *in, const char *key)
 static const char *find_lost_dependency(const struct verification *in, const json_t *record)
 {
     struct arena *arena = in->run->arena;
-    json_t *dependencies = json_loads(backup_text(json_object_get(record, "index"), "dependencies"), 0, NULL);
+    json_t *dependencies = json_loads(json_text(json_object_get(record, "index"), "dependencies"), 0, NULL);
     const json_t *volumes = json_object_get(dependencies, "volumes");
-    const char *configuration = backup_text(dependencies, "configuration"), *lost = NULL;
+    const char *configuration = json_text(dependencies, "configuration"), *lost = NULL;
     const char *last = last_configuration(&in->run->survey, in->group->cluster);
     if (last != NULL && str_prefix(configuration, in->group->cluster) && strcmp(last, configuration) < 0 &&
         is_absent(in, configuration)) {
         lost = arena_printf(arena, "Its configuration %s is missing; the next backup stores one", configuration);
     }
     for (size_t i = 0; i < json_array_size(volumes) && lost == NULL; i++) {
-        const char *key = backup_text(json_array_get(volumes, i), "key");
+        const char *key = json_text(json_array_get(volumes, i), "key");
         if (is_lost_record(in, key)) {
             lost = arena_printf(arena, "The backup of its volume has lost the file %s", key);
         }
@@ -284,7 +285,7 @@ static int check_repository(struct verification *in, struct error *err)
         run->faulty[run->faulty_count++] = in->group->project;
     }
     if (status == STATUS_OK || state->is_unconfirmed) {
-        state->unrepaired = arena_strdup(run->arena, restic_text(answer, "unrepaired"));
+        state->unrepaired = arena_strdup(run->arena, json_text(answer, "unrepaired"));
     }
     const bool is_complete = status == STATUS_OK && *state->unrepaired == '\0';
     if (!is_complete) {

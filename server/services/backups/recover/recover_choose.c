@@ -2,6 +2,7 @@
 #include "recover.h"
 
 #include "proto/core/hint.h"
+#include "proto/core/json_text.h"
 #include "server/core/base/project.h"
 #include "server/services/backups/earlier_project.h"
 #include "server/services/backups/listing.h"
@@ -59,9 +60,9 @@ static int read_volume_backup(struct recovery *recovery, const struct stored *ba
         status = backup_volume_read(index, recovery->arena, &out->import, err);
     }
     const json_t *volume = json_object_get(json_object_get(index, "config"), "volume");
-    *location = arena_strdup(recovery->arena, backup_text(volume, "location"));
+    *location = arena_strdup(recovery->arena, json_text(volume, "location"));
     if (backup == recovery->backup) {
-        recovery->dependencies = arena_strdup(recovery->arena, backup_text(index, "dependencies"));
+        recovery->dependencies = arena_strdup(recovery->arena, json_text(index, "dependencies"));
     }
     out->backup = backup;
     out->data_bytes = json_integer_value(json_object_get(index, "data_bytes"));
@@ -91,7 +92,7 @@ static void read_profiles(struct recovery_instance *root, const json_t *dependen
     root->profiles = arena_alloc(arena, (root->profile_count + 1) * sizeof *root->profiles);
     for (size_t i = 0; i < root->profile_count; i++) {
         const json_t *one = json_array_get(profiles, i);
-        root->profiles[i] = (struct carried_profile){arena_strdup(arena, backup_text(one, "name")),
+        root->profiles[i] = (struct carried_profile){arena_strdup(arena, json_text(one, "name")),
                                                      names_of(json_object_get(one, "config"), arena),
                                                      names_of(json_object_get(one, "devices"), arena)};
     }
@@ -108,7 +109,7 @@ static int read_instance_backup(struct recovery *recovery, struct recovery_insta
         status = backup_instance_read(index, arena, &root->old, err);
     }
     root->data_bytes = json_integer_value(json_object_get(index, "data_bytes"));
-    recovery->dependencies = arena_strdup(arena, backup_text(index, "dependencies"));
+    recovery->dependencies = arena_strdup(arena, json_text(index, "dependencies"));
     *dependencies = json_loads(recovery->dependencies, 0, NULL);
     json_decref(index);
     const Covey__V1__Instance *was = root->old.was;
@@ -208,8 +209,8 @@ static const json_t *carried_volume(const json_t *dependencies, const struct rec
     size_t i = 0;
     json_array_foreach(json_object_get(dependencies, "volumes"), i, one)
     {
-        if (str_eq(backup_text(one, "parent"), volume->former_pool) &&
-            str_eq(backup_text(one, "name"), volume->former_name)) {
+        if (str_eq(json_text(one, "parent"), volume->former_pool) &&
+            str_eq(json_text(one, "name"), volume->former_name)) {
             return one;
         }
     }
@@ -256,7 +257,7 @@ static int choose_volumes(struct recovery *recovery, const json_t *dependencies,
         const json_t *carried = carried_volume(dependencies, volume);
         in.name.id = json_integer_value(json_object_get(carried, "id"));
         volume->wanted = in.name;
-        volume->of_set = *backup_text(carried, "key") != '\0';
+        volume->of_set = *json_text(carried, "key") != '\0';
         if (choose_volume_backup(&in, volume, err) != STATUS_OK) {
             return (int)err->code;
         }

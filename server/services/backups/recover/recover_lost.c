@@ -2,9 +2,8 @@
 #include "recover.h"
 
 #include "proto/core/hint.h"
+#include "proto/core/time_units.h"
 #include "server/services/volumes/devices.h"
-
-enum { NS_PER_MS = 1000000 };
 
 static const struct give_up_steps *give_up;
 

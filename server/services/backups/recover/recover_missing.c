@@ -4,6 +4,7 @@
 #include "recover.h"
 
 #include "proto/core/hint.h"
+#include "proto/core/json_text.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
@@ -37,8 +38,8 @@ static const json_t *find_record(const struct recreation *in, const char *list, 
     size_t i = 0;
     json_array_foreach(json_object_get(in->carried, list), i, one)
     {
-        const char *owner = backup_text(one, "project");
-        if (str_eq(backup_text(one, "name"), name) &&
+        const char *owner = json_text(one, "project");
+        if (str_eq(json_text(one, "name"), name) &&
             (str_eq(owner, project) || (found == NULL && str_eq(owner, default_project)))) {
             found = one;
         }
@@ -133,7 +134,7 @@ static void add_missing_acls(struct recreation *in, const char *project, const c
     for (const char *name = strtok_r(arena_strdup(in->arena, names), ", ", &rest); name != NULL;
          name = strtok_r(NULL, ", ", &rest)) {
         const json_t *acl = find_record(in, "acls", project, name);
-        if (acl != NULL && is_first_try(in, "acl", backup_text(acl, "project"), name) &&
+        if (acl != NULL && is_first_try(in, "acl", json_text(acl, "project"), name) &&
             call_method(in, "NetworkAcls", "GetNetworkAcl", json_deep_copy(acl), ERROR_IGNORED) == STATUS_NOT_FOUND) {
             list->records = arena_grow(in->arena, list->records, list->count, sizeof(void *));
             list->records[list->count++] = acl;
@@ -153,8 +154,8 @@ static void create_acls(struct recreation *in, const char *project, const char *
         for (size_t d = 0; d < countof(directions); d++) {
             json_array_foreach(json_object_get(list.records[i], directions[d]), k, rule)
             {
-                add_missing_acls(in, project, backup_text(rule, "source"), &list);
-                add_missing_acls(in, project, backup_text(rule, "destination"), &list);
+                add_missing_acls(in, project, json_text(rule, "source"), &list);
+                add_missing_acls(in, project, json_text(rule, "destination"), &list);
             }
         }
     }
@@ -163,7 +164,7 @@ static void create_acls(struct recreation *in, const char *project, const char *
         for (size_t i = list.count; i-- > 0;) {
             if (call_method(in, "NetworkAcls", "CreateNetworkAcl", json_deep_copy(list.records[i]), ERROR_IGNORED) ==
                 STATUS_OK) {
-                note_creation(in, "ACL", "acl", backup_text(list.records[i], "name"));
+                note_creation(in, "ACL", "acl", json_text(list.records[i], "name"));
                 list.records[i] = list.records[--list.count];
             }
         }
@@ -185,7 +186,7 @@ struct new_network {
  * purpose now. */
 static int check_safe(const struct new_network *network, struct error *err)
 {
-    const char *type = backup_text(network->record, "type"), *key = NULL;
+    const char *type = json_text(network->record, "type"), *key = NULL;
     json_t *config = json_object_get(network->record, "config"), *one = NULL;
     size_t i = 0;
     if (!str_eq(type, "bridge") && !str_eq(type, "ovn")) {
@@ -199,15 +200,14 @@ static int check_safe(const struct new_network *network, struct error *err)
     }
     json_array_foreach(json_object_get(network->in->carried, "network_member_config"), i, one)
     {
-        if (str_eq(backup_text(one, "project"), network->project) &&
-            str_eq(backup_text(one, "network"), network->name)) {
+        if (str_eq(json_text(one, "project"), network->project) && str_eq(json_text(one, "network"), network->name)) {
             return error_set(err, STATUS_FAILED_PRECONDITION, "It has keys of its own on each member");
         }
     }
     struct arena *arena = network->in->arena;
     const char *subnets =
-        arena_printf(arena, "%s,%s,%s,%s", backup_text(config, "ipv4.address"), backup_text(config, "ipv6.address"),
-                     backup_text(config, "ipv4.routes"), backup_text(config, "ipv6.routes"));
+        arena_printf(arena, "%s,%s,%s,%s", json_text(config, "ipv4.address"), json_text(config, "ipv6.address"),
+                     json_text(config, "ipv4.routes"), json_text(config, "ipv6.routes"));
     return network_check_subnets_free(network->project, subnets, arena, err);
 }
 
@@ -244,7 +244,7 @@ static json_t *network_request(const json_t *record)
 static int write_network(struct sql *unused, void *ud, struct buf *result, struct error *err)
 {
     struct new_network *network = ud;
-    const char *type = backup_text(network->record, "type");
+    const char *type = json_text(network->record, "type");
     if (!str_eq(type, "ovn") &&
         daemon_read(the_daemon, DB_LINEARIZABLE, read_members, network, NULL, err) != STATUS_OK) {
         return (int)err->code;
@@ -271,8 +271,7 @@ static int create_network(struct new_network *network, struct error *err)
     if (check_safe(network, err) != STATUS_OK) {
         return (int)err->code;
     }
-    create_acls(network->in, network->project,
-                backup_text(json_object_get(network->record, "config"), "security.acls"));
+    create_acls(network->in, network->project, json_text(json_object_get(network->record, "config"), "security.acls"));
     if (rehearsal_active()) {
         return rehearsal_write(write_network, network, false, NULL, err);
     }
@@ -290,14 +289,14 @@ static void note_definition(const struct new_network *network, const struct erro
     size_t i = 0;
     json_array_foreach(json_object_get(network->in->carried, "network_member_config"), i, row)
     {
-        if (str_eq(backup_text(row, "project"), network->project) &&
-            str_eq(backup_text(row, "network"), network->name) && !str_eq(backup_text(row, "member"), "none")) {
-            buf_printf(&own, "; on %s, %s=%s", backup_text(row, "member"), backup_text(row, "key"),
-                       backup_text(row, "value"));
+        if (str_eq(json_text(row, "project"), network->project) && str_eq(json_text(row, "network"), network->name) &&
+            !str_eq(json_text(row, "member"), "none")) {
+            buf_printf(&own, "; on %s, %s=%s", json_text(row, "member"), json_text(row, "key"),
+                       json_text(row, "value"));
         }
     }
     recovery__note(&network->in->noted, "Network %s is not created again: %s. In the backup, it has type=%s%s%s",
-                   network->name, reason->text, backup_text(network->record, "type"),
+                   network->name, reason->text, json_text(network->record, "type"),
                    describe_keys(network->in, network->record), own.len > 0 ? own.data : "");
     buf_free(&own);
 }
@@ -307,7 +306,7 @@ static bool provide_network(struct recreation *in, const char *name)
 {
     const char *project = in->first->project;
     const json_t *record = find_record(in, "networks", project, name);
-    struct new_network network = {.in = in, .record = record, .project = backup_text(record, "project"), .name = name};
+    struct new_network network = {.in = in, .record = record, .project = json_text(record, "project"), .name = name};
     struct error reason = ERROR_INIT;
     if (!is_missing((struct lookup){project, name})) {
         return true;
@@ -328,16 +327,16 @@ static bool provide_network(struct recreation *in, const char *name)
 /* Volumes do not exist yet. The instance gets the devices for those and for its root as its own. */
 static bool can_keep_device(struct recreation *in, const char *profile, const char *name, const json_t *device)
 {
-    const char *pool = backup_text(device, "pool"), *network = backup_text(device, "network");
+    const char *pool = json_text(device, "pool"), *network = json_text(device, "network");
     const struct recovery_instance *root = in->first->root;
-    if (str_eq(backup_text(device, "type"), "disk") && *pool != '\0') {
-        return *backup_text(device, "source") == '\0' && !is_missing((struct lookup){.pool = pool});
+    if (str_eq(json_text(device, "type"), "disk") && *pool != '\0') {
+        return *json_text(device, "source") == '\0' && !is_missing((struct lookup){.pool = pool});
     }
-    if (!str_eq(backup_text(device, "type"), "nic")) {
+    if (!str_eq(json_text(device, "type"), "nic")) {
         return true;
     }
     if (*network == '\0' || provide_network(in, network)) {
-        create_acls(in, in->first->project, backup_text(device, "security.acls"));
+        create_acls(in, in->first->project, json_text(device, "security.acls"));
         return true;
     }
     const struct device_settings *used = root != NULL ? devices_find(&root->expanded.devices, name) : NULL;
@@ -350,7 +349,7 @@ static bool can_keep_device(struct recreation *in, const char *profile, const ch
 static int create_profile(struct recreation *in, const json_t *record, struct error *err)
 {
     json_t *request = json_deep_copy(record), *devices = json_object_get(request, "devices"), *device = NULL;
-    const char *name = backup_text(record, "name"), *device_name = NULL;
+    const char *name = json_text(record, "name"), *device_name = NULL;
     void *next = NULL;
     json_object_foreach_safe(devices, next, device_name, device)
     {
@@ -374,7 +373,7 @@ static int create_project(struct recreation *in, const json_t *record, struct er
     note_creation(in, "Project", "project", in->first->project);
     json_array_foreach(json_object_get(in->carried, "profiles"), i, profile)
     {
-        if (str_eq(backup_text(profile, "project"), in->first->project) &&
+        if (str_eq(json_text(profile, "project"), in->first->project) &&
             create_profile(in, profile, err) != STATUS_OK) {
             return (int)err->code;
         }

@@ -2,6 +2,7 @@
 #include "recover.h"
 
 #include "proto/core/hint.h"
+#include "proto/core/time_units.h"
 #include "server/cluster/members.h"
 #include "server/core/base/rehearsal.h"
 #include "server/core/base/timestamp.h"
@@ -20,7 +21,6 @@
 enum {
     SUFFIX_BYTES = 4, /* "-99" and the final NUL */
     SUFFIX_MAX = 99,
-    NS_PER_MS = 1000000,
 };
 
 static void add_note(struct recovery *recovery, Covey__V1__RecoveryNote *note)

@@ -4,6 +4,7 @@
 #include "watch.h"
 
 #include "proto/core/time_text.h"
+#include "proto/core/time_units.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/advice.h"
 #include "server/core/base/keys.h"
@@ -24,7 +25,6 @@ enum {
     ROUND_GAP_MS = 2000,              /* between rounds that backups or settings ask for */
     LOOK_BACK_MINUTES = 32 * 24 * 60, /* a new leader looks this far for a missed time; each minute costs a check */
     UPDATES_PER_WRITE = 500,          /* keeps a log entry small when a target of many objects fails */
-    NS_PER_MS = 1000000,
     MS_PER_MINUTE = 60 * 1000,
 };
 

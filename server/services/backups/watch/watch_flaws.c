@@ -1,13 +1,12 @@
 /* The condition about objects whose last backup is inconsistent or incomplete. */
 #include "watch.h"
 
+#include "proto/core/time_units.h"
 #include "server/core/base/advice.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/backups/retention.h"
 #include "server/services/backups/set.h"
 #include "server/services/volumes/nfs.h"
-
-enum { NS_PER_MS = 1000000 };
 
 struct flaw_check {
     struct arena *arena;

@@ -4,6 +4,7 @@
 
 #include "pending_items.h"
 #include "proto/core/cleanup.h"
+#include "proto/core/time_units.h"
 #include "proto/rpc/codec.h"
 #include <stdcountof.h>
 #include <string.h>
@@ -137,7 +138,6 @@ static void add_number(struct buf *out, unsigned field, int64_t value)
 
 static void add_time(struct buf *out, unsigned field, int64_t unix_ns)
 {
-    enum { NS_PER_S = 1000000000 };
     char time[2 * HEADER_BYTES_MAX];
     const char *end = put_number(put_number(time, TIME_SECONDS, unix_ns / NS_PER_S), TIME_NANOS, unix_ns % NS_PER_S);
     add_bytes(out, field, time, (size_t)(end - time));
