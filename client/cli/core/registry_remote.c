@@ -23,12 +23,10 @@ const json_t *registry_remote_find(const struct cli *cli, const char *arg)
 
 int registry_remote_check_url(const char *url, struct error *err)
 {
-    struct arena arena;
     struct oci_registry registry;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    const int status = oci_registry_parse(url != NULL ? url : "", &arena, &registry, err);
-    arena_clear(&arena);
-    return status;
+    return oci_registry_parse(url != NULL ? url : "", &arena, &registry, err);
 }
 
 static int add_authorities(json_t *remote, const char *path, struct error *err)

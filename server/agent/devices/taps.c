@@ -2,6 +2,7 @@
  * interfaces on their parent. Both exist without QEMU, which receives only descriptors, so that filters and limits are
  * in place before the guest's first packet. */
 #include "devices.h"
+#include "proto/core/cleanup.h"
 #include "server/agent/system/link.h"
 #include "server/agent/system/sysfs.h"
 #include "server/agent/system/tools.h"
@@ -72,10 +73,10 @@ static int set_up(const json_t *nic, struct error *err)
     const char *mtu = part_text(nic, json_object_get(nic, "port_mtu") != NULL ? "port_mtu" : "mtu");
     const char *argv[WORDS_MAX] = {"ip", "link", "set", "dev", name};
     size_t count = 5;
-    struct arena arena;
     if ((!nic_is_pair(type) || str_eq(type, "bridged")) && disable_ipv6(name, err) != STATUS_OK) {
         return (int)err->code;
     }
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     if (*mtu != '\0') {
         argv[count++] = "mtu";
@@ -90,9 +91,7 @@ static int set_up(const json_t *nic, struct error *err)
         argv[count++] = part_text(nic, "parent");
     }
     argv[count++] = "up";
-    const int status = tool__run(argv, NULL, NULL, err);
-    arena_clear(&arena);
-    return status;
+    return tool__run(argv, NULL, NULL, err);
 }
 
 int taps__create(const json_t *nic, struct error *err)

@@ -7,6 +7,7 @@
 #include "server/model/networks/bridge_ports.h"
 #include "server/model/networks/interface_names.h"
 
+#include "proto/core/cleanup.h"
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
@@ -240,13 +241,11 @@ int interfaces__check_nic(struct host *host, const char *key, const struct netwo
 int interfaces__check_uplink(const struct host *host, const char *network, const struct network_nic *at,
                              struct error *err)
 {
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     struct interface_claims wanted = {.arena = &arena};
     add_link(&wanted, at, INTERFACE_UPLINK_PORT, network);
-    const int status = check_claims(host, &wanted, network, NULL, err);
-    arena_clear(&arena);
-    return status;
+    return check_claims(host, &wanted, network, NULL, err);
 }
 
 static bool has_claim(const struct interface_claims *claims, const struct interface_claim *claim)
@@ -311,14 +310,12 @@ static int check_network(struct host *host, const struct network *now, const str
 int interfaces__check_network(struct host *host, const struct network *now, const char *replaced, struct error *err)
 {
     struct network *before = NULL;
-    struct arena arena;
     if (!str_empty(replaced)) {
         HASH_FIND_STR(host->networks->all, replaced, before);
     }
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    const int status = check_network(host, now, before, &arena, err);
-    arena_clear(&arena);
-    return status;
+    return check_network(host, now, before, &arena, err);
 }
 
 int interfaces__check_new_network(struct host *host, const NetworkSpec *spec, struct arena *arena, struct error *err)

@@ -7,6 +7,7 @@
 #include "passes.h"
 
 #include "changes.h"
+#include "proto/core/cleanup.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
@@ -49,14 +50,12 @@ static int check_unused(const struct source *source, const char *path, struct er
                    ? STATUS_OK
                    : error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is running");
     }
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     const char *user = disks__user(source->changes.host, path, &arena);
-    const int status = user == NULL ? STATUS_OK
-                                    : error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
-                                                    "The storage volume is used by a running instance");
-    arena_clear(&arena);
-    return status;
+    return user == NULL ? STATUS_OK
+                        : error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
+                                        "The storage volume is used by a running instance");
 }
 
 static int send_unused(void *ud, const char *path, struct error *err)

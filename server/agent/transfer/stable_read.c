@@ -3,6 +3,7 @@
 
 #include "capture.h"
 #include "disk_users.h"
+#include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/nfs_volumes.h"
@@ -32,12 +33,10 @@ static const InstanceSpec *find_writer(const struct opened_volume *volume, struc
 
 static int find_writer_status(const struct opened_volume *volume)
 {
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     const InstanceSpec *writer = find_writer(volume, &arena);
-    const int status = writer != NULL ? instances__status(volume->pool.host, writer, NULL) : INSTANCE_STOPPED;
-    arena_clear(&arena);
-    return status;
+    return writer != NULL ? instances__status(volume->pool.host, writer, NULL) : INSTANCE_STOPPED;
 }
 
 bool stable_read__is_in_use(const struct opened_volume *volume)

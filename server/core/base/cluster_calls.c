@@ -1,6 +1,7 @@
 /* Calls the leader from any member, and finds the member that holds an object. Thread: any that may block. */
 #include "cluster_calls.h"
 
+#include "proto/core/cleanup.h"
 #include <string.h>
 
 enum { HOLDERS_MAX = 8 };
@@ -36,11 +37,9 @@ int cluster_notify(const struct rpc_call *behalf, const char *service, const cha
 {
     const struct rpc_options options = {.timeout_ms = ASK_MS, .on_behalf_of = behalf, .outlives = true};
     ProtobufCMessage *response = NULL;
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    int status = call_own_dispatcher(&options, service, method, request, &response, &arena, err);
-    arena_clear(&arena);
-    return status;
+    return call_own_dispatcher(&options, service, method, request, &response, &arena, err);
 }
 
 void holder_register(const char *service, holder_find find)

@@ -1,6 +1,7 @@
 /* See data_guard.h. */
 #include "data_guard.h"
 
+#include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
 #include "quota.h"
 #include "server/model/backups/encryption_keys.h"
@@ -41,13 +42,11 @@ int data_guard_refuse(const char *project, const char *name, enum data_loss loss
         error_because(err, CAUSE_PROTECTED, STATUS_FAILED_PRECONDITION,
                       "Instance \"%s\" is protected by " DELETE_PROTECTION_KEY ", and %s", name, consequences[loss]);
     }
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     /* Unsetting the key would not override a profile. */
-    const int status = error_hint(err, "first run \"covey config set %s%s " DELETE_PROTECTION_KEY "=false\"", name,
-                                  project_option(project, &arena));
-    arena_clear(&arena);
-    return status;
+    return error_hint(err, "first run \"covey config set %s%s " DELETE_PROTECTION_KEY "=false\"", name,
+                      project_option(project, &arena));
 }
 
 #define SELECT_PROTECTION                                                                                              \
@@ -199,9 +198,7 @@ int data_guard_origin(struct sql *sql, enum data_owner owner, int64_t id, const 
     if (source->replaces) {
         return STATUS_OK;
     }
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    const int status = check_origin(sql, owner, id, source, &arena, err);
-    arena_clear(&arena);
-    return status;
+    return check_origin(sql, owner, id, source, &arena, err);
 }

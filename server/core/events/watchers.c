@@ -17,6 +17,7 @@
 #include "shared.h"
 #include "token_watch.h"
 
+#include "proto/core/cleanup.h"
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdcountof.h>
@@ -122,7 +123,7 @@ static uint64_t position_locked(const struct watcher *watcher)
  * A guest learns nothing about the cluster, not even its own name and project. */
 static int send_event(const struct watcher *watcher, const Covey__V1__Event *event, struct error *err)
 {
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     if (str_eq(event->type, EVENT_SHARED_TYPE)) {
         event = events__unshare(&watcher->filter, event, &arena);
@@ -138,9 +139,7 @@ static int send_event(const struct watcher *watcher, const Covey__V1__Event *eve
         plain.metadata = redact_event_metadata(event, &arena);
     }
     plain.lifecycle = events__lifecycle_of(event, &arena);
-    const int status = rpc_try_send(watcher->call, &plain.base, err);
-    arena_clear(&arena);
-    return status;
+    return rpc_try_send(watcher->call, &plain.base, err);
 }
 
 /* A client that receives no events could not resume once its last one has left the ring. */

@@ -1,6 +1,7 @@
 /* See timetable.h. */
 #include "timetable.h"
 
+#include "proto/core/cleanup.h"
 #include "proto/core/fnv.h"
 #include "results.h"
 #include "run_queue.h"
@@ -165,9 +166,9 @@ void timetable_run(struct timetable *timetable, int64_t now_ns)
         timetable->term = term;
         return;
     }
-    struct arena arena;
     struct error err = ERROR_INIT;
     bool queued = false;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     round.arena = &arena;
     round.retries = timetable->retries;
@@ -179,7 +180,6 @@ void timetable_run(struct timetable *timetable, int64_t now_ns)
         log_warn(timetable->event, "error=\"%s\"", err.text);
         scheduler_fail(&err);
         timetable->last_minute = round.first_minute - 1; /* the next round covers these minutes */
-        arena_clear(&arena);
         return;
     }
     timetable->term = term;
@@ -191,5 +191,4 @@ void timetable_run(struct timetable *timetable, int64_t now_ns)
             timetable->retries[timetable->retry_count++] = (struct timetable_retry){entry->object, entry->minute};
         }
     }
-    arena_clear(&arena);
 }

@@ -11,6 +11,7 @@
 #include "server/core/warnings/list.h"
 #include "server/ha/evacuation/steps.h"
 
+#include "proto/core/cleanup.h"
 #include <pthread.h>
 #include <stdcountof.h>
 #include <stdlib.h>
@@ -72,14 +73,12 @@ static int report(bool returned, struct error *err)
 {
     RecordRebootRequest request = COVEY__INTERNAL__V1__RECORD_REBOOT_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
-    struct arena arena;
     request.member = daemon_id(the_daemon);
     request.returned = returned;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    const int status = call_own_dispatcher(&(struct rpc_options){.timeout_ms = CALL_MS}, SERVICE, "RecordReboot",
-                                           &request.base, &answer, &arena, err);
-    arena_clear(&arena);
-    return status;
+    return call_own_dispatcher(&(struct rpc_options){.timeout_ms = CALL_MS}, SERVICE, "RecordReboot", &request.base,
+                               &answer, &arena, err);
 }
 
 void reboot_announce(void)

@@ -2,6 +2,7 @@
  * (failover_switch.c). Both kinds share one start order. A new leader starts those that have arrived but do not run. */
 #include "failover.h"
 
+#include "proto/core/cleanup.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/failover_mark.h"
 #include "server/cluster/members.h"
@@ -433,9 +434,7 @@ int failover_prepare(struct sql *sql, uint64_t member, struct error *err)
     if (!shut_down && member_mark_failed_over(sql, member, err) != STATUS_OK) { /* a boot restores the others */
         return (int)err->code;
     }
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    const int status = release_marks(sql, member, &arena, err);
-    arena_clear(&arena);
-    return status;
+    return release_marks(sql, member, &arena, err);
 }

@@ -3,6 +3,7 @@
 #include "incus_keys.h"
 
 #include "covey/internal/v1/lxd_migration.pb-c.h"
+#include "proto/core/cleanup.h"
 #include "proto/rpc/codec.h"
 #include <stdlib.h>
 #include <string.h>
@@ -105,9 +106,9 @@ static void offer_ids(const json_t *ids, Header *out, struct arena *arena)
 
 int migration_offer_send(struct migration_stream *control, const struct migration_offer *offer, struct error *err)
 {
-    struct arena arena;
     Header header = LXD(HEADER__INIT);
     Covey__Internal__V1__Lxd__RsyncFeatures rsync = LXD(RSYNC_FEATURES__INIT);
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     PRESENT(&header, form, LXD(HEADER___FORM_FORM), offer->disk ? FORM_DISK : FORM_RSYNC);
     PRESENT(&header, refresh, LXD(HEADER___REFRESH_REFRESH), offer->refresh);
@@ -138,9 +139,7 @@ int migration_offer_send(struct migration_stream *control, const struct migratio
         header.snapshots[header.n_snapshots++] = offer_snapshot(offer->snapshots[i], &arena);
         header.snapshot_names[header.n_snapshot_names++] = offer->snapshots[i]->name;
     }
-    int status = send_message(control, &header.base, err);
-    arena_clear(&arena);
-    return status;
+    return send_message(control, &header.base, err);
 }
 
 /* ---- from the other server ---- */

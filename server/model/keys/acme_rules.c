@@ -1,6 +1,7 @@
 /* See acme_rules.h. */
 #include "acme_rules.h"
 
+#include "proto/core/cleanup.h"
 #include "server/model/address.h"
 #include "server/model/syntax.h"
 #include <string.h>
@@ -87,11 +88,9 @@ static int check_domains(char *const *domains, struct error *err)
 
 int acme_domains_check(const char *value, struct error *err)
 {
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    const int status = check_domains(acme_split(value, ACME_LIST_SEPARATORS, &arena), err);
-    arena_clear(&arena);
-    return status;
+    return check_domains(acme_split(value, ACME_LIST_SEPARATORS, &arena), err);
 }
 
 int acme_email_check(const char *value, struct error *err)

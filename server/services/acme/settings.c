@@ -1,6 +1,7 @@
 /* Reads the `acme.*` keys, and checks the rules that span several of them. See acme.h. */
 #include "acme.h"
 
+#include "proto/core/cleanup.h"
 #include "server/core/base/identity.h"
 #include "server/model/keys/acme_rules.h"
 #include "server/model/keys/key_table.h"
@@ -122,10 +123,8 @@ static int check_settings(const struct acme_settings *settings, struct error *er
 int acme__check_settings(const struct settings *values, struct error *err)
 {
     struct acme_settings settings;
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     parse_settings(values, &settings, &arena);
-    const int status = check_settings(&settings, err);
-    arena_clear(&arena);
-    return status;
+    return check_settings(&settings, err);
 }

@@ -1,6 +1,7 @@
 /* Deletes the superseded backups of a target on request. On the leader; blocks on the target. See superseded.h. */
 #include "superseded.h"
 
+#include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
 #include "stored.h"
 #include <string.h>
@@ -125,14 +126,12 @@ static int make_plan(struct cleanup *in, struct error *err)
 
 static int delete_one(const struct cleanup *in, const struct stored *backup, struct error *err)
 {
-    struct arena scratch;
     if (rpc_call_cancelled(in->call)) {
         return error_set(err, STATUS_CANCELLED, "The request was cancelled");
     }
+    AUTO(arena_clear) struct arena scratch;
     arena_init(&scratch);
-    const int status = bucket_delete_backup(&in->bucket, backup, &scratch, err);
-    arena_clear(&scratch);
-    return status;
+    return bucket_delete_backup(&in->bucket, backup, &scratch, err);
 }
 
 /* Instances are first and configurations last, so an interruption leaves no backup without what it needs. */

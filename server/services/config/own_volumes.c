@@ -5,6 +5,7 @@
 #include "server.h"
 
 #include "covey/internal/v1/control.pb-c.h"
+#include "proto/core/cleanup.h"
 #include "server/agent/storage/own_folders.h"
 #include "server/cluster/members.h"
 #include "server/core/warnings/warnings.h"
@@ -99,11 +100,9 @@ static int move_to_volumes(const struct own_volumes *wanted, struct arena *arena
 
 static int apply_volumes(const struct own_volumes *wanted, struct error *err)
 {
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    int status = move_to_volumes(wanted, &arena, err);
-    arena_clear(&arena);
-    return status;
+    return move_to_volumes(wanted, &arena, err);
 }
 
 int server__place_own(const struct own_volumes *before, const struct own_volumes *after, struct error *err)

@@ -113,7 +113,7 @@ static int pull_file(struct agent_route route, const char *fingerprint, char **a
 
 int image_file_copy(struct op *op, const struct holders *holders, uint64_t member, struct error *err)
 {
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     struct holders *sources = arena_memdup(&arena, holders, sizeof *holders);
     keep_online(sources);
@@ -129,10 +129,8 @@ int image_file_copy(struct op *op, const struct holders *holders, uint64_t membe
     view_unref(view);
     const struct agent_route route =
         op != NULL ? to_agent_until_cancelled(op, member, COPY_TIMEOUT_MS) : to_agent(member, &arena, COPY_TIMEOUT_MS);
-    const int status = count > 0 ? pull_file(route, holders->fingerprint, addresses, count, err)
-                                 : error_set(err, STATUS_UNAVAILABLE, IMAGE_UNAVAILABLE);
-    arena_clear(&arena);
-    return status;
+    return count > 0 ? pull_file(route, holders->fingerprint, addresses, count, err)
+                     : error_set(err, STATUS_UNAVAILABLE, IMAGE_UNAVAILABLE);
 }
 
 bool image_holds(const struct holders *in, uint64_t member)
@@ -172,13 +170,11 @@ static int hold_write(struct sql *sql, void *ud, struct buf *result, struct erro
 
 int image_file_remove(const char *fingerprint, uint64_t member, struct error *err)
 {
-    struct arena arena;
     Covey__Internal__V1__DeleteImageRequest request = COVEY__INTERNAL__V1__DELETE_IMAGE_REQUEST__INIT;
     request.fingerprint = (char *)fingerprint;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    int status = agent_delete_image(to_agent(member, &arena, 0), &request, NULL, err);
-    arena_clear(&arena);
-    return status;
+    return agent_delete_image(to_agent(member, &arena, 0), &request, NULL, err);
 }
 
 int image_hold(const char *fingerprint, uint64_t member, struct error *err)

@@ -11,6 +11,7 @@
 #include "server/model/instances/oci_rules.h"
 #include "server/model/syntax.h"
 
+#include "proto/core/cleanup.h"
 #include <string.h>
 #include <strings.h>
 
@@ -83,7 +84,7 @@ static int read_server_admitted(struct sql *sql, void *ud, struct error *err)
 
 int image_server_admit(const char *project, const Covey__V1__ImageSource *source, struct error *err)
 {
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     const char *url = str_eq(source->type, "url") ? source->url : source->server;
     /* libcurl ends the host at the first of these characters, so an "@" after it is no part of the credentials. */
@@ -91,9 +92,7 @@ int image_server_admit(const char *project, const Covey__V1__ImageSource *source
                            ? strlen(url)
                            : strlen("https://") + strcspn(url + strlen("https://"), "/?#");
     struct server_admission in = {project, url_without_credentials(arena_strndup(&arena, url, end), &arena), &arena};
-    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_server_admitted, &in, NULL, err);
-    arena_clear(&arena);
-    return status;
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_server_admitted, &in, NULL, err);
 }
 
 /* ---- rows ---- */

@@ -2,6 +2,7 @@
 #include "guard.h"
 
 #include "nfs.h"
+#include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
 #include "shown_users.h"
 
@@ -34,9 +35,7 @@ int volume_guard_content(struct sql *sql, const struct volume *volume, enum data
     if (volume_check_replaceable(volume, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    const int status = guard_users(sql, volume, loss, project, &arena, err);
-    arena_clear(&arena);
-    return status;
+    return guard_users(sql, volume, loss, project, &arena, err);
 }

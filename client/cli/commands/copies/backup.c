@@ -14,6 +14,7 @@
 #include "server/model/instances/foreign_note_rank.h"
 #include "server/model/instances/oci_rules.h"
 
+#include "proto/core/cleanup.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -283,22 +284,19 @@ static int set_field(ProtobufCMessage *message, const char *name, const json_t *
 static int send_header(struct covey_stream *stream, const json_t *header, struct error *err)
 {
     const ProtobufCMessageDescriptor *descriptor = stream->method->input;
-    struct arena arena;
     const char *name = NULL;
     json_t *value = NULL;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     ProtobufCMessage *message = arena_alloc(&arena, descriptor->sizeof_message);
     protobuf_c_message_init(descriptor, message);
     json_object_foreach((json_t *)(uintptr_t)header, name, value)
     {
         if (set_field(message, name, value, &arena, err) != STATUS_OK) {
-            arena_clear(&arena);
             return (int)err->code;
         }
     }
-    const int status = client_stream_send_message(stream, message, err);
-    arena_clear(&arena);
-    return status;
+    return client_stream_send_message(stream, message, err);
 }
 
 static int upload_backup(struct cli *cli, struct covey_client *client, const char *method, json_t *header, int fd,

@@ -2,6 +2,7 @@
 #include "live_rows.h"
 
 #include "covey/internal/v1/live_move.call.h"
+#include "proto/core/cleanup.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
@@ -309,11 +310,9 @@ static int settle(struct settlement *in, struct live_outcome *out, struct error 
 
 int live_settle(const char *id, struct live_outcome *out, struct error *err)
 {
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    const int status = settle(&(struct settlement){.id = id, .arena = &arena}, out, err);
-    arena_clear(&arena);
-    return status;
+    return settle(&(struct settlement){.id = id, .arena = &arena}, out, err);
 }
 
 /* ---- moves without an owner ---- */

@@ -9,6 +9,7 @@
 #include "missing.h"
 #include "missing_volume.h"
 #include "outdated_start.h"
+#include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
 #include "ready.h"
 #include "server/agent/runtimes.h"
@@ -84,12 +85,10 @@ int instance_step(struct op *op, const char *what, db_write_fn fn, void *ud, int
 
 static int resolve_autostart_warning(struct sql *sql, const struct instance *instance, struct error *err)
 {
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     const char *url = instance_url(&arena, "instances", instance->project, instance->name);
-    const int status = warnings_settle(sql, WARNING_AUTOSTART, url, time_unix_ns(), err);
-    arena_clear(&arena);
-    return status;
+    return warnings_settle(sql, WARNING_AUTOSTART, url, time_unix_ns(), err);
 }
 
 /* ---- stops ---- */

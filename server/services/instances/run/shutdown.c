@@ -45,11 +45,11 @@ int64_t instance_shutdown_s(const struct settings *config)
 static int call_stop(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, struct op *op,
                      struct error *err)
 {
-    struct arena arena;
     Covey__Internal__V1__StopInstanceRequest request = COVEY__INTERNAL__V1__STOP_INSTANCE_REQUEST__INIT;
     request.spec = spec;
     request.force = timeout_s == 0;
     request.timeout_ms = timeout_s * 1000;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     const int64_t wait_ms = request.timeout_ms + INSTANCE_STOP_SLACK_MS + machine_extra_ms(spec, member);
     struct agent_route route = to_agent(member, &arena, wait_ms);
@@ -57,9 +57,7 @@ static int call_stop(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, i
         route = request.force ? power_route(member, spec, &arena, wait_ms)
                               : power_route_until_cancelled(op, member, spec, wait_ms);
     }
-    const int status = agent_stop_instance(route, &request, NULL, err);
-    arena_clear(&arena);
-    return status;
+    return agent_stop_instance(route, &request, NULL, err);
 }
 
 static int stop_cleanly(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, struct op *op,

@@ -9,6 +9,7 @@
 #include "server/services/ovn/ovn.h"
 #include "targets.h"
 
+#include "proto/core/cleanup.h"
 #include <ctype.h>
 #include <stdcountof.h>
 #include <stdlib.h>
@@ -284,12 +285,10 @@ static int check_hwaddr(struct sql *sql, const struct address_space *space, cons
 
 static int check_routes(struct sql *sql, const struct address_row *row, struct error *err)
 {
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     const struct settings options = ovn_nic_options_read(row->options, &arena);
-    const int status = external_check_routes(sql, row->network, row->id, &options, &arena, err);
-    arena_clear(&arena);
-    return status;
+    return external_check_routes(sql, row->network, row->id, &options, &arena, err);
 }
 
 /* Looks for other rows that hold something of `row`, and returns INVALID_ARGUMENT for the first. Fields that have the

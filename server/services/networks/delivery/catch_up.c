@@ -9,6 +9,7 @@
 #include "server/services/ovn/ovn.h"
 #include "storage/late_commits.h"
 
+#include "proto/core/cleanup.h"
 #include <stdlib.h>
 
 /* ---- calls ---- */
@@ -183,12 +184,10 @@ static int catch_up_networks(uint64_t member, int64_t project, const struct devi
 
 int networks_catch_up(uint64_t member, int64_t project, const struct device_set *devices, struct error *err)
 {
-    struct arena arena;
     if (!member_online(the_daemon, member)) {
         return STATUS_OK; /* The start itself reports this. */
     }
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    const int status = catch_up_networks(member, project, devices, &arena, err);
-    arena_clear(&arena);
-    return status;
+    return catch_up_networks(member, project, devices, &arena, err);
 }

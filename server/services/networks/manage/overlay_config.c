@@ -3,6 +3,7 @@
 
 #include "server/services/networks/addresses/addresses.h"
 
+#include "proto/core/cleanup.h"
 #include <stdcountof.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -314,11 +315,9 @@ static int settle(struct sql *sql, const char *name, struct arena *arena, struct
 
 int overlay_settle(struct sql *sql, const char *name, struct error *err)
 {
-    struct arena arena;
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    const int status = settle(sql, name, &arena, err);
-    arena_clear(&arena);
-    return status;
+    return settle(sql, name, &arena, err);
 }
 
 /* A locally administered MAC address that differs between members and between overlays. */
