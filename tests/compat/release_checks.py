@@ -9,8 +9,8 @@ import harness
 from harness import ROOT, main, test
 
 WORLDS = ("single", "timers", "names", "debian13", "asan", "tsan")
-MODULES = ("discovery", "fuse_connections", "host_addresses", "leftovers", "lint_suites", "scheduler", "suites")
-COPIED = (".ci/run", ".gitignore", "tests/run", "tests/release.py", "tests/runner.py",
+MODULES = ("discovery", "fuse_connections", "host_addresses", "leftovers", "scheduler", "suites")
+COPIED = (".ci/run", ".gitignore", "tests/run", "tests/release.py", "tests/runner.py", "tests/linters/lint_suites.py",
           *(f"tests/lib/{name}.py" for name in MODULES))
 LONG = [f"long_{number}" for number in range(12)]
 # A program exits with the status in build/exit-ARGUMENT, if that file exists.
@@ -277,7 +277,7 @@ def release_shards_remember_repeats():
 
 @test(120)
 def linter_finds_tests_that_never_run():
-    tree, lint = Tree(), "/usr/bin/python3 -B tests/lib/lint_suites.py build/release"
+    tree, lint = Tree(), "env PYTHONPATH=tests/lib /usr/bin/python3 -B tests/linters/lint_suites.py build/release"
     assert tree.run(lint) == ""
     tree.write("tests/suites/shards", SUITES["shards"].replace("world tsan\n", "")
                + "[new]\nneeds renamed\n$ tests/soak/deleted\n")

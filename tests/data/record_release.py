@@ -13,7 +13,7 @@ import sys
 import tempfile
 
 DATA = pathlib.Path(__file__).resolve().parent
-sys.path.append(str(DATA.parent / "lib"))
+sys.path += [str(DATA.parent / "lib"), str(DATA.parent / "linters")]
 sys.dont_write_bytecode = True
 from api_facts import ROOT, definition_facts, extension_facts  # noqa: E402
 from lint_api import DEFINITION, buf  # noqa: E402

@@ -1,5 +1,5 @@
 """The parts of `cluster shutdown` and `cluster reboot` that need no confirmation. These daemons run on the machine
-itself, so this file must never send one; tests/compat/whole_site.py does, on nested hosts."""
+itself, so this file must never send one; tests/compat/systemd/whole_site.py does, on nested hosts."""
 import leftovers
 from harness import main, needs_covey, refused, test, wait_until
 from replicated import HEALING, SECONDS, create, fails, forecast, locations, settle, start_cluster
