@@ -1,8 +1,8 @@
 /* Devices of instances. Each device consists of one or more parts on this host, such as a mount, an interface or a
  * process that forwards connections. devices.json in the run-time directory records the parts that an instance has, and
  * a live update applies the difference between two lists. devices.c and device_*.c handle the lists; the other files
- * implement the kinds of parts, except those inside QEMU (server/agent/qemu/hardware/hardware.h). All functions run on the
- * calling thread and may block. */
+ * implement the kinds of parts, except those inside QEMU (server/agent/qemu/hardware/hardware.h). All functions run on
+ * the calling thread and may block. */
 #ifndef COVEY_SERVER_AGENT_DEVICES_DEVICES_H
 #define COVEY_SERVER_AGENT_DEVICES_DEVICES_H
 

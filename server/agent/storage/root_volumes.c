@@ -170,21 +170,6 @@ int volumes__root_limit(struct host *host, const InstanceSpec *spec, struct erro
     return status;
 }
 
-int volumes__root_check_limit(struct host *host, const InstanceSpec *spec, struct error *err)
-{
-    struct pool pool;
-    char *path = NULL;
-    const int64_t size = root_size(spec, false);
-    if (!instance_type_is_machine(spec->type) || size <= 0)
-        return STATUS_OK;
-    int status = open_root(host, spec, VOLUME_FILES, &pool, &path, err);
-    if (status == STATUS_OK && access(path, F_OK) == 0)
-        status = machine_volume__check_size(path, size, err);
-    free(path);
-    pool__close(&pool);
-    return status;
-}
-
 /* A question about the state never takes the root of a shared pool, which a move may be releasing for its target. */
 static int find_measured_root(const struct pool *pool, const InstanceSpec *spec, char **path)
 {

@@ -135,8 +135,6 @@ int volumes__root_delete(struct host *host, const InstanceSpec *spec, struct err
 /* Applies the `size` of the root device, if the request names that device and its pool. A machine's disk only
  * grows, and only if the device itself has a size. */
 int volumes__root_limit(struct host *host, const InstanceSpec *spec, struct error *err);
-/* Fails if that would make a machine's disk smaller. Changes nothing. */
-int volumes__root_check_limit(struct host *host, const InstanceSpec *spec, struct error *err);
 /* Returns the bytes in use, or -1 if unknown. */
 int64_t volumes__root_used(struct host *host, const InstanceSpec *spec);
 

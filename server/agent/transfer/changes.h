@@ -1,6 +1,6 @@
-/* The file copier between members (server/helpers/archive/changes/changes.h), for moves, replicas and refreshes. The target
- * sends the manifest of its copy and closes its side of the call, and the source answers with the changes. The call may
- * be FetchChanges or SyncVolume. The functions block. */
+/* The file copier between members (server/helpers/archive/changes/changes.h), for moves, replicas and refreshes. The
+ * target sends the manifest of its copy and closes its side of the call, and the source answers with the changes. The
+ * call may be FetchChanges or SyncVolume. The functions block. */
 #ifndef COVEY_SERVER_AGENT_TRANSFER_CHANGES_H
 #define COVEY_SERVER_AGENT_TRANSFER_CHANGES_H
 

@@ -1,4 +1,4 @@
-"""What a client writes is what it reads back, whatever it calls itself. compat/terraform/terraform.py compares with LXD."""
+"""What a client writes is what it reads back, whatever it calls itself. compat/terraform compares with LXD."""
 
 from harness import PASSWORD, Cluster, client_certificate, main, needs_covey, refused, test
 

@@ -1,5 +1,6 @@
 /* Shared by ACLs, forwards and load balancers. A row holds the API's JSON, and every member keeps a copy of all that
- * concern its bridges (server/agent/network/firewall/network_filters.c). server/services/ovn applies those of OVN networks. */
+ * concern its bridges (server/agent/network/firewall/network_filters.c). server/services/ovn applies those of OVN
+ * networks. */
 #ifndef COVEY_SERVER_SERVICES_NETWORKS_DELIVERY_RULES_H
 #define COVEY_SERVER_SERVICES_NETWORKS_DELIVERY_RULES_H
 
