@@ -128,6 +128,7 @@ static void simple_calls(void **state)
 static void instance_list(void **state)
 {
     fake_set("GetServer", 0, SERVER);
+    fake_set("ListInstancePorts", 0, "{}");
     fake_set("ListInstances", 0,
              "{\"instances\":[{\"name\":\"c2\",\"status\":\"Stopped\",\"type\":\"container\",\"location\":\"node2\"},"
              "{\"name\":\"c1\",\"status\":\"Running\",\"type\":\"container\",\"location\":\"node1\",\"created_at\":\"2026-11-21T15:55:31.9Z\",\"last_used_at\":\"1970-01-01T00:00:00Z\"}]}");
@@ -641,6 +642,8 @@ static void volumes(void **state)
     logged("\"filter\":\"description eq \\\"a b\\\" and config.user.x eq \\\"\\\"\"");
     expect(run_input(NULL, "$C storage volume list p custom"), 1, "", "Error: Not <key>=<value>: \"custom\"\n");
     fake_set("GetStoragePoolResources", 0, "{\"space\":{\"used\":1,\"total\":2}}");
+    fake_set("GetStoragePoolHealth", 0, "{}");
+    fake_set("GetStoragePoolUsage", 0, "{}");
     fake_set("GetStoragePool", 0,
              "{\"name\":\"p\",\"driver\":\"dir\",\"used_by\":[\"/1.0/profiles/a%20b?project=x\",\"/1.0/storage-pools/p/volumes/custom/v?project=x&target=n1\"]}");
     expect_in(run_input(NULL, "$C storage info p"), 0, "used by:\n  profiles:\n  - a b (project \"x\")\n  volumes:\n  - v (project \"x\", target \"n1\")\n", "");
