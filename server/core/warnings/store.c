@@ -75,7 +75,7 @@ int warning_raise(struct sql *sql, const struct warning *warning, int64_t now_ns
         return STATUS_OK;
     }
     if (key_of(sql, warning, &key, err) != STATUS_OK || find(sql, warning, &key, &id, err) != STATUS_OK ||
-        sql_exec(sql, err, "UPDATE warnings SET fix = ?2 WHERE id = ?1", "is", id, warning->fix) != STATUS_OK) {
+        (has_fix && sql_exec(sql, err, "UPDATE warnings SET fix = ?2 WHERE id = ?1", "is", id, warning->fix) != STATUS_OK)) {
         return (int)err->code;
     }
     return has_culprit ? sql_exec(sql, err, "UPDATE warnings SET culprit = ?2 WHERE id = ?1", "is", id, warning->culprit) : STATUS_OK;
