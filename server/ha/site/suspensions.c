@@ -3,6 +3,7 @@
 
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
+#include "server/services/instances/instance.h"
 
 #include "proto/core/time_units.h"
 #include <inttypes.h>
@@ -115,8 +116,8 @@ int site__suspend_failover(struct rpc_call *call, const HostList *request, Covey
                            struct error *err, void *ud)
 {
     HostList list = *request;
-    if (list.n_hosts == 0) {
-        return STATUS_OK;
+    if (list.n_hosts == 0) { /* a leader that has lost its quorum may not know that yet */
+        return leads_still(err);
     }
     const int status = daemon_write_call(call, "suspend", write_suspensions, &list, NULL, NULL, err);
     atomic_store(&watched_term, 0);
