@@ -90,31 +90,25 @@ static void finish(struct db *db, struct proposal *proposal, int status, const s
 struct telling {
     struct db *db;
     uint64_t revision;
-    bool everywhere;
 };
 
 static void tell_one(void *ud, uint32_t place, const void *data, size_t len)
 {
     const struct telling *telling = ud;
     const struct db_callbacks *callbacks = &telling->db->callbacks;
-    callbacks->told(callbacks->ud, telling->revision, place, data, len, telling->everywhere);
+    callbacks->told(callbacks->ud, telling->revision, place, data, len);
 }
 
-static void tell(struct db *db, uint64_t revision, const struct entry *entry, const struct buf *aside)
+static void tell(struct db *db, uint64_t revision, const struct entry *entry)
 {
-    struct telling telling = {db, revision, true};
-    if (!db->callbacks.told)
-        return;
-    rowlog_told(entry, tell_one, &telling);
-    telling.everywhere = false;
-    if (aside && aside->len)
-        rowlog_told_aside(aside, tell_one, &telling);
+    if (db->callbacks.told)
+        rowlog_told(entry, tell_one, &(struct telling){db, revision});
 }
 
 static void tell_leads(struct db *db, const struct raft_node_status *status)
 {
     if (db->callbacks.leads)
-        db->callbacks.leads(db->callbacks.ud, status->leader, status->term, status->applied_index, db->schema_version >= DB_TOLD_SCHEMA);
+        db->callbacks.leads(db->callbacks.ud, status->leader, status->term, status->applied_index);
 }
 
 static void tell_applied(struct db *db, uint64_t revision, const struct entry *entry)
@@ -142,7 +136,7 @@ static void apply_own(struct db *db, uint64_t index, const struct entry *entry, 
     db__must(sql__control(db->exec, SQL_COMMIT, &err), &err);
     capture_committed(&db->capture, true);
     request_ids_committed(&db->ids, index);
-    tell(db, index, entry, &proposal->told);
+    tell(db, index, entry);
     tell_applied(db, index, entry);
     pthread_mutex_lock(&db->lock);
     db->revision = index;
@@ -180,7 +174,7 @@ static void apply_rows(struct db *db, uint64_t index, const struct entry *entry)
     db__must(applied_set(db->replay, index, &err), &err);
     db__must(sql__control(db->replay, SQL_COMMIT, &err), &err);
     turn_give(db, index, db->schema_version, false);
-    tell(db, index, entry, NULL);
+    tell(db, index, entry);
     tell_applied(db, index, entry);
     db__settled(db, index);
 }
@@ -198,8 +192,6 @@ static void apply_schema(struct db *db, uint64_t index, const struct entry *entr
     db__must(sql__control(db->replay, SQL_COMMIT, &err), &err);
     turn_give(db, index, version, true);
     log_info("db.schema", "version=%d revision=%" PRIu64, version, index);
-    if (version == DB_TOLD_SCHEMA && db->leader)
-        tell_leads(db, &(struct raft_node_status){.leader = true, .term = db->term, .applied_index = index});
     tell_applied(db, index, NULL);
 }
 
@@ -283,7 +275,7 @@ int db__restore(void *ud, const void *data, size_t len, uint64_t index, struct e
     turn_give(db, revision, version, true);
     log_info("db.restored", "revision=%" PRIu64 " bytes=%zu", revision, len);
     if (db->callbacks.told)
-        db->callbacks.told(db->callbacks.ud, revision, 0, NULL, 0, true);
+        db->callbacks.told(db->callbacks.ud, revision, 0, NULL, 0);
     tell_applied(db, revision, NULL);
     return STATUS_OK;
 }

@@ -25,13 +25,12 @@ struct db_callbacks {
     void *ud;
     /* [loop] Raft status changed. Must not block; take what you need. */
     void (*status)(void *ud, const struct raft_node_status *status);
-    /* [loop] It leads from now on, and has applied everything from before, or it does not (any more); again when `everywhere` changed: whether what
-     * writes tell reaches every replica. `index`: above that of every entry of former leaders. Must not block, as the next two. */
-    void (*leads)(void *ud, bool leads, uint64_t term, uint64_t index, bool everywhere);
+    /* [loop] It leads from now on, and has applied everything from before, or it does not (any more). `index`: above that of every entry of former
+     * leaders. Must not block, as the next two. */
+    void (*leads)(void *ud, bool leads, uint64_t term, uint64_t index);
     /* [loop] What a write told by db_tell, right after its commit, in the order of the changes; `place` counts within a revision from 1. Every replica hears
-     * it, also from the log at its start, or with `everywhere` false only the leader. Data NULL: a snapshot replaced the state; what was told up to
-     * `revision` is not known here. */
-    void (*told)(void *ud, uint64_t revision, uint32_t place, const void *data, size_t len, bool everywhere);
+     * it, also from the log at its start. Data NULL: a snapshot replaced the state; what was told up to `revision` is not known here. */
+    void (*told)(void *ud, uint64_t revision, uint32_t place, const void *data, size_t len);
     /* Any thread: everything up to `revision` has happened, and nobody who waited for it knows so yet. One call at a time. */
     void (*settled)(void *ud, uint64_t revision);
     /* [loop] An entry was applied: `tables` are the distinct tables it changed (all tables after a snapshot: count 0). Must not block. */
@@ -74,9 +73,6 @@ int db_schema_version(void);
 void db_schema_allow(struct db *db, int version);
 /* STATUS_FAILED_PRECONDITION `schema version '<a>' is more recent than expected '<b>'` when newer code has changed the schema of this replica. */
 int db_schema_check(struct db *db, struct error *err);
-
-/* Whether the step `version` was applied; inside a transaction. */
-int db_schema_has(struct sql *sql, int version, bool *has, struct error *err);
 
 /* A write. fn runs on the executor thread, at most once per call, within a savepoint: it may only use `sql` (no waiting, no other locks), may put bytes
  * into `result`, and returns a status; anything but STATUS_OK rolls back and is returned with its error. `key` (at most 100 bytes; NULL = none) makes the write

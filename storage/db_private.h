@@ -151,7 +151,6 @@ int rowlog_replay(struct catalog *catalog, const struct entry *entry, struct err
 /* The names of its tables, in one allocation to free(); NULL-safe only for a decoded ROWS entry that was replayed. */
 typedef void (*told_fn)(void *ud, uint32_t place, const void *data, size_t len);
 void rowlog_told(const struct entry *entry, told_fn fn, void *ud);
-void rowlog_told_aside(const struct buf *told, told_fn fn, void *ud); /* the same of what capture_tell has collected */
 char **rowlog_tables(const struct entry *entry, size_t *count);
 void rowlog_put_value(struct buf *out, sqlite3_value *value);
 
@@ -202,7 +201,6 @@ struct proposal {
     struct request *requests; /* list, owned */
     bool late;                /* a request that changed something has timed out */
     bool lost;                /* its transaction was rolled back because the state moved on */
-    struct buf told;          /* what the entry does not say, because older members could not read it */
 };
 
 struct reader {

@@ -23,7 +23,6 @@ struct proposal *proposal_create(enum entry_kind kind, int refs)
 void proposal_release(struct proposal *proposal)
 {
     if (--proposal->refs == 0) {
-        buf_free(&proposal->told);
         free(proposal);
     }
 }
@@ -404,11 +403,6 @@ static void batch_run(struct db *db)
     }
     struct proposal *proposal = proposal_create(ENTRY_ROWS, 1);
     proposal->requests = list;
-    if (version < DB_TOLD_SCHEMA) {
-        proposal->told = db->capture.told_data;
-        db->capture.told_data = (struct buf){0};
-        db->capture.told = 0;
-    }
     db->pending = proposal;
     turn_set(db, TURN_PENDING); /* from here on the transaction belongs to the loop */
     pthread_mutex_unlock(&db->lock);

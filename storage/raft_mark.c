@@ -1,5 +1,5 @@
 /* The mark of a Raft log: see raft_mark.h. The file holds term, index and their check value, and then the first
- * term and its check value, in one sector. Versions up to 0.2 use only the first three numbers. */
+ * term and its check value, in one sector. Versions up to 0.2 stored only the first three numbers. */
 #include "raft_mark.h"
 
 #include <dirent.h>

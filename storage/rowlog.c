@@ -303,16 +303,6 @@ void rowlog_put_told(struct buf *out, size_t slot, const struct buf *told)
     }
 }
 
-void rowlog_told_aside(const struct buf *told, told_fn fn, void *ud)
-{
-    struct cursor c = {(const uint8_t *)told->data, (const uint8_t *)told->data + told->len, false};
-    for (uint32_t place = 1; c.p < c.end; place++) {
-        size_t len;
-        const uint8_t *data = get_bytes(&c, &len);
-        fn(ud, place, data, len);
-    }
-}
-
 /* The rest of an operation on DB_TOLD_TABLE; the data of an insertion, else NULL. */
 static const uint8_t *get_told(struct cursor *c, uint8_t op, size_t *len)
 {

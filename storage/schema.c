@@ -68,14 +68,6 @@ int schema_current(struct sql *sql, int *version, struct error *err)
     return status;
 }
 
-int db_schema_has(struct sql *sql, int version, bool *has, struct error *err)
-{
-    int now = 0;
-    int status = schema_current(sql, &now, err);
-    *has = status == STATUS_OK && now >= version;
-    return status;
-}
-
 int schema_run(struct sql *sql, int version, const char *text, size_t len, int64_t time_ns, struct error *err)
 {
     struct buf script = {0};

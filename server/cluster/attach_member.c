@@ -137,7 +137,7 @@ static bool on_leader_report(struct rpc_call *call, const ProtobufCMessage *mess
     }
     events_begin(report->event_begin);
     struct event_range range = {report->events_after, report->events_until, report->events_logged};
-    bool missing = (report->n_events > 0 || range.until != 0) && !events_take(&range, report->events, report->n_events);
+    bool missing = range.until != 0 && !events_take(&range, report->events, report->n_events);
     pthread_mutex_lock(&own.lock);
     if (report->clock_question != 0 || missing) {
         own.question = report->clock_question != 0 ? report->clock_question : own.question;

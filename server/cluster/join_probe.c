@@ -213,8 +213,8 @@ int join__probe(struct daemon *daemon, struct join *join, struct error *err)
     struct error why = ERROR_INIT;
     request.address = join->address;
     const int status = join__call(daemon, join, SERVICE, "ProbeJoiner", &request.base, &answer, JOIN_STEP_MS, &why);
-    if (status == STATUS_UNIMPLEMENTED || status == STATUS_PERMISSION_DENIED) {
-        return STATUS_OK; /* an earlier version, or a lack of trust; Accept explains both */
+    if (status == STATUS_PERMISSION_DENIED) {
+        return STATUS_OK; /* Accept explains the lack of trust */
     }
     if (status != STATUS_OK) {
         *err = why;

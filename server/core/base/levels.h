@@ -7,7 +7,6 @@
 
 enum {
     COVEY_API_LEVEL = 10, /* grows when members of two versions cannot serve together */
-    COVEY_API_FLOOR = 10, /* the oldest level that can serve beside this one */
 };
 
 struct level {

@@ -287,17 +287,17 @@ static void on_applied(void *ud, uint64_t revision, const char *const *tables, s
     table_watch_notify(tables, count);
 }
 
-static void on_leads(void *ud, bool leads, uint64_t term, uint64_t index, bool everywhere)
+static void on_leads(void *ud, bool leads, uint64_t term, uint64_t index)
 {
     if (state.listener != NULL) {
-        state.listener->leads(leads, term, index, everywhere);
+        state.listener->leads(leads, term, index);
     }
 }
 
-static void on_told(void *ud, uint64_t revision, uint32_t place, const void *data, size_t len, bool everywhere)
+static void on_told(void *ud, uint64_t revision, uint32_t place, const void *data, size_t len)
 {
     if (state.listener != NULL) {
-        state.listener->told(revision, place, data, len, everywhere);
+        state.listener->told(revision, place, data, len);
     }
 }
 
@@ -396,7 +396,7 @@ void state_close_database(struct daemon *daemon)
         forget_raft();
         unlock();
         db_close(db);
-        on_leads(NULL, false, 0, 0, false);
+        on_leads(NULL, false, 0, 0);
     }
     lock();
     forget_raft(); /* its loop may have had a last word; the next database says nothing before something changes there */

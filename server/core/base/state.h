@@ -48,8 +48,8 @@ void state_on_change(void (*fn)(bool tables));
 /* What the database says of its changes: storage/db.h, where each has the same name. `open`: another one comes, with another history or this one again. */
 struct state_listener {
     void (*open)(void);
-    void (*leads)(bool leads, uint64_t term, uint64_t index, bool everywhere);
-    void (*told)(uint64_t revision, uint32_t place, const void *data, size_t len, bool everywhere);
+    void (*leads)(bool leads, uint64_t term, uint64_t index);
+    void (*told)(uint64_t revision, uint32_t place, const void *data, size_t len);
     void (*settled)(uint64_t revision);
 };
 void state_listen(const struct state_listener *listener); /* one; borrowed */

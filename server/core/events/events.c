@@ -28,10 +28,7 @@ static struct {
     int64_t goal_ms;
     uint64_t brought; /* the last event that this member's log brought */
     bool clustered;
-    bool everywhere;      /* leads, in `term`: every member hears from the log what writes tell */
     uint64_t term;
-    struct kept_event *aside; /* told, not settled, and not in the log: an older member could not read it; the number is its revision */
-    size_t aside_count, aside_capacity;
     struct {
         void (*fn)(void *ud);
         void *ud;
@@ -162,11 +159,10 @@ bool events_take(const struct event_range *range, Covey__V1__Event *const *list,
         logged += event_is_logged(list[i]->number);
     }
     pthread_mutex_lock(&events.lock);
-    struct event_range all = {ring->last, count > 0 ? list[count - 1]->number : 0, logged}; /* older leaders */
     if (ring->owed_count == 0) {
         events.owed_ms = time_mono_ms();
     }
-    bool at_once = !ring->leads && ring_owe(ring, range->until != 0 ? range : &all, logged);
+    bool at_once = !ring->leads && ring_owe(ring, range, logged);
     for (size_t i = 0; i < count && !ring->leads; i++) {
         const Covey__V1__Event *event = list[i];
         if (event->number <= ring->last) {
@@ -221,14 +217,6 @@ void events_wait(uint64_t number, int64_t ms)
 
 /* ---- what the database says ---- */
 
-static void aside_clear_locked(void)
-{
-    for (size_t i = 0; i < events.aside_count; i++) {
-        free(events.aside[i].data);
-    }
-    events.aside_count = 0;
-}
-
 /* Who watches a server that joins a cluster watches the cluster from then on. A resumed stream ends, because its history does. */
 static void on_open(void)
 {
@@ -236,30 +224,26 @@ static void on_open(void)
     pthread_mutex_lock(&events.lock);
     ring_reset(&events.ring);
     events.brought = events.goal = 0;
-    aside_clear_locked();
     struct watcher *ended = events.clustered ? watchers__take_locked() : watchers__take_resumed_locked();
     events.clustered = clustered;
     pthread_mutex_unlock(&events.lock);
     watchers__end(ended, STATUS_UNAVAILABLE, missed);
 }
 
-static void on_leads(bool leads, uint64_t term, uint64_t index, bool everywhere)
+static void on_leads(bool leads, uint64_t term, uint64_t index)
 {
     struct watcher *ended = NULL, *slow = NULL;
     pthread_mutex_lock(&events.lock);
-    bool told = false, begins = leads && (!events.ring.leads || term != events.term || everywhere != events.everywhere);
-    events.everywhere = everywhere;
+    bool told = false, begins = leads && (!events.ring.leads || term != events.term);
     events.term = term;
     events.ring.leads = leads;
     if (begins) {
-        uint64_t base = everywhere ? event_number(index, EVENT_STORED_MAX) : term << EVENT_TERM_BITS;
+        uint64_t base = event_number(index, EVENT_STORED_MAX);
         if (!ring_lead(&events.ring, base)) {
             ended = watchers__take_locked();
         }
         watchers__greet_locked(events.ring.last, &slow);
         told = tell_locked(base, &slow);
-    } else if (!leads) {
-        aside_clear_locked();
     }
     pthread_mutex_unlock(&events.lock);
     watchers__end(ended, STATUS_RESOURCE_EXHAUSTED, missed);
@@ -269,41 +253,16 @@ static void on_leads(bool leads, uint64_t term, uint64_t index, bool everywhere)
     }
 }
 
-static void on_told(uint64_t revision, uint32_t place, const void *data, size_t len, bool everywhere)
+static void on_told(uint64_t revision, uint32_t place, const void *data, size_t len)
 {
     pthread_mutex_lock(&events.lock);
     if (data == NULL) {
         ring_snapshot(&events.ring, revision);
-    } else if (everywhere) {
+    } else {
         events.brought = event_number(revision, place);
         ring_keep(&events.ring, events.brought, data, len);
-    } else {
-        if (events.aside_count == events.aside_capacity) {
-            events.aside_capacity = events.aside_capacity != 0 ? 2 * events.aside_capacity : 64;
-            events.aside = xrealloc(events.aside, events.aside_capacity * sizeof *events.aside);
-        }
-        struct kept_event *kept = &events.aside[events.aside_count++];
-        *kept = (struct kept_event){.number = revision, .data = xmalloc(len + 1), .len = len};
-        memcpy(kept->data, data, len);
     }
     pthread_mutex_unlock(&events.lock);
-}
-
-static bool tell_aside_locked(uint64_t revision, struct watcher **slow)
-{
-    size_t count = 0;
-    while (count < events.aside_count && events.aside[count].number <= revision) {
-        struct arena arena;
-        arena_init(&arena);
-        publish_locked(unpack(&events.aside[count], &arena), slow);
-        arena_clear(&arena);
-        free(events.aside[count++].data);
-    }
-    events.aside_count -= count;
-    if (count > 0 && events.aside_count > 0) {
-        memmove(events.aside, events.aside + count, events.aside_count * sizeof *events.aside);
-    }
-    return count > 0;
 }
 
 static void on_settled(uint64_t revision)
@@ -312,12 +271,12 @@ static void on_settled(uint64_t revision)
     pthread_mutex_lock(&events.lock);
     bool told = false;
     if (events.ring.leads) {
-        if (events.everywhere && events.ring.dropped > events.ring.last) { /* one batch had more events than the ring keeps */
+        if (events.ring.dropped > events.ring.last) { /* one batch had more events than the ring keeps */
             ended = watchers__take_locked();
         }
         uint64_t until = event_number(revision, EVENT_STORED_MAX);
-        told = tell_locked(until, &slow) | tell_aside_locked(revision, &slow);
-        if (events.everywhere && until > events.ring.base) {
+        told = tell_locked(until, &slow);
+        if (until > events.ring.base) {
             events.ring.base = until;
         }
     } else {

@@ -1,5 +1,4 @@
-/* The typed form of a lifecycle event. It is derived for each watcher, so the log does not grow, and the events of a
- * leader with an earlier version have it too. Pure. */
+/* The typed form of a lifecycle event. It is derived for each watcher, so the log does not grow. Pure. */
 #ifndef COVEY_SERVER_CORE_EVENTS_LIFECYCLE_H
 #define COVEY_SERVER_CORE_EVENTS_LIFECYCLE_H
 

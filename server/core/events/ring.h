@@ -3,8 +3,7 @@
  *
  * Event numbers increase across the cluster. The log numbers the event of a stored change: bit 62, the revision (38
  * bits), and the position within the revision. Every replica of the database keeps the event when it applies the
- * change, whoever leads. The leader numbers a transient event, after the preceding change. While the cluster has older
- * members that do not know log numbers, events are numbered term << 40 | sequence, which is always smaller. */
+ * change, whoever leads. The leader numbers a transient event, after the preceding change. */
 #ifndef COVEY_SERVER_EVENTS_RING_H
 #define COVEY_SERVER_EVENTS_RING_H
 
@@ -15,7 +14,6 @@ enum {
     EVENTS_KEPT_BYTES_MAX = 32 << 20,
     EVENT_PLACE_BITS = 24, /* the upper half of the positions is for transient events */
     EVENT_STORED_MAX = (1 << (EVENT_PLACE_BITS - 1)) - 1,
-    EVENT_TERM_BITS = 40,
     EVENTS_OWED_MAX = 32,
 };
 

@@ -1,8 +1,7 @@
 /* Lifecycle events for watchers outside the event's own project, whose lists also show its object.
  *
  * One further event of an internal type names all those projects, however many they are. Each member turns it into a
- * lifecycle event for a watcher that does not get the original. Members before 0.5 do not know the type, and send it to
- * nobody. */
+ * lifecycle event for a watcher that does not get the original. */
 #ifndef COVEY_SERVER_CORE_EVENTS_SHARED_H
 #define COVEY_SERVER_CORE_EVENTS_SHARED_H
 

@@ -244,16 +244,14 @@ static void each_event_once(void **state)
     assert_true(ended > 0 && ended < told / 1000); /* only members that received a snapshot and then became leader */
 }
 
-static void old_numbers_are_smaller(void **state)
+static void follows_only_its_own_history(void **state)
 {
     struct event_ring *ring = xcalloc(1, sizeof *ring);
-    assert_true(ring_lead(ring, UINT64_C(7) << EVENT_TERM_BITS)); /* older members are there */
+    assert_true(ring_lead(ring, event_number(1, EVENT_STORED_MAX)));
     uint64_t before = ring_next(ring);
-    assert_int_equal(before, (UINT64_C(7) << EVENT_TERM_BITS) + 1);
     assert_true(ring_keep(ring, before, "a", 1));
     assert_false(ring_keep(ring, before, "a", 1));
     ring->last = before;
-    assert_true(ring_lead(ring, event_number(1, EVENT_STORED_MAX))); /* all members are upgraded */
     assert_true(ring_next(ring) > event_number(1, 5));
     uint64_t from = 0;
     assert_true(ring_follow(ring, before, &from));
@@ -267,7 +265,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_event_once),
-        cmocka_unit_test(old_numbers_are_smaller),
+        cmocka_unit_test(follows_only_its_own_history),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -230,9 +230,7 @@ static void told(void **state)
     ok(entry_decode(data.data, data.len, &entry, &err));
     rowlog_told(&entry, add_told, &heard);
     assert_int_equal(heard.len, 0);
-    rowlog_told_aside(&p.capture.told_data, add_told, &heard);
-    assert_string_equal(heard.data, "1:one 2: 3:three ");
-    heard.len = data.len = 0;
+    data.len = 0;
     capture_encode(&p.capture, 0, DB_TOLD_SCHEMA, &data);
     ok(sql__control(p.exec, SQL_COMMIT, &err));
     ok(entry_decode(data.data, data.len, &entry, &err));

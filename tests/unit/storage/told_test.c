@@ -22,7 +22,7 @@ struct world {
     char dir[32];
     pthread_mutex_t lock;
     struct buf heard; /* in order */
-    atomic_bool leads, everywhere;
+    atomic_bool leads;
 };
 
 static void record_callback(struct world *world, const char *text)
@@ -32,17 +32,16 @@ static void record_callback(struct world *world, const char *text)
     pthread_mutex_unlock(&world->lock);
 }
 
-static void on_leads(void *ud, bool leads, uint64_t term, uint64_t index, bool everywhere)
+static void on_leads(void *ud, bool leads, uint64_t term, uint64_t index)
 {
     struct world *world = ud;
-    atomic_store(&world->everywhere, everywhere);
     atomic_store(&world->leads, leads);
 }
 
-static void on_told(void *ud, uint64_t revision, uint32_t place, const void *data, size_t len, bool everywhere)
+static void on_told(void *ud, uint64_t revision, uint32_t place, const void *data, size_t len)
 {
     char text[200];
-    snprintf(text, sizeof text, "told:%u:%.*s%s ", place, (int)len, (const char *)data, everywhere ? "" : ":here");
+    snprintf(text, sizeof text, "told:%u:%.*s ", place, (int)len, (const char *)data);
     record_callback(ud, text);
 }
 
@@ -51,7 +50,7 @@ static void on_settled(void *ud, uint64_t revision)
     record_callback(ud, "settled ");
 }
 
-static struct db *open_db(struct world *world, int version)
+static struct db *open_db(struct world *world)
 {
     struct error err = ERROR_INIT;
     struct db *db = NULL;
@@ -59,10 +58,9 @@ static struct db *open_db(struct world *world, int version)
                                .id = 1,
                                .callbacks = {.ud = world, .leads = on_leads, .told = on_told, .settled = on_settled}};
     ok(db_open(&config, &db, &err));
-    db_schema_allow(db, version);
+    db_schema_allow(db, DB_TOLD_SCHEMA);
     int64_t end = time_mono_ms() + WAIT_MS;
-    while (!(atomic_load(&world->leads) && atomic_load(&world->everywhere) == (version >= DB_TOLD_SCHEMA)) &&
-           time_mono_ms() < end) {
+    while (!atomic_load(&world->leads) && time_mono_ms() < end) {
         usleep(1000);
     }
     assert_true(atomic_load(&world->leads));
@@ -112,23 +110,12 @@ static void told(void **state)
     struct error err = ERROR_INIT;
     assert_non_null(mkdtemp(world.dir));
     ok(db_bootstrap(world.dir, 1, &err));
-    struct db *db = open_db(&world, DB_TOLD_SCHEMA - 1);
-    struct work work = {.world = &world, .key = "old"};
+    struct db *db = open_db(&world);
+    struct work work = {.world = &world, .key = "first"};
     int64_t end = time_mono_ms() + WAIT_MS; /* the first steps are on their way */
     while (db_write(db, "k0", write_one, &work, NULL, NULL, NULL, &err) != STATUS_OK && time_mono_ms() < end) {
         usleep(1000);
     }
-    pthread_mutex_lock(&world.lock);
-    assert_non_null(strstr(world.heard.data, "told:1:old:here then settled "));
-    pthread_mutex_unlock(&world.lock);
-    db_close(db);
-    clear(&world);
-
-    atomic_store(&world.leads, false);
-    db = open_db(&world, DB_TOLD_SCHEMA);
-    pthread_mutex_lock(&world.lock);
-    assert_null(world.heard.data != NULL ? strstr(world.heard.data, "told") : NULL); /* the log does not have it */
-    pthread_mutex_unlock(&world.lock);
     clear(&world);
     work.key = "new";
     ok(db_write(db, "k1", write_one, &work, NULL, NULL, NULL, &err));
@@ -147,7 +134,8 @@ static void told(void **state)
     db_close(db);
     clear(&world);
 
-    db = open_db(&world, DB_TOLD_SCHEMA); /* replaying the log delivers the events again */
+    atomic_store(&world.leads, false);
+    db = open_db(&world); /* replaying the log delivers the events again */
     pthread_mutex_lock(&world.lock);
     assert_non_null(strstr(world.heard.data, "told:1:new "));
     pthread_mutex_unlock(&world.lock);
