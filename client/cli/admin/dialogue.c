@@ -4,7 +4,6 @@
  * server can create them. Fan networks need a patched kernel and are not offered. Main thread. */
 #include "dialogue.h"
 #include "client/cli/admin/preseed.h"
-#include "client/cli/core/extensions.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 
@@ -68,8 +67,7 @@ static int ask_standalone(struct cli *cli, const json_t *server, json_t *preseed
     json_t *config = json_object_get(preseed, "config");
     ASK(ask_pool(cli, server, POOL_ANY, preseed, err));
     ASK(ask_maas(cli, config, err));
-    if (cli_has_extension(server, "network"))
-        ASK(ask_bridge(cli, preseed, &bridge, err));
+    ASK(ask_bridge(cli, preseed, &bridge, err));
     if (!bridge)
         ASK(ask_nic(cli, preseed, err));
     ASK(cli_ask_bool(cli, "Would you like the LXD server to be available over the network? (yes/no) [default=no]: ",

@@ -302,7 +302,7 @@ static void *receive_confirmation(void *control)
     return NULL;
 }
 
-/* The server attaches to the console only after the streams have connected, and then sends an empty frame. Version 0.2 sends none. Returns whether the
+/* The server attaches to the console only after the streams have connected, and then sends an empty frame. Returns whether the
  * thread is still waiting. */
 static bool wait_until_attached(struct session *session, pthread_t *thread)
 {

@@ -32,7 +32,7 @@ int copy_instance(struct cli *cli, struct covey_client *from, const char *source
 int override_devices(struct cli *cli, struct covey_client *from, const char *source, struct covey_client *to,
                      json_t *request, struct error *err);
 /* Adds --config and --device to an import's request as its field "overrides". */
-int add_import_overrides(struct cli *cli, struct covey_client *client, json_t *request, struct error *err);
+int add_import_overrides(struct cli *cli, json_t *request, struct error *err);
 /* Builds the NIC that attaches to a managed network or to a host interface. `name` is the interface's name in the
  * instance; if it is NULL, the server chooses one. */
 int network_nic(struct cli *cli, struct covey_client *client, const char *network, const char *name, json_t **device,

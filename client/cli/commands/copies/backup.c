@@ -363,7 +363,7 @@ int run_import(struct cli *cli, struct error *err)
     }
     json_t *header = json_pack("{s:s, s:s}", "name", cli->argc > first + 1 ? cli->argv[first + 1] : "", "pool",
                                pool != NULL ? pool : "");
-    if (add_import_overrides(cli, client, header, err) != STATUS_OK) {
+    if (add_import_overrides(cli, header, err) != STATUS_OK) {
         json_decref(header);
         return (int)err->code;
     }

@@ -264,7 +264,7 @@ int run_backup_import(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     json_t *request = begin_request(cli, BACKUP_OR_NEWEST, &client, err), *operation = NULL;
-    if (request == NULL || add_import_overrides(cli, client, request, err) != STATUS_OK) {
+    if (request == NULL || add_import_overrides(cli, request, err) != STATUS_OK) {
         json_decref(request);
         return (int)err->code;
     }

@@ -5,7 +5,6 @@
 #include "client/cli/commands/mistakes.h"
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
-#include "client/cli/core/extensions.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 
@@ -27,32 +26,21 @@ static const char *split_snapshot_name(char *name)
 }
 
 /* Adds --disk-volumes to the request as this field, or releases the request after a failure. */
-static int add_disk_volumes(struct cli *cli, struct covey_client *client, json_t *request, const char *field,
-                            struct error *err)
+static int add_disk_volumes(struct cli *cli, json_t *request, const char *field, struct error *err)
 {
     const char *mode = cli_flag(cli, "disk-volumes");
-    int status = STATUS_OK;
-    if (mode == NULL) {
+    if (mode == NULL || json_object_set_new(request, field, json_string(mode)) == 0) {
         return STATUS_OK;
     }
-    if (!str_eq(mode, "root")) {
-        status = cli_require_extension(cli, client, "instance_snapshots_multi_volume",
-                                       "--disk-volumes: the server cannot include custom volumes", err);
-    }
-    if (status == STATUS_OK && json_object_set_new(request, field, json_string(mode)) < 0) {
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
-    }
-    if (status != STATUS_OK) {
-        json_decref(request);
-    }
-    return status;
+    json_decref(request);
+    return error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
 }
 
 static int request_deletion(struct cli *cli, struct covey_client *client, const char *instance, const char *snapshot,
                             struct error *err)
 {
     json_t *request = json_pack("{s:s, s:s}", "instance", instance, "name", snapshot);
-    if (add_disk_volumes(cli, client, request, "disk-volumes", err) != STATUS_OK) {
+    if (add_disk_volumes(cli, request, "disk-volumes", err) != STATUS_OK) {
         return (int)err->code;
     }
     return cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot", request, NULL, err);
@@ -114,7 +102,7 @@ static int create_snapshot(struct cli *cli, struct error *err)
     }
     const bool reuses = cli_switch(cli, "reuse") && !str_empty(snapshot);
     free(name);
-    if (add_disk_volumes(cli, client, request, "disk_volumes_mode", err) != STATUS_OK) {
+    if (add_disk_volumes(cli, request, "disk_volumes_mode", err) != STATUS_OK) {
         return (int)err->code;
     }
     return reuses ? create_reusing(cli, client, request, err)
@@ -129,17 +117,10 @@ int run_restore(struct cli *cli, struct error *err)
     if (cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (cli_switch(cli, "diskonly") &&
-        cli_require_extension(cli, client, "instance_snapshot_disk_only_restore",
-                              "--diskonly: the server can restore a snapshot only with its configuration",
-                              err) != STATUS_OK) {
-        free(name);
-        return (int)err->code;
-    }
     json_t *request = json_pack("{s:s, s:s, s:b, s:b}", "name", name, "restore", cli->argv[1], "stateful",
                                 cli_switch(cli, "stateful"), "disk_only", cli_switch(cli, "diskonly"));
     free(name);
-    if (add_disk_volumes(cli, client, request, "restore_disk_volumes_mode", err) != STATUS_OK) {
+    if (add_disk_volumes(cli, request, "restore_disk_volumes_mode", err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = cli_call(cli, client, "Instances/UpdateInstance", request, &answer, err);

@@ -9,7 +9,7 @@
 #include "client/cli/commands/mistakes.h"
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
-#include "client/cli/core/extensions.h"
+#include "client/cli/core/refresh_flags.h"
 #include "client/cli/core/remote.h"
 #include "proto/core/hint.h"
 #include <stdlib.h>
@@ -405,7 +405,7 @@ int override_devices(struct cli *cli, struct covey_client *from, const char *sou
     return status;
 }
 
-int add_import_overrides(struct cli *cli, struct covey_client *client, json_t *request, struct error *err)
+int add_import_overrides(struct cli *cli, json_t *request, struct error *err)
 {
     const char *values[CLI_FLAGS_MAX];
     if (!cli_flag(cli, "config") && !cli_flag(cli, "device"))
@@ -420,8 +420,7 @@ int add_import_overrides(struct cli *cli, struct covey_client *client, json_t *r
     for (size_t i = 0; i < count; i++)
         if (add_device(devices, values[i], err) != STATUS_OK)
             return (int)err->code;
-    return cli_require_extension(cli, client, "backup_override_config",
-                                 "--config and --device: the server cannot change the settings of an import", err);
+    return STATUS_OK;
 }
 
 /* Copies an instance within the server that has it, and waits for the copy. */
@@ -477,7 +476,7 @@ int copy_instance(struct cli *cli, struct covey_client *from, const char *source
                   const char *name, struct error *err)
 {
     json_t *request = NULL, *operation = NULL;
-    if (transfer_check_mode(cli, err) != STATUS_OK || cli_check_refresh(cli, to, err) != STATUS_OK)
+    if (transfer_check_mode(cli, err) != STATUS_OK || cli_check_refresh(cli, err) != STATUS_OK)
         return (int)err->code;
     if (from != to && cli_switch(cli, "volumes")) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "--volumes works only within one server or cluster");

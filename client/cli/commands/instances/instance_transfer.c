@@ -4,7 +4,7 @@
 #include "client/cli/commands/instances/transfer.h"
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
-#include "client/cli/core/extensions.h"
+#include "client/cli/core/refresh_flags.h"
 #include "client/cli/core/remote.h"
 
 #include <stdlib.h>

@@ -3,7 +3,7 @@
 #include "client/cli/commands/instances/transfer.h"
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
-#include "client/cli/core/extensions.h"
+#include "client/cli/core/refresh_flags.h"
 #include "client/cli/core/remote.h"
 
 #include <stdlib.h>
@@ -134,7 +134,7 @@ static int copy_to_server(struct cli *cli, const struct volume_place *from, cons
 static int copy_volume(struct cli *cli, const struct volume_place *from, const struct volume_place *to,
                        struct error *err)
 {
-    if (cli_check_refresh(cli, to->client, err) != STATUS_OK) {
+    if (cli_check_refresh(cli, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (from->client != to->client) {
