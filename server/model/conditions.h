@@ -98,6 +98,7 @@ enum warning_kind {
     WARNING_POOL_FILLING = 120,   /* it will be full within days */
     WARNING_LOOP_FILE = 121,      /* the host's disk cannot hold the loop file of a pool */
     WARNING_SIZE_IGNORED = 122,   /* a pool has containers or volumes whose size it cannot enforce */
+    WARNING_OUTDATED_START = 124, /* an instance has been running since a release before 0.5 started it */
     WARNING_UNLISTED_DATA = 125,  /* a disk has data that the recovered database does not know */
     WARNING_OVN_SERVERS = 126,    /* a clustered OVN database has lost a server, or has split */
     WARNING_KIND_END

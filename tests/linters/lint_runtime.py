@@ -20,8 +20,7 @@ RULES = [
     (r'#include "[^"]*qemu/qemu_runtime\.h', "bypasses struct runtime", (*MACHINES, "server/agent/runtimes.c")),
     (r'\b(qemu|hardware)__(qmp|call|run)\(|"qmp(_capabilities)?"|qemu-system-\w+", "-',
      "sends a command to QEMU", MACHINES),
-    # Only the title identifies a monitor that version 0.1 started, until it has been recorded.
-    (r"\[lxc monitor\]", "depends on a process title", ("server/helpers/instance/container/monitor.c",)),
+    (r"\[lxc monitor\]", "depends on a process title", ()),
     # The log files are named by the API, and instance_keys.c has the syntax of the key raw.lxc. The backups of
     # Proxmox VE contain such keys.
     (r'"/?lxc\.(?!log"|log\.old"|conf"|log and )', "uses a key or a cgroup name of liblxc",

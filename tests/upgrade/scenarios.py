@@ -60,6 +60,12 @@ def check_status(cluster, count):
         assert f"Still to upgrade: {older}." in " ".join(member.covey("status", check=False).stdout.split())
 
 
+def check_needs_no_restart(member, name):
+    assert "outdated-start" not in [one["check"] for one in member.rest.get("/1.0/cluster/problems")]
+    member.covey("config", "device", "add", name, "late", "none")
+    member.covey("config", "device", "remove", name, "late")
+
+
 @test(900)
 def services_outlast_an_upgrade():
     """Each host has a protected backend of one exposed address. Each stage lasts longer than a lease."""
@@ -121,6 +127,7 @@ def upgraded_member_can_go_back():
     assert pid_of(third, "c") == pid
     upgrade_all(cluster)
     assert pid_of(third, "c") == pid
+    check_needs_no_restart(first, "c")
 
 
 @test(300)
@@ -405,6 +412,7 @@ def earlier_machines_keep_their_hardware():
         check_unchanged(name, target)
 
     upgrade_all(cluster)
+    check_needs_no_restart(first, "runs")
     check_unchanged("runs", first)
     move_and_check("runs", second)
     assert take_snapshot(second, "runs", "frozen") == "filesystem" and not freeze_problems(second)

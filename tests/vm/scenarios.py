@@ -11,7 +11,6 @@ import sys
 import tempfile
 
 import harness
-import prepare
 from harness import ROOT, main, test
 from restic_program import RESTIC, use_restic
 
@@ -377,13 +376,6 @@ def ceph_raw_kernel():
     beside_ceph(USER_MODE, script("ceph-raw-kernel"))
 
 
-@scenario(2 * HOUR, needs="kernel-ceph")
-def ceph_raw_upgrade():
-    earlier = prepare.installed(prepare.version(os.environ.get("COVEY_EARLIER_PREFIX", "1b0d9a5")))
-    with_rbd_fuse("env", "COVEY_TEST_HOST=real", f"COVEY_EARLIER_PREFIX={earlier}", sys.executable,
-                  os.path.join(ROOT, "tests", "upgrade", "machines_on_ceph.py"))
-
-
 @scenario(2 * HOUR)
 def stock_debian():
     run(script("stock-debian"))
@@ -564,14 +556,6 @@ def overlay_encryption():
 @scenario(HOUR)
 def lan_vlans():
     in_machine(USER_MODE, script("lan-vlans"))
-
-
-@scenario(2 * HOUR)
-def lan_upgrade():
-    earlier = prepare.installed(prepare.version(os.environ.get("COVEY_EARLIER_PREFIX", "0.4")))
-    with tempfile.TemporaryDirectory(dir=BUILD) as copy:  # the machine sees only this tree
-        shutil.copytree(earlier, copy, symlinks=True, dirs_exist_ok=True)
-        in_machine(USER_MODE, script("lan-upgrade"), copy)
 
 
 @scenario(HOUR)

@@ -3,6 +3,7 @@
 
 #include "device_parts.h"
 #include "device_steps.h"
+#include "outdated_start.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/model/device_rules.h"
@@ -183,7 +184,6 @@ static void update_record(struct update *update)
     replace_entries(update, "waiting", device_record__waiting(&update->view));
     replace_entries(update, "options", json_copy((json_t *)update->steps.options));
     json_object_del(record, "rescan_error");
-    json_object_del(record, "failed"); /* of version 0.4 */
 }
 
 /* Clears the names of the NICs that are being removed. Their MAC addresses stay, because leases refer to them. */
@@ -272,6 +272,9 @@ int devices__apply(const struct host_job *job, struct device_change *change, str
         return (int)err->code;
     }
     const bool runs = instances__alive(instances__look_init(owner.host, job->instance, &owner.pid));
+    if (runs && outdated_start__admit_devices(owner.host, owner.key, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     json_auto_t *record = runs ? device_record__read(owner.host, owner.key) : NULL;
     if (record == NULL) {
         return STATUS_OK;

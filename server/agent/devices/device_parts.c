@@ -38,27 +38,13 @@ const char *part_text(const json_t *part, const char *key)
     return text != NULL ? text : "";
 }
 
-/* A mount that an earlier version recorded lacks the name of its volume, and is not mounted again for that. */
-static bool is_same_part(const json_t *a, const json_t *b)
-{
-    const bool a_named = json_object_get(a, "volume") != NULL;
-    if (a_named == (json_object_get(b, "volume") != NULL)) {
-        return json_equal(a, b) != 0;
-    }
-    json_t *unnamed = json_copy((json_t *)(a_named ? a : b));
-    json_object_del(unnamed, "volume");
-    const bool same = json_equal(unnamed, a_named ? b : a) != 0;
-    json_decref(unnamed);
-    return same;
-}
-
 bool parts__have(const json_t *parts, const json_t *part)
 {
     const json_t *one = NULL;
     size_t i = 0;
     json_array_foreach(parts, i, one)
     {
-        if (is_same_part(one, part)) {
+        if (json_equal(one, part)) {
             return true;
         }
     }

@@ -34,8 +34,7 @@ int parts__change(const struct part_owner *owner, json_t *record, const json_t *
  * options. During a change it also has the list "next". It has the flag "starting" until the parts that liblxc does
  * not provide have been attached, or devices__restore() has tried that. "missing" lists the parts that the container
  * should have but could not get, and "rescan_error" says why it lacks a hotplug device. "options" maps all devices
- * to the options that are in effect, and "failures" has the attempts to change them (device_steps.h). Version 0.4 wrote
- * neither. */
+ * to the options that are in effect, and "failures" has the attempts to change them (device_steps.h). */
 json_t *device_record__read(const struct host *host, const char *key); /* NULL if missing or unreadable */
 int device_record__write(const struct host *host, const char *key, const json_t *record, struct error *err);
 void device_record__remove(const struct host *host, const char *key);

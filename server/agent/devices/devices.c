@@ -236,9 +236,8 @@ int devices__validate(struct host *host, const InstanceSpec *spec, struct error 
     json_t *record = device_record__read(host, key);
     int status = STATUS_OK;
     if (record == NULL) {
-        status =
-            error_set(err, STATUS_FAILED_PRECONDITION,
-                      "The instance was started by an older version: its devices can be changed after its next start");
+        status = error_set(err, STATUS_FAILED_PRECONDITION,
+                           "The record of the instance's devices is missing: they can be changed after its next start");
     } else {
         arena_init(&arena);
         struct device_view view = {.host = host, .spec = spec, .key = key, .arena = &arena, .dry_run = true};

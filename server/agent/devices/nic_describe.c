@@ -249,8 +249,7 @@ static int check_forwarding(const struct device *device, const char *parent, str
     return STATUS_OK;
 }
 
-/* Version 0.3 gave liblxc no script for a plain NIC, so a reboot from inside would bring it back without ACLs.
- */
+/* If the start gave liblxc no script for the NIC, a reboot from inside would bring it back without ACLs. */
 static bool would_reboot_without_script(const struct device_view *view, const struct device *device)
 {
     enum { CONFIG_BYTES_MAX = 16 << 20 };
@@ -287,8 +286,8 @@ static int add_acls(const struct device_view *view, const struct device *device,
     }
     if (would_reboot_without_script(view, device)) {
         return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
-                             "Device \"%s\" cannot get security.acls until the instance is restarted, because an "
-                             "earlier version started it",
+                             "Device \"%s\" cannot get security.acls until the instance is restarted, because it "
+                             "was started without a script for that NIC",
                              device->name);
     }
     json_t *options = json_pack("{s:s}", "hwaddr", part_text(part, "hwaddr"));

@@ -7,6 +7,7 @@
 #include "server/agent/application/application.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/devices/disk_growth.h"
+#include "server/agent/devices/outdated_start.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/capture.h"
 #include "server/agent/runtime/unsettled_move.h"
@@ -212,7 +213,10 @@ int instances__check_change(struct host *host, const InstanceSpec *spec,
     arena_init(&arena);
     const unsigned groups = changed_groups(changed);
     const InstanceSpec checked = with_groups(spec, groups, &arena);
-    if (instances__validate(host, &checked, err) != STATUS_OK) {
+    AUTO(free_memory) char *key = instances__key(spec->project, spec->name);
+    const bool changes_devices = runs && changed != NULL && changed->n_devices > 0;
+    if ((changes_devices && outdated_start__admit_devices(host, key, err) != STATUS_OK) ||
+        instances__validate(host, &checked, err) != STATUS_OK) {
         return (int)err->code;
     }
     return runs && check_limits(host, &checked, groups, &arena, err) != STATUS_OK ? explain_limits(spec, err)

@@ -5,6 +5,7 @@
 #include "templates.h"
 #include "proto/core/passing.h"
 #include "proto/core/hint.h"
+#include "covey/version.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/images/images.h"
 #include "server/agent/network/networks.h"
@@ -274,6 +275,7 @@ static int start_files(struct runtime_start *start, struct error *err)
     json_t *record = json_pack("{s:s, s:s, s:s, s:{}}", "operation", spec->operation, "volume", spec->volume, "type", view->runtime->type, "volatile");
     json_object_set_new(record, "project", json_string(spec->project));
     json_object_set_new(record, "uuid", json_string(spec->uuid));
+    json_object_set_new(record, "version", json_string(COVEY_VERSION));
     for (size_t i = 0; i < view->key_count; i++)
         json_object_set_new(json_object_get(record, "volatile"), view->keys[i].key, json_string(view->keys[i].value));
     char *dump = json_dumps(record, 0);

@@ -122,8 +122,7 @@ static int read_copy(const char *volume, const json_t *part, struct buf *out, st
     return status;
 }
 
-/* Version 0.2 makes no copies, and as the leader of a live move it sends the volume before they are made. A machine of
- * its revision then gets the new CD, which is the same if the configuration and the agent are. */
+/* A state that version 0.2 saved has no copies. Its machine gets the new CD. */
 static int restore_cd(const struct runtime_start *start, const json_t *part, struct error *err)
 {
     const json_t *layout = start->arrival->layout;
@@ -133,7 +132,7 @@ static int restore_cd(const struct runtime_start *start, const json_t *part, str
     sha256_hex(cd.data, cd.len, digest);
     if (status == STATUS_OK && str_eq(digest, part_text(json_object_get(layout, "cds"), part_text(part, "device")))) {
         status = file_write_passing(part_text(part, "source"), cd.data, cd.len, 0600, err);
-    } else if (status == STATUS_OK && hardware__number(layout, "revision") > 0) {
+    } else if (status == STATUS_OK && json_object_get(layout, "cds") != NULL) {
         status = error_set(err, STATUS_FAILED_PRECONDITION,
                            "The virtual machine cannot continue without the CD that device \"%s\" had",
                            part_text(part, "device"));

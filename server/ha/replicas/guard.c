@@ -159,18 +159,6 @@ static void note_killed(char *answer)
     }
 }
 
-/* The supervisor of an instance in an unknown state may have no record yet, if an earlier version started it. Only
- * that version's watchdog can find it then. */
-static bool all_states_are_known(void)
-{
-    for (size_t i = 0; i < guard.count; i++) {
-        if (status_of(&guard.list[i]) == CODE_ERROR) {
-            return false;
-        }
-    }
-    return true;
-}
-
 /* Sends the watchdog guard.until_ms and the containers. It is not needed for an unlimited lease or an empty list. */
 static int update_watchdog(struct error *err)
 {
@@ -185,7 +173,7 @@ static int update_watchdog(struct error *err)
                      ? STATUS_OK
                      : error_set(err, STATUS_RESOURCE_EXHAUSTED, "Too many replicated instances on this member");
     /* An earlier daemon may have started it, perhaps of an older version. */
-    if (status == STATUS_OK && !guard.met && all_states_are_known()) {
+    if (status == STATUS_OK && !guard.met) {
         watchdog_ask("again", answer, sizeof answer, ERROR_IGNORED);
         guard.met = true;
     }

@@ -3,7 +3,6 @@
 #include "proto/core/program.h"
 #include "server/agent/system/helper.h"
 #include "server/core/base/daemon.h"
-#include "server/helpers/watchdog/supervisors.h"
 #include <errno.h>
 #include <poll.h>
 #include <stdio.h>
@@ -83,11 +82,6 @@ int watchdog_ask(const char *message, char *answer, size_t size, struct error *e
         return error_set(err, STATUS_UNAVAILABLE, "covey-watchdog does not answer");
     }
     answer[length] = '\0';
-    if (strstr(answer, SUPERVISORS_UNRECORDED) != NULL) {
-        log_error("replicas.watchdog",
-                  "text=\"covey-instance record-supervisors failed, so covey-watchdog may be unable "
-                  "to stop instances that version 0.1 started; restart those instances\"");
-    }
     return STATUS_OK;
 }
 

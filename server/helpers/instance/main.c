@@ -4,7 +4,6 @@
 #include "server/helpers/instance/container/commands.h"
 #include "server/helpers/instance/container/machine_servers.h"
 #include "server/helpers/instance/container/machine_tpm.h"
-#include "server/helpers/instance/container/monitor.h"
 #include "server/helpers/instance/files/commands.h"
 #include "server/helpers/instance/syscalls/interception.h"
 #include "server/helpers/instance/syscalls/syscalls.h"
@@ -64,8 +63,6 @@ int main(int argc, char **argv)
         return helper__serve_files();
     if (argc == 2 && str_eq(argv[1], "mount-disks"))
         return helper__mount_disks();
-    if (argc == 3 && str_eq(argv[1], "record-supervisors"))
-        return monitor__record_all(argv[2]);
     if (argc == 8 && str_eq(argv[1], "serve-syscalls")) {
         syscall_rules = (struct syscall_rules){argv[2], argv[3], *argv[4] != '\0', *argv[5] != '\0', argv[6]};
         return helper__serve_syscalls(argv[7]);

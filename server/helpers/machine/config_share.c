@@ -53,8 +53,8 @@ static void on_renewed(bool connected)
     }
 }
 
-/* Starts the next server before the device is wanted, because a guest's loader does not wait for it. An older daemon
- * does not say how. Returns false until the server is ready. */
+/* Starts the next server before the device is wanted, because a guest's loader does not wait for it.
+ * Returns false until the server is ready. */
 static bool prepare_server(void)
 {
     if (share.plugged || share.adding || share.server.input == NULL) {

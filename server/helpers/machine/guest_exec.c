@@ -34,10 +34,10 @@ static json_t *failure(const char *text)
     return json_pack("{s:i, s:s}", "return", -1, "error", text);
 }
 
-/* An older agent refuses SERVICE_EXEC_IN_CWD by closing the streams, before or after the request is sent. */
+/* An outdated agent refuses SERVICE_EXEC_IN_CWD by closing the streams, before or after the request is sent. */
 static json_t *unanswered(const struct exec_relay *relay, const char *text)
 {
-    static const char advice[] = ". If the machine was started with version 0.3, restart it or omit cwd";
+    static const char advice[] = ". If the VM agent is outdated, restart the machine or omit cwd";
     return json_pack("{s:i, s:s+}", "return", -1, "error", text, relay->needs_cwd ? advice : "");
 }
 

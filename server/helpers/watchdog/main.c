@@ -9,7 +9,6 @@
 #include <poll.h>
 #include <sched.h>
 #include <signal.h>
-#include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -39,7 +38,6 @@ struct watchdog_state {
     int listener, timer;             /* the socket and the timer */
     int64_t until_ms;                /* by the boot clock; 0 means never */
     int64_t heard_ms, killed_ms;     /* the last message; the last kill or the end of the lease */
-    atomic_bool unrecorded;          /* record-supervisors has failed, and the daemon has not been told */
     char names[NAMES_BYTES_MAX + 1]; /* a line for each watched container: a flag and the name */
     char answer[NAMES_BYTES_MAX + 64];
 };
@@ -225,8 +223,7 @@ static void handle_message(int peer, char *message)
     }
     /* An empty message would look like the end of the connection. */
     char head[64];
-    const char *notice = !again && atomic_exchange(&own->unrecorded, false) ? SUPERVISORS_UNRECORDED : "";
-    const int size = snprintf(head, sizeof head, "until %lld\n%s", (long long)own->until_ms, notice);
+    const int size = snprintf(head, sizeof head, "until %lld\n", (long long)own->until_ms);
     memmove(own->answer + size, own->answer, strlen(own->answer) + 1);
     memcpy(own->answer, head, (size_t)size);
     send(peer, own->answer, strlen(own->answer), MSG_NOSIGNAL | MSG_DONTWAIT);
@@ -300,44 +297,6 @@ static void detach_from_starter(void)
     }
 }
 
-/* Supervisors that version 0.1 started have no records, and a daemon of that version may have started this program. */
-static bool record_supervisors(void)
-{
-    char helper[PATH_MAX];
-    const char *slash = strrchr(own->program, '/');
-    const int length = slash != NULL ? (int)(slash + 1 - own->program) : 0;
-    if (snprintf(helper, sizeof helper, "%.*scovey-instance", length, own->program) >= (int)sizeof helper) {
-        return false;
-    }
-    const pid_t pid = fork();
-    if (pid == 0) {
-        execl(helper, helper, "record-supervisors", own->path, (char *)NULL);
-        _exit(1);
-    }
-    int status = 1;
-    while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-    }
-    return status == 0;
-}
-
-/* A lease is running, so this process must not wait for a disk. The second fork leaves no zombie. This process has no
- * log, so its next answer reports a failure. */
-static void record_supervisors_in_background(void)
-{
-    const pid_t pid = fork();
-    if (pid == 0) {
-        if (fork() <= 0 && !record_supervisors()) {
-            atomic_store(&own->unrecorded, true);
-        }
-        _exit(0);
-    }
-    if (pid > 0) {
-        waitpid(pid, NULL, 0);
-    } else {
-        atomic_store(&own->unrecorded, true);
-    }
-}
-
 /* Restores the state that the previous program passed on. */
 static void restore_state(int fd)
 {
@@ -394,12 +353,7 @@ int main(int argc, char **argv)
         own->listener = atoi(argv[2]);
         fcntl(own->listener, F_SETFD, FD_CLOEXEC);
         restore_state(atoi(argv[3]));
-        record_supervisors_in_background();
     } else {
-        if (!record_supervisors()) {
-            fprintf(stderr, "covey-watchdog: covey-instance failed to record the running instances\n");
-            return 1;
-        }
         open_listener();
         detach_from_starter();
     }

@@ -5,8 +5,6 @@
 #ifndef COVEY_SERVER_WATCHDOG_SUPERVISORS_H
 #define COVEY_SERVER_WATCHDOG_SUPERVISORS_H
 
-/* A line in the watchdog's answer. The space distinguishes it from a flag and a name. */
-#define SUPERVISORS_UNRECORDED "! unrecorded\n"
 #define SUPERVISORS_DIRECTORY "/run/covey-supervisors"
 
 enum { SUPERVISOR_RECORD_BYTES = 4096 };

@@ -252,7 +252,7 @@ def check_reconnection(member, web, db):
 
 
 def check_start_without_script(member):
-    """Version 0.3 gave liblxc no script for a plain NIC, so its container must restart before it gets an ACL."""
+    """A container whose start gave liblxc no script for its NIC must restart before it gets an ACL."""
     member.shell("sed", "-i", "/script.up/d", f"{member.dir}/containers/web/config")
     refused(400, "until the instance is restarted", set_nic, member.rest, "web", FILTERED)
 

@@ -88,7 +88,7 @@ def while_it_runs(one, other):
     refused(400, "Missing source path", one.rest.patch, "/1.0/instances/c5",
             {"devices": {"none": {"type": "disk", "source": "/nowhere", "path": "/x"}}})
     record = glob.glob(f"{other.dir}/**/devices.json", recursive=True)
-    os.rename(record[0], f"{record[0]}.kept")  # as in versions that did not record it
+    os.rename(record[0], f"{record[0]}.kept")
     refused(400, "after its next start", one.rest.patch, "/1.0/instances/c5",
             {"devices": {"late": {"type": "disk", "source": folder, "path": "/late"}}})
     os.rename(f"{record[0]}.kept", record[0])

@@ -55,19 +55,14 @@ static const char *query_watchdog(const char *message)
     return line != NULL ? line + 1 : answer;
 }
 
-static void start_program(const char *program)
+static void start_watchdog(void)
 {
     struct process_result result = {0};
     struct error err = ERROR_INIT;
-    const char *const command[] = {program, dir, NULL}, *const env[] = {NULL};
+    const char *const command[] = {WATCHDOG_BINARY, dir, NULL}, *const env[] = {NULL};
     assert_int_equal(process_run(command, env, NULL, 100, WAIT_MS, &result, &err), STATUS_OK);
     assert_int_equal(result.exit_code, 0);
     process_result_free(&result);
-}
-
-static void start_watchdog(void)
-{
-    start_program(WATCHDOG_BINARY);
 }
 
 static char containers[sizeof dir + 16];
@@ -225,53 +220,6 @@ static void kills_no_other_process(void **state)
     free(elsewhere);
 }
 
-static pid_t start_unrecorded(const char *name)
-{
-    const pid_t pid = start_supervisor(NULL, name, 0);
-    for (const int64_t end = time_mono_ms() + WAIT_MS; !has_child(pid);) {
-        assert_true(time_mono_ms() < end);
-        usleep(5000);
-    }
-    return pid;
-}
-
-/* Version 0.1 wrote no records. Its containers are found when the program starts or is re-executed. */
-static void kills_containers_of_an_earlier_version(void **state)
-{
-    const pid_t first = start_unrecorded("c1");
-    start_watchdog();
-    send_lease(boot_ms(), "c1\nc2\n");
-    assert_true(has_ended(first, WAIT_MS));
-    const pid_t second = start_unrecorded("c2");
-    query_watchdog("again");
-    assert_true(has_ended(second, WAIT_MS));
-    send_lease(0, "");
-    assert_string_equal(query_watchdog("look"), "");
-}
-
-/* The program runs the helper beside its own name, which here disappears before the re-execution. */
-static void reports_a_failure_to_record(void **state)
-{
-    char *program = xasprintf("%s/covey-watchdog", dir), *helper = xasprintf("%s/covey-instance", dir);
-    assert_int_equal(symlink(WATCHDOG_BINARY, program), 0);
-    assert_int_equal(symlink("/bin/true", helper), 0);
-    start_program(program);
-    send_lease(0, "c1\n");
-    assert_string_equal(query_watchdog("look"), ".c1\n");
-    assert_int_equal(unlink(helper), 0);
-    query_watchdog("again");
-    for (const int64_t end = time_mono_ms() + WAIT_MS;
-         !str_eq(query_watchdog("look"), SUPERVISORS_UNRECORDED ".c1\n");) {
-        assert_true(time_mono_ms() < end);
-        usleep(5000);
-    }
-    assert_string_equal(query_watchdog("look"), ".c1\n");
-    send_lease(0, "");
-    assert_string_equal(query_watchdog("look"), "");
-    free(helper);
-    free(program);
-}
-
 /* Killing the watchdog by name, or killing its stand-in, does not end the protection. */
 static void outlives_a_kill(void **state)
 {
@@ -330,10 +278,7 @@ static int tear_down(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(kills_what_it_watches_when_the_lease_is_over),
-                                       cmocka_unit_test(kills_no_other_process),
-                                       cmocka_unit_test(outlives_a_kill),
-                                       cmocka_unit_test(kills_containers_of_an_earlier_version),
-                                       cmocka_unit_test(reports_a_failure_to_record),
+                                       cmocka_unit_test(kills_no_other_process), cmocka_unit_test(outlives_a_kill),
                                        cmocka_unit_test(forgets_no_name)};
     return cmocka_run_group_tests(tests, set_up, tear_down);
 }

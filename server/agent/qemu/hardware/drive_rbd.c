@@ -12,7 +12,7 @@ enum { MONITOR_PORT = 3300, OLD_MONITOR_PORT = 6789 };
 
 void drive_rbd__release(const struct part_owner *owner, const char *node)
 {
-    /* A supervisor that has exited, or that version 0.2 has started, holds nothing. */
+    /* A supervisor that has exited holds nothing. */
     qemu__call(owner->host, owner->key, json_pack("{s:s, s:s}", "command", "release-disk", "id", node), -1,
                QEMU_CALL_MS_MAX, NULL, ERROR_IGNORED);
 }
@@ -79,7 +79,7 @@ static int add_granted(const struct part_owner *owner, const char *volume, const
     const char *node = part_text(common, "node-name");
     struct error why = ERROR_INIT;
     const int status = hold_disk(owner, node, access, lock, &why);
-    if (status == STATUS_UNIMPLEMENTED) { /* such as a supervisor that version 0.2 has started */
+    if (status == STATUS_UNIMPLEMENTED) { /* the host does not let the supervisor create QEMU's sockets */
         log_warn("machine.rbd", "instance=%s text=\"%s; QEMU uses the disk's file, which is slower\"", owner->key,
                  why.text);
         return STATUS_OK;

@@ -322,12 +322,11 @@ static bool is_limited(const json_t *part)
     return false;
 }
 
-/* The supervisor pauses the guest before the pool is full, because QEMU cannot do that after a failed write. One that
- * version 0.2 has started lacks the command. A full Ceph pool delays writes instead of failing them. */
+/* The supervisor pauses the guest before the pool is full, because QEMU cannot do that after a failed write.
+ * A full Ceph pool delays writes instead of failing them. */
 static int watch_space(const struct part_owner *owner, const json_t *part, bool begin, struct error *err)
 {
     char id[HARDWARE_ID_BYTES];
-    struct error why = ERROR_INIT;
     int fd = -1;
     if (!str_eq(part_text(part, "bus"), "nvme") || hardware__flag(part, "readonly") ||
         json_object_get(part, "directory") == NULL || (begin && drives__has_raw_image(part))) {
@@ -338,14 +337,10 @@ static int watch_space(const struct part_owner *owner, const json_t *part, bool 
     }
     hardware__id(part, id);
     const int status = qemu__call(owner->host, owner->key, json_pack("{s:s, s:s}", "command", "watch-space", "id", id),
-                                  fd, QEMU_CALL_MS_MAX, NULL, &why);
+                                  fd, QEMU_CALL_MS_MAX, NULL, err);
     if (fd >= 0) {
         close(fd);
     }
-    if (status == STATUS_OK || status == STATUS_UNIMPLEMENTED) {
-        return STATUS_OK;
-    }
-    *err = why;
     return status;
 }
 

@@ -255,16 +255,6 @@ static int drop_stale(const struct host *host, const char *path, struct error *e
     return failed ? (int)err->code : STATUS_OK;
 }
 
-/* Only this host knows that it no longer writes under a lock without a recorded client. */
-static int drop_unmounted(const char *path, struct error *err)
-{
-    struct ceph_disk disk = {0};
-    if (driver__holds_lock(path) && !ceph__read_mark(path, &disk, ERROR_IGNORED) && !disk.recorded)
-        ceph__record_mapping(&disk.image, disk.owner, ERROR_IGNORED); /* the lock or the image may be gone */
-    own_mount__free(&disk.mount);
-    return dir_remove_all(path, err);
-}
-
 void ceph__drop_stale(const struct pool *pool)
 {
     for (size_t i = 0; i < VOLUME_FOLDERS; i++) {
@@ -274,7 +264,7 @@ void ceph__drop_stale(const struct pool *pool)
             char *path = xasprintf("%s/%s", folder, entry->d_name);
             struct error err = ERROR_INIT;
             if (entry->d_name[0] != '.' && entry->d_type == DT_DIR && is_stale(pool->host, path) &&
-                (ceph__is_mounted(path) ? drop_stale(pool->host, path, &err) : drop_unmounted(path, &err)))
+                (ceph__is_mounted(path) ? drop_stale(pool->host, path, &err) : dir_remove_all(path, &err)))
                 log_warn("ceph.stale", "path=%s text=\"%s\"", path, err.text);
             free(path);
         }
@@ -563,7 +553,7 @@ const struct storage_driver driver_ceph = {
     .remove = ceph__remove,
     .update = ceph__update,
     .space = ceph__space,
-    .tick = ceph__follow_old_locks,
+    .tick = ceph__follow_helper,
     .volume_make = create_volume,
     .volume_clone = clone_volume,
     .volume_prepare_disk = ceph__plan_raw,

@@ -42,7 +42,6 @@ struct ceph_disk {
     struct ceph_image image;
     struct own_mount mount;      /* its device is NULL until it is known */
     char owner[CEPH_NAME_BYTES]; /* this member's lock name at mount time, or "" if unknown */
-    bool recorded;               /* false if version 0.2 or older has mapped it, without recording the client */
     char raw[CEPH_NAME_BYTES];   /* the name of its raw image, or "" */
     bool wants_raw;              /* it is unfinished, and its disk is a file until then */
 };
@@ -79,8 +78,6 @@ int ceph__rename_host(const struct host *host, const char *gone, struct error *e
 /* Locks and maps the image. Returns FAILED_PRECONDITION if another member holds it. `fresh` means that the image is
  * new, so it cannot be locked or mapped yet. */
 int ceph__map(const struct host *host, const struct ceph_image *image, bool fresh, char **device, struct error *err);
-/* Records the client of an image that `owner` has locked earlier, like ceph__record_client(). */
-int ceph__record_mapping(const struct ceph_image *image, const char *owner, struct error *err);
 bool ceph__device_is_mounted(const char *device);
 /* Unmaps and unlocks the image. If `device` is NULL, it is looked up and may not exist. `owner` is this host's lock
  * name at mapping time, or "" for the current one. Returns FAILED_PRECONDITION while the device is mounted. */
@@ -107,9 +104,6 @@ int ceph__record_client(const struct ceph_image *image, const char *holder, cons
 int ceph__check_unfenced(const struct ceph_image *image, const char *holder, struct error *err);
 /* Breaks the lock if its holder has been fenced, and sets *broken. Fails if its client may still write. */
 int ceph__break_lock(const struct ceph_image *image, const json_t *lock, bool *broken, struct error *err);
-/* The driver's tick: in the background, records the clients of the images that an older version has locked here, and
- * ends the conditions about locks that could not be broken. After a start, it also calls ceph__check_helper(). */
-void ceph__follow_old_locks(struct host *host);
 
 /* ---- ceph_clone.c ---- */
 enum ceph_origin { CEPH_ORIGIN_UNPACKED, CEPH_ORIGIN_SNAPSHOT, CEPH_ORIGIN_VOLUME };
@@ -166,7 +160,8 @@ int ceph__check_objects(const struct ceph_image *raw, const json_t *info, struct
 struct stat;
 /* Whether this member can mount raw images. Otherwise, this sets a health condition. */
 bool ceph__check_helper(void);
-bool ceph__helper_has_failed(void); /* in the last check; does not block */
+/* The driver's tick: runs that check in the background until it has passed, on a host that has used Ceph. */
+void ceph__follow_helper(struct host *host);
 /* Whether the volume is mounted and has a raw image, but that is not at VOLUME_DISK. The second function repairs that.
  */
 bool ceph__lacks_raw_file(const char *volume);

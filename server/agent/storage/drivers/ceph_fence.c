@@ -7,34 +7,15 @@
  * LOCKER voids a record that an earlier lock has left, or that a clone has inherited. The whole host is never
  * blocklisted, because it may run OSDs. Any thread; blocks on the network. */
 #include "ceph.h"
-#include "layout.h"
 #include "proto/core/json_text.h"
-#include "server/agent/system/conditions.h"
-#include "server/agent/system/threads.h"
-#include <dirent.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #define RECORD "covey.client."
 #define PENDING "pending"
 #define KERNEL_DEVICE "/dev/rbd"
 
-enum { SYSFS_BYTES_MAX = 1 << 16, RETRY_MS = 10 * 1000, REFUSALS_MAX = 64 };
-
-/* A lock that this member has refused to break. It is a condition until it can be broken or is gone. */
-struct refusal {
-    struct ceph_image image;
-    char holder[CEPH_NAME_BYTES];
-};
-
-static struct {
-    pthread_mutex_t lock;                  /* protects all fields */
-    struct refusal refusals[REFUSALS_MAX]; /* one for each pool and holder; any further ones are only errors */
-    size_t refusal_count;
-    bool all_recorded;
-    int64_t next_pass_ms; /* INT64_MAX during a pass */
-} old = {.lock = PTHREAD_MUTEX_INITIALIZER};
+enum { SYSFS_BYTES_MAX = 1 << 16 };
 
 static const char *entry_of(const json_t *entries, const char *prefix, const char *holder)
 {
@@ -160,35 +141,6 @@ static int find_clients(const struct ceph_image *image, const json_t *lock, stru
     return STATUS_OK;
 }
 
-/* A NULL cause clears the condition. */
-static void report_refusal(const struct refusal *refusal, const char *cause)
-{
-    char *part = xasprintf("%s %s", refusal->image.pool, refusal->holder);
-    const struct condition condition = {
-        .kind = WARNING_CEPH,
-        .part = part,
-        .cause = cause,
-        .fix = "After the confirmation, move the member's instances with \"covey move\", and start them."};
-    (cause != NULL ? condition_set : condition_clear)(&condition);
-    free(part);
-}
-
-static void add_refusal(const struct ceph_image *image, const char *holder, const char *cause)
-{
-    size_t i = 0;
-    pthread_mutex_lock(&old.lock);
-    while (i < old.refusal_count &&
-           !(str_eq(old.refusals[i].holder, holder) && str_eq(old.refusals[i].image.pool, image->pool))) {
-        i++;
-    }
-    if (i == old.refusal_count && i < REFUSALS_MAX) {
-        old.refusals[old.refusal_count++].image = *image;
-        snprintf(old.refusals[i].holder, sizeof old.refusals[i].holder, "%s", holder);
-        report_refusal(&old.refusals[i], cause);
-    }
-    pthread_mutex_unlock(&old.lock);
-}
-
 static int blocklist_clients(const struct ceph_image *image, const json_t *lock, bool is_off, struct error *err)
 {
     struct buf clients = {0};
@@ -196,12 +148,11 @@ static int blocklist_clients(const struct ceph_image *image, const json_t *lock,
     int status = find_clients(image, lock, &clients, &known, err);
     if (status == STATUS_OK && !known && !is_off) {
         status = error_set(err, STATUS_FAILED_PRECONDITION,
-                           "The host at %s cannot be fenced, because an older version of covey has locked image %s "
-                           "there. Bring that member back, or switch its host off and confirm that with \"rbd "
+                           "The host at %s cannot be fenced, because its lock of image %s names no client. "
+                           "Bring that member back, or switch its host off and confirm that with \"rbd "
                            "--cluster %s --id %s image-meta set %s/" CEPH_DIRECTORY " " CEPH_OFF "%s true\"",
                            json_text(lock, "address"), image->path, image->cluster, image->user, image->pool,
                            json_text(lock, "id"));
-        add_refusal(image, json_text(lock, "id"), err->text);
     }
     for (char *rest = clients.data; rest != NULL && status == STATUS_OK;) {
         const char *address = strsep(&rest, " ");
@@ -233,129 +184,4 @@ int ceph__break_lock(const struct ceph_image *image, const json_t *lock, bool *b
     }
     *broken = is_gone;
     return STATUS_OK;
-}
-
-/* ---- locks of older versions ---- */
-
-/* Changes `err` only if the volume has a lock that stays without a record. */
-static void record_volume(const struct host *host, const char *volume, struct error *err)
-{
-    struct ceph_disk disk = {0};
-    struct error why = ERROR_INIT;
-    bool exists = true;
-    if (driver__holds_lock(volume) && ceph__read_mark(volume, &disk, ERROR_IGNORED) == STATUS_OK && !disk.recorded &&
-        (*disk.owner != '\0' || ceph__host(host, disk.owner, err) == STATUS_OK) &&
-        ceph__record_mapping(&disk.image, disk.owner, &why) != STATUS_OK && why.code != STATUS_ABORTED &&
-        (ceph__exists(&disk.image, &exists, ERROR_IGNORED) != STATUS_OK || exists)) {
-        *err = why;
-    }
-    own_mount__free(&disk.mount);
-}
-
-static void record_pool(const struct host *host, const char *pool, struct error *err)
-{
-    for (size_t i = 0; i < VOLUME_FOLDERS; i++) {
-        char *directory = xasprintf("%s/storage-pools/%s/%s", host->state_dir, pool, volumes__folder(i));
-        DIR *dir = opendir(directory);
-        for (const struct dirent *entry; dir != NULL && !host->stopping && (entry = readdir(dir)) != NULL;) {
-            char *volume = xasprintf("%s/%s", directory, entry->d_name);
-            if (entry->d_type != DT_LNK) {
-                record_volume(host, volume, err);
-            }
-            free(volume);
-        }
-        if (dir != NULL) {
-            closedir(dir);
-        }
-        free(directory);
-    }
-}
-
-static bool record_pools(const struct host *host)
-{
-    struct error err = ERROR_INIT;
-    char *pools = xasprintf("%s/storage-pools", host->state_dir);
-    DIR *dir = opendir(pools);
-    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
-        if (entry->d_name[0] != '.' && entry->d_type != DT_LNK) {
-            record_pool(host, entry->d_name, &err);
-        }
-    }
-    if (dir != NULL) {
-        closedir(dir);
-    }
-    free(pools);
-    const struct condition condition = {
-        .kind = WARNING_CEPH,
-        .cause = "The member has not recorded its Ceph clients yet, so its volumes cannot fail over.",
-        .fix = "Let the member reach Ceph; \"journalctl -u covey\" there has the details."};
-    if (err.code != STATUS_OK) {
-        log_warn("ceph.clients", "text=\"%s\"", err.text);
-    }
-    (err.code != STATUS_OK ? condition_set : condition_clear)(&condition);
-    return err.code == STATUS_OK;
-}
-
-/* Stays true while Ceph does not answer. */
-static bool is_still_refused(const struct refusal *refusal)
-{
-    const struct ceph_image *image = &refusal->image;
-    json_t *entries = ceph__directory(image, ERROR_IGNORED);
-    json_t *locks = QUERY(image, "rbd", ERROR_IGNORED, "lock", "ls", image->path);
-    const json_t *lock = json_array_get(locks, 0);
-    struct buf clients = {0};
-    bool known = false;
-    const bool refused =
-        entries == NULL || (!str_eq(entry_of(entries, CEPH_OFF, refusal->holder), "true") &&
-                            str_eq(json_text(lock, "id"), refusal->holder) &&
-                            (find_clients(image, lock, &clients, &known, ERROR_IGNORED) != STATUS_OK || !known));
-    buf_free(&clients);
-    json_decref(locks);
-    json_decref(entries);
-    return refused;
-}
-
-static bool has_used_ceph(const struct host *host)
-{
-    char *path = xasprintf("%s/disks/ceph-host", host->state_dir);
-    const bool exists = access(path, F_OK) == 0;
-    free(path);
-    return exists;
-}
-
-/* Only this thread removes refusals, and sets `all_recorded`. */
-static void run_pass(struct host *host, void *unused)
-{
-    if (has_used_ceph(host)) {
-        ceph__check_helper();
-    }
-    const bool all_recorded = old.all_recorded || record_pools(host);
-    pthread_mutex_lock(&old.lock);
-    for (size_t i = old.refusal_count; i > 0 && !host->stopping; i--) {
-        const struct refusal refusal = old.refusals[i - 1];
-        pthread_mutex_unlock(&old.lock);
-        const bool stays = is_still_refused(&refusal);
-        pthread_mutex_lock(&old.lock);
-        if (!stays) {
-            report_refusal(&refusal, NULL);
-            old.refusals[i - 1] = old.refusals[--old.refusal_count];
-        }
-    }
-    old.all_recorded = all_recorded;
-    old.next_pass_ms = time_mono_ms() + RETRY_MS;
-    pthread_mutex_unlock(&old.lock);
-}
-
-void ceph__follow_old_locks(struct host *host)
-{
-    pthread_mutex_lock(&old.lock);
-    if (old.next_pass_ms == 0 && old.refusal_count == 0) { /* resolves the warnings of the previous daemon */
-        conditions_replace(WARNING_CEPH, false, NULL, 0);
-    }
-    if ((!old.all_recorded || ceph__helper_has_failed() || old.refusal_count > 0) &&
-        time_mono_ms() >= old.next_pass_ms &&
-        host__thread(host, run_pass, NULL, ERROR_IGNORED) == STATUS_OK) { /* else the next tick tries again */
-        old.next_pass_ms = INT64_MAX;
-    }
-    pthread_mutex_unlock(&old.lock);
 }

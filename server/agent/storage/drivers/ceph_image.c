@@ -312,23 +312,12 @@ static int map_locked(const struct host *host, const struct ceph_image *image, b
 
 int ceph__map(const struct host *host, const struct ceph_image *image, bool fresh, char **device, struct error *err)
 {
-    struct path_lock own; /* keeps ceph__record_mapping() from recording an older state */
+    struct path_lock own;
     *device = NULL;
     path_lock__take(&own, image->path);
     const int status = map_locked(host, image, fresh, device, err);
     path_lock__release(&own);
     return status;
-}
-
-int ceph__record_mapping(const struct ceph_image *image, const char *owner, struct error *err)
-{
-    struct path_lock own;
-    char *device = NULL;
-    path_lock__take(&own, image->path);
-    const bool failed = find_device(image, &device, err) || ceph__record_client(image, owner, device, err);
-    path_lock__release(&own);
-    free(device);
-    return failed ? (int)err->code : STATUS_OK;
 }
 
 int ceph__unmap(const struct host *host, const struct ceph_image *image, const char *device, const char *owner,

@@ -13,7 +13,7 @@ enum { MARK_BYTES_MAX = 4096 };
 
 int ceph__read_mark(const char *volume, struct ceph_disk *out, struct error *err)
 {
-    enum { CLUSTER, USER, POOL, IMAGE, TYPE, OPTIONS, OWNER, RECORDED, RAW, LINES };
+    enum { CLUSTER, USER, POOL, IMAGE, TYPE, OPTIONS, OWNER, UNUSED, RAW, LINES };
     char *path = xasprintf("%s/" CEPH_MARK, volume), *line[LINES] = {0};
     char *const names[] = {out->image.cluster, out->image.user, out->image.pool};
     struct buf text = {0};
@@ -29,7 +29,6 @@ int ceph__read_mark(const char *volume, struct ceph_disk *out, struct error *err
             snprintf(names[i], CEPH_NAME_BYTES, "%s", line[i]);
         ceph__name(&out->image, line[IMAGE]);
         snprintf(out->owner, sizeof(out->owner), "%s", line[OWNER] ? line[OWNER] : "");
-        out->recorded = !str_empty(line[RECORDED]);
         out->wants_raw = str_eq(line[RAW], RAW_WANTED);
         snprintf(out->raw, sizeof(out->raw), "%s", line[RAW] && !out->wants_raw ? line[RAW] : "");
         out->mount = (struct own_mount){NULL, xstrdup(line[TYPE]), xstrdup(line[OPTIONS] ? line[OPTIONS] : "")};

@@ -1,10 +1,12 @@
 /* The file through which programs use a raw image; see server/helpers/machine/raw_image.h. Any thread; blocks. */
 #include "ceph.h"
+#include "proto/core/cleanup.h"
 #include "proto/core/program.h"
 #include "server/agent/system/conditions.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/step.h"
+#include "server/agent/system/threads.h"
 #include "server/agent/system/tools.h"
 #include "server/helpers/machine/raw_image.h"
 #include <errno.h>
@@ -21,6 +23,7 @@
 #include <unistd.h>
 
 enum {
+    CHECK_AGAIN_MS = 10 * 1000,
     MOUNT_MS_MAX = 30 * 1000,
     RELEASE_MS_MAX = 3000, /* for a process that is about to close the file, or to exit */
     RELEASE_POLL_MS = 10,
@@ -29,6 +32,7 @@ enum {
 };
 
 static _Atomic enum { HELPER_UNTRIED, HELPER_RUNS, HELPER_FAILS } helper_state;
+static _Atomic int64_t next_check_ms; /* 0 before the first check, and INT64_MAX during one */
 
 static bool keeps_waiting(int64_t since_ms)
 {
@@ -54,11 +58,6 @@ static int run_helper(const char *command, const char *image, json_t *in, struct
     return status;
 }
 
-bool ceph__helper_has_failed(void)
-{
-    return atomic_load(&helper_state) == HELPER_FAILS;
-}
-
 /* Only a success is final. */
 bool ceph__check_helper(void)
 {
@@ -77,6 +76,29 @@ bool ceph__check_helper(void)
     free(cause);
     atomic_store(&helper_state, runs ? HELPER_RUNS : HELPER_FAILS);
     return runs;
+}
+
+static void check_in_background(struct host *host, void *unused)
+{
+    AUTO(free_memory) char *path = xasprintf("%s/disks/ceph-host", host->state_dir);
+    if (access(path, F_OK) == 0) {
+        ceph__check_helper();
+    }
+    atomic_store(&next_check_ms, time_mono_ms() + CHECK_AGAIN_MS);
+}
+
+void ceph__follow_helper(struct host *host)
+{
+    const int64_t due_ms = atomic_load(&next_check_ms);
+    if (due_ms == 0) { /* resolves the warnings of the previous daemon */
+        conditions_replace(WARNING_CEPH, false, NULL, 0);
+    } else if (atomic_load(&helper_state) != HELPER_FAILS || time_mono_ms() < due_ms) {
+        return;
+    }
+    atomic_store(&next_check_ms, INT64_MAX);
+    if (host__thread(host, check_in_background, NULL, ERROR_IGNORED) != STATUS_OK) {
+        atomic_store(&next_check_ms, due_ms);
+    }
 }
 
 static int run_server(const char *volume, const struct ceph_disk *disk, struct error *err)

@@ -6,7 +6,7 @@
 
 #include "drivers.h"
 
-/* After the fingerprint in the path of an unpacked image with such a disk, which older versions must not find. */
+/* After the fingerprint in the path of an unpacked image with such a disk. */
 #define RAW_IMAGE_UNPACKED_SUFFIX ".raw"
 
 /* ---- volumes ---- */

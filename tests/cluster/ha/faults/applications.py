@@ -1,5 +1,9 @@
-"""Applications whose health check fails, and options that await a restart."""
+"""Applications whose health check fails, and instances that await a restart."""
+import json
+import pathlib
+
 from faults import Finding, fault, run_fix
+from harness import refused
 from oci_images import application_file
 
 
@@ -26,3 +30,30 @@ def root_becomes_read_only(cluster):
     run_fix(member, problem, ends="pending-option")
     yield
     member.covey("delete", "--force", "sealed")
+
+
+def forget(member, instance, file, field):
+    path = pathlib.Path(member.dir, "containers", instance, file)
+    record = json.loads(path.read_text())
+    del record[field]
+    path.write_text(json.dumps(record))
+
+
+@fault("outdated-start")
+def started_by_an_early_release(cluster):
+    """Release 0.5 recorded no version, and earlier ones did not record the options of devices either."""
+    member, url = cluster[2], "/1.0/instances/early"
+    for name in "early", "recent":
+        member.covey("launch", "busybox", name, "--target", member.name)
+        forget(member, name, "start.json", "version")
+    forget(member, "early", "devices.json", "options")
+    late = {"devices": {"late": {"type": "disk", "source": "tmpfs:", "path": "/late"}}}
+    member.rest.patch("/1.0/instances/recent", late)
+    refused(400, "until the instance is restarted", member.rest.patch, url, late)
+    assert "late" not in member.rest.get(url)["devices"]
+    member.covey("config", "set", "early", "limits.processes=100")
+    problem = yield Finding("outdated-start", "before 0.5", member=member, url=url)
+    run_fix(member, problem, "--force", ends="outdated-start")
+    yield
+    member.rest.patch(url, late)
+    member.covey("delete", "--force", "early", "recent")
