@@ -2,7 +2,7 @@
  * not end while the output waits in a member's memory. The gateway and the command's agent exchange this text, as the
  * `control` of a StreamFrame:
  *
- * 1. The gateway's first frame offers a receipt. Agents before 0.5 ignore the offer.
+ * 1. The gateway's first frame offers a receipt.
  * 2. The agent asks for the receipt in the frame that ends the standard output or error.
  * 3. The gateway sends it when everything is in the client's own socket buffer, or has been read.
  *

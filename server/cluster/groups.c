@@ -76,7 +76,6 @@ static int read_groups(struct sql *sql, void *ud, struct error *err)
         if (status == STATUS_OK) {
             status = read_group_config(sql, read, group, err);
         }
-        /* Without a configuration, the ETag is the one that a leader of an earlier version computes. */
         group->etag = etag_make(read->arena, &group->base, group->n_config > 0 ? "description,members,config" : "description,members");
         read->groups[read->count++] = group;
     }

@@ -107,7 +107,7 @@ static bool read_link(char *path, char text[LINK_BYTES_MAX])
 
 void exit_reason__record_final_stop(const struct host *host, const char *key)
 {
-    char *run = host_run(); /* earlier versions ignore a link that names no run */
+    char *run = host_run();
     write_link(final_stop_path(host, key), run);
     free(run);
 }

@@ -82,8 +82,8 @@ bool instances__alive(int status);
 int instances__check_spec(const InstanceSpec *spec, struct error *err);
 /* The caller frees the result. */
 char *instances__key(const char *project, const char *name);
-/* Returns the name of the directories of the root volume and the logs: the volume's ID, or the key if an older leader
- * sent no ID. The caller frees it. */
+/* Returns the name of the directories of the root volume and the logs: the volume's ID, or the key if the
+ * specification has none. The caller frees it. */
 char *instances__id(const InstanceSpec *spec);
 int instances__status_of(const struct runtime_status *status);
 

@@ -39,7 +39,7 @@
 
 typedef Covey__Internal__V1__VolumeFrame Frame;
 
-#define UPDATE_FORM " update"           /* an earlier version refuses this form, instead of sending everything */
+#define UPDATE_FORM " update"
 #define NAME_MARK VOLUME_MARKS "stream" /* in a received base: the name of its stream */
 
 enum { NAME_RANDOM_BYTES = 8, NAME_BYTES_MAX = 256, WHOLE_PAUSE_MS = 60 * 60 * 1000 };

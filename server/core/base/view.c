@@ -293,7 +293,7 @@ void view_install_after(struct daemon *daemon, const struct view *base, const Co
 
 bool view_follow(struct daemon *daemon, const struct view **last, const Covey__Internal__V1__View *message, bool *growth)
 {
-    /* A stream belongs to one term. A leader of an older version may label its last view with its successor's term. */
+    /* A stream belongs to one term. */
     if (*last != NULL && (*last)->message->term != message->term) {
         return false;
     }

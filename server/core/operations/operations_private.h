@@ -37,7 +37,7 @@ enum {
 };
 
 /* The column may_cancel has this instead of 0 or 1 once a cancellation is accepted. The status stays, because queries
- * and earlier versions take any other for a finished operation. */
+ * take any other for a finished operation. */
 enum { OPERATION_STORED_CANCELLED = 2 };
 
 struct waiter;

@@ -271,7 +271,7 @@ static void store_figures(struct measuring *in)
     for (size_t i = 0; i < fleet->member_count; i++) {
         const Covey__Internal__V1__HostUsage *first = in->first[i], *second = in->second[i];
         if (first == NULL || second == NULL) {
-            continue; /* unreachable or an earlier version: only its instance count is used */
+            continue; /* unreachable: only its instance count is used */
         }
         fleet->members[i].memory = (double)second->memory;
         fleet->members[i].memory_used = (double)second->memory_used;

@@ -14,7 +14,7 @@ enum {
     DESCRIBED_AT_ONCE = 32, /* per call to a member */
     BATCH_BYTES = 4 << 20,  /* of their texts, or of one part */
     BATCH_PAUSE_MS = 50,    /* leaves disk bandwidth for other work */
-    /* A larger description is sent in parts, which members of version 0.1 do not accept. */
+    /* A larger description is sent in parts. */
     WHOLE_BYTES_MAX = CODEC_MESSAGE_MAX - (1 << 20),
 };
 

@@ -1,5 +1,5 @@
-/* Nested btrfs subvolumes in an archive. They are stored as directories with a special owner name. Older versions use
- * numeric owners and so create plain directories, as does a target on another file system. */
+/* Nested btrfs subvolumes in an archive. They are stored as directories with a special owner name.
+ * A target on another file system creates plain directories. */
 #include "entries.h"
 #include <errno.h>
 #include <fcntl.h>

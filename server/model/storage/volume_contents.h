@@ -6,7 +6,7 @@
 #define KEEP_LAST_CONTENTS_KEY "protection.keep_last_contents"
 
 enum contents {
-    CONTENTS_UNKNOWN = 0, /* the volume could not be read, or its member runs an earlier version */
+    CONTENTS_UNKNOWN = 0, /* the volume could not be read */
     CONTENTS_PRESENT = 1,
     CONTENTS_EMPTY = 2, /* a file system has nothing but directories, or a disk nothing but zeros */
 };

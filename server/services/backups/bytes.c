@@ -102,7 +102,7 @@ static int export_file(struct rpc_call *call, const char *id, const char *stem, 
     const char *extension = archive_extension(fd);
     file.name = arena_printf(rpc_arena(call), "%s%s", stem, extension != NULL ? extension : "");
     for (char *at = file.name; (at = strpbrk(at, "\"\\\r\n/;")) != NULL;) {
-        *at = '_'; /* gateways, including those of earlier versions, refuse these characters */
+        *at = '_'; /* gateways refuse these characters */
     }
     head.files = &files;
     head.n_files = 1;

@@ -1,7 +1,7 @@
 /* Values that a released version stored without effect, and the warnings that name them.
  *
  * Setting such a key also stores a marker, `active:KEY`, in the same table; a value without its marker is inactive.
- * A global marker has an empty value, so members of earlier versions neither show it nor get it back in an update. */
+ * A global marker has an empty value. */
 #include "server.h"
 
 #include "server/agent/system/conditions.h"

@@ -1,7 +1,7 @@
 /* See written_addresses.h.
  *
- * A written form that differs from the canonical one is a further row of the local configuration, `written:KEY`, which
- * earlier versions ignore. It counts only while it means the stored address, because joins and recoveries change
+ * A written form that differs from the canonical one is a further row of the local configuration, `written:KEY`.
+ * It counts only while it means the stored address, because joins and recoveries change
  * addresses without it. */
 #include "written_addresses.h"
 

@@ -47,7 +47,7 @@ struct call {
     uint64_t member;
     bool candidate, recorded, due, was_ready;
     char *chassis, *southbound;   /* allocated; NULL unless the member has reported them */
-    int64_t applied;              /* with `chassis`: the heartbeat's number there, or -1 from an older member */
+    int64_t applied;              /* with `chassis`: the heartbeat's number there, or -1 if it has none */
     const char *known_southbound; /* as it is stored */
     struct error err;
 };

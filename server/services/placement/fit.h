@@ -51,7 +51,7 @@ struct fit_host {
     const char *architecture;
     const struct placement_machines *machines;
     const char *missing_volume;      /* an attached volume that the member does not have, or NULL */
-    const struct host_facts *facts;  /* NULL if it has reported none, as a member of version 0.4 */
+    const struct host_facts *facts;  /* NULL if it has reported none */
     const struct need_state *states; /* one for each need, or NULL if there is nothing to say */
 };
 

@@ -61,7 +61,7 @@ int snapshot_target_load(const struct snapshot_owner *owner, struct sql *sql, st
 
 /* ---- operations ---- */
 
-/* The stored request is a list of strings in this order, which members of earlier versions read too. The last one is
+/* The stored request is a list of strings in this order. The last one is
  * present only if the request includes companions. */
 enum { ARG_PROJECT, ARG_OBJECT, ARG_NAME, ARG_OLD_NAME, ARG_COMPANIONS, ARG_COUNT };
 

@@ -2,8 +2,7 @@
  * own since. Every recovery therefore marks each member's local pools as unsearched, and server/ha/recovery removes a
  * mark when it has compared that pool with the database. Until then nothing in the pool is deleted or replaced.
  *
- * A mark is a row of volume_copies, and stands for the pool's unknown volumes. Earlier versions take it for the file of
- * a backup that does not exist, and delete only the row. */
+ * A mark is a row of volume_copies, and stands for the pool's unknown volumes. */
 #ifndef COVEY_SERVER_TRANSFER_UNSEARCHED_H
 #define COVEY_SERVER_TRANSFER_UNSEARCHED_H
 

@@ -58,7 +58,7 @@ static int read_users(struct sql *sql, void *ud, struct error *err)
     return volume_users(sql, in->volume, in->arena, &in->users, &in->user_count, err);
 }
 
-/* Only the leader knows who may learn the instance's name. A member before version 0.5 tells it to everybody. */
+/* Only the leader knows who may learn the instance's name. */
 static int explain_use(struct handover *in, struct error *err)
 {
     Covey__Internal__V1__VolumeUsage *usage = NULL;

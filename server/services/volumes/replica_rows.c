@@ -130,7 +130,7 @@ int replicas_mark(struct sql *sql, const struct replica_filter *filter, enum rep
                     (int64_t)REPLICA_DAMAGED);
 }
 
-/* Takes the place of the fingerprint, which a damaged replica does not need. Earlier versions see only the damage. */
+/* Takes the place of the fingerprint, which a damaged replica does not need. */
 #define MISSING "missing"
 
 int replica_mark_missing(struct sql *sql, const char *volume, struct error *err)

@@ -1,5 +1,5 @@
 /* See rule_store.h. The file's first line is a NetworkRules message in JSON, and each further line a change. It is
- * rewritten as one line when the changes outweigh the first, and at a clean stop, for older versions. */
+ * rewritten as one line when the changes outweigh the first, and at a clean stop. */
 #include "rule_store.h"
 
 #include "proto/rpc/codec.h"

@@ -12,7 +12,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-enum { FLAGS_SHIFT = 32 };       /* the flags share a number with the mode, above the bits that version 0.2 reads */
+enum { FLAGS_SHIFT = 32 };       /* the flags share a number with the mode, above its bits */
 enum { KEEPS_HIDDEN = 1 << 16 }; /* in that number too, above the file's type */
 
 static char attribute_value[XATTR_SIZE_MAX];

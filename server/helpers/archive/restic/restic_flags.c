@@ -2,7 +2,7 @@
  * only the host's root can set. If a volume has any, the snapshot has the file /backup/flags/PREFIX, with a line
  * "FLAGS PATH" or "x NAME VALUE PATH" for each. Names and paths are escaped as in URLs, and values are in base64.
  * restic also misses two rare cases: "t SECONDS NANOSECONDS PATH" is a time that it would restore wrongly, and
- * "l FIRST PATH" is another name of a symbolic link or FIFO. Earlier versions ignore unknown lines. */
+ * "l FIRST PATH" is another name of a symbolic link or FIFO. */
 #include "restic.h"
 
 #include "proto/core/cleanup.h"

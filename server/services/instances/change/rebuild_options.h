@@ -4,7 +4,7 @@
 
 #include "server/services/instances/instance.h"
 
-/* Returns the request as a text for the operation's stored list, or NULL if it has only what older leaders know. */
+/* Returns the request as a text for the operation's stored list, or NULL if the list's other strings say everything. */
 char *rebuild_options_write(const Covey__V1__RebuildInstanceRequest *request, struct arena *arena);
 /* Accepts NULL. Returns NULL with an error. */
 const Covey__V1__RebuildInstanceRequest *rebuild_options_read(const char *text, struct arena *arena, struct error *err);

@@ -250,7 +250,7 @@ static void copy_console_log(const struct live_move *live)
 }
 
 /* Describing the machine also puts its generated CDs into its root volume, whose files travel first. The start on the
- * target repeats the check, so a target that cannot answer, such as one of an earlier version, is not refused here. */
+ * target repeats the check, so a target that cannot answer is not refused here. */
 static int check_hardware(const struct live_move *live, const struct instance *there, struct error *err)
 {
     const struct transfer *root = live->root;

@@ -49,7 +49,7 @@ int held_forgive_deletion(struct held *held, int status, struct error *err)
     return STATUS_OK;
 }
 
-/* A member with version 0.2 cannot tell whether the guest was obeying an earlier run of this operation. */
+/* In a resumed operation, the guest may have been obeying the earlier run. */
 bool held_has_ended(struct held *held)
 {
     return !op_taken_up(held->op) && instance_awaits_deletion(held->instance, held->spec, &held->arena);

@@ -69,7 +69,7 @@ static void await_operation(void *ud);
 /* The failure is final, so it must not look like a lost connection, after which clients repeat the call. */
 static void read_failure(const Covey__V1__Operation *operation, struct error *failure)
 {
-    if (operation->error == NULL) { /* a leader of version 0.3 reports only the text */
+    if (operation->error == NULL) { /* version 0.3 stored only the text */
         error_set(failure, STATUS_FAILED_PRECONDITION, "%s", operation->err);
         return;
     }

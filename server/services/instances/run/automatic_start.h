@@ -13,9 +13,9 @@ enum { ANY_GENERATION = -1 };
 struct start_condition {
     uint64_t member;        /* that must hold the instance; 0 if the start is not automatic */
     int64_t created_ns;     /* distinguishes a new instance with the same name; 0 matches any */
-    int64_t used_ns;        /* the instance must not have been started after this time; older leaders know only this */
+    int64_t used_ns;        /* the instance must not have been started after this time */
     int64_t generation;     /* that the desired power state must still have, or ANY_GENERATION */
-    enum power_event event; /* POWER_RESUME, POWER_AUTOSTART or POWER_BOOT, which is also what older members mean */
+    enum power_event event; /* POWER_RESUME, POWER_AUTOSTART or POWER_BOOT */
 };
 
 /* Requests the start, and does not wait for the operation, which lives in `arena`. */

@@ -33,7 +33,7 @@
 #include <stdcountof.h>
 #include <string.h>
 
-/* Empty arguments at the end are left out, because earlier versions count them. */
+/* Empty arguments at the end are left out. */
 enum { ARG_INSTANCE, ARG_SNAPSHOT, ARG_RAN, ARG_VOLUMES, ARG_DISK_ONLY, ARG_COUNT };
 #define RUNS_FROM_STATE "state"       /* as ARG_RAN, instead of 0 or 1 */
 #define DEPENDENT_VOLUMES "dependent" /* as ARG_VOLUMES, instead of "volumes" for all */
