@@ -26,7 +26,6 @@ export type TrackedOperation = Operation & { project: string };
 export const timeline = new Store<TimelineEntry[]>([]);
 export const operations = new Store<TrackedOperation[]>([]);
 export const lastEvent = new Store<TimelineEntry | undefined>(undefined);
-export const lastFinished = new Store<TrackedOperation | undefined>(undefined);
 /** Increases whenever everything must be loaded: the stream starts without its history, or one change was too large. */
 export const streamEpoch = new Store(0);
 
@@ -43,13 +42,6 @@ function listOperation(operation: TrackedOperation): void {
   operations.set(all.filter((one) => isRunning(one) || ++finished <= FINISHED_OPERATIONS_MAX));
 }
 
-function trackOperation(operation: TrackedOperation): void {
-  listOperation(operation);
-  if (!isRunning(operation)) {
-    lastFinished.set(operation);
-  }
-}
-
 async function loadOperations(): Promise<void> {
   operations.set(operations.value.filter((operation) => !isRunning(operation)));
   const byStatus = await get<Record<string, Operation[]>>(
@@ -57,7 +49,7 @@ async function loadOperations(): Promise<void> {
   );
   for (const operation of Object.values(byStatus).flat()) {
     if (!operations.value.some((known) => known.id === operation.id)) {
-      trackOperation({ ...operation, project: "" });
+      listOperation({ ...operation, project: "" });
     }
   }
 }
@@ -114,7 +106,7 @@ export function followEvents(): () => void {
           streamEpoch.set(streamEpoch.value + 1);
         }
       } else if (message.type === "operation") {
-        trackOperation({ ...(message.metadata as Operation), project: message.project ?? "" });
+        listOperation({ ...(message.metadata as Operation), project: message.project ?? "" });
       } else if (!resume) {
         if (position && position !== message.number) {
           addToTimeline(message);
