@@ -525,7 +525,10 @@ static int finish_upgrade(struct removal *in, struct error *err)
     if (!in->force) {
         return error_set(err, STATUS_UNAVAILABLE, DAEMON_BLOCKED_TEXT);
     }
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, find_read, in, NULL, err) != STATUS_OK) {
+    /* The end of the upgrade cannot be undone, so the removal's refusals come first. */
+    in->spare_images = true;
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, check_read, in, NULL, err) != STATUS_OK ||
+        nouns_check_lost(in->id, in->name, in->host_is_off, err) != STATUS_OK) {
         return (int)err->code;
     }
     return upgrade_finish_without(in->id, in->name, err);

@@ -138,11 +138,20 @@ def last_member_is_lost():
     launch(third, "c", {"replica.members": "1"})
     write_mark(first, "c")
     first.rest.post("/1.0/instances/c/replicas", {})
+    launch(third, "only", {"security.protection.delete": "true"})
     first.upgrade()
+    for words in ("copy", "c", "only", "--refresh"), ("rebuild", "busybox", "only", "--force"):
+        refusal = third.run([f"{CURRENT}/bin/covey", *words], check=False)
+        assert refusal.returncode == 1 and "upgrade all members" in refusal.stderr, refusal
     second.upgrade()
     leftovers.power_off(cluster.members.pop())
     wait_until(lambda: first.members()[third.name]["status"] == "Offline", SECONDS, "the loss")
-    first.covey("cluster", "remove", third.name, "--force", "--host-is-off", "--yes", seconds=3 * SECONDS)
+    assert "could not be run" not in first.covey("doctor", check=False).stdout
+    removal = "cluster", "remove", third.name, "--force", "--host-is-off", "--yes"
+    assert "protect" in first.covey(*removal, check=False).stderr
+    assert first.members()[first.name]["status"] == "Blocked"
+    first.admin("sql", "global", "DELETE FROM instances_config WHERE key = 'security.protection.delete'")
+    first.covey(*removal, seconds=3 * SECONDS)
     wait_until_serving(cluster)
     wait_for_mark(second, "c")
 

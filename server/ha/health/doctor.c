@@ -19,7 +19,8 @@ static void run_checks(struct problems *problems, bool leads)
 {
     struct error err = ERROR_INIT;
     char name[NAME_BYTES_MAX];
-    if (checks_run(leads, &err) == STATUS_OK) {
+    /* A blocked leader may have an older schema than the checks of the database need. */
+    if (checks_run(leads && daemon_phase() != DAEMON_BLOCKED, &err) == STATUS_OK) {
         return;
     }
     daemon_name(the_daemon, name, sizeof name);
