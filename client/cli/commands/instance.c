@@ -242,14 +242,13 @@ static bool is_protected(const json_t *instance)
     return parse_bool(value, &protected) == 0 && protected;
 }
 
-int cli_check_deletable(struct cli *cli, const char *arg, const json_t *instance, struct error *err)
+int cli_check_deletable(const char *arg, const json_t *instance, struct error *err)
 {
-    const char *project = cli_flag(cli, "project");
     if (!is_protected(instance))
         return STATUS_OK;
     error_set(err, STATUS_FAILED_PRECONDITION, "The instance is protected by security.protection.delete");
-    return error_hint(err, "first run \"covey config set %s%s%s security.protection.delete=false\"", arg,
-                      project != NULL ? " --project " : "", project != NULL ? project : "");
+    return error_hint(err, "first set security.protection.delete=false on instance \"%s\" in project \"%s\"", arg,
+                      json_text(instance, "project"));
 }
 
 int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct error *err)
@@ -279,7 +278,7 @@ int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct err
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The instance is currently running, stop it first or pass --force");
     const bool ephemeral = json_is_true(json_object_get(instance, "ephemeral"));
     if (!status && running) /* the server would refuse only after the stop */
-        status = cli_check_deletable(cli, arg, instance, err);
+        status = cli_check_deletable(arg, instance, err);
     if (!status && cli_switch(cli, "volumes"))
         status = own_volumes_find(cli, client, instance, &volumes, err);
     if (!status && running)

@@ -11,7 +11,7 @@ int cli_change_and_wait(struct cli *cli, struct covey_client *client, const char
  * ephemeral instance is not deleted. */
 int cli_stop_and_keep(struct cli *cli, struct covey_client *client, const json_t *instance, struct error *err);
 /* Refuses a protected instance, for a command that would stop or copy it before the server refuses its deletion. */
-int cli_check_deletable(struct cli *cli, const char *arg, const json_t *instance, struct error *err);
+int cli_check_deletable(const char *arg, const json_t *instance, struct error *err);
 /* Deletes the instance or snapshot that `arg` names. With `force`, a running instance is stopped first. */
 int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct error *err);
 struct console_hooks {

@@ -6,7 +6,6 @@
 #include "quota.h"
 #include "server/model/backups/encryption_keys.h"
 #include "server/model/keys/key_table.h"
-#include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
 #include <inttypes.h>
@@ -42,11 +41,10 @@ int data_guard_refuse(const char *project, const char *name, enum data_loss loss
         error_because(err, CAUSE_PROTECTED, STATUS_FAILED_PRECONDITION,
                       "Instance \"%s\" is protected by " DELETE_PROTECTION_KEY ", and %s", name, consequences[loss]);
     }
-    AUTO(arena_clear) struct arena arena;
-    arena_init(&arena);
-    /* Unsetting the key would not override a profile. */
-    return error_hint(err, "first run \"covey config set %s%s " DELETE_PROTECTION_KEY "=false\"", name,
-                      project_option(project, &arena));
+    /* Unsetting the key would not override a profile. A complete command could hit another instance, because the server
+     * knows neither the client's name for it nor the client's current project. */
+    return error_hint(err, "first set " DELETE_PROTECTION_KEY "=false on instance \"%s\" in project \"%s\"", name,
+                      project);
 }
 
 #define SELECT_PROTECTION                                                                                              \

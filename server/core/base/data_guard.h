@@ -28,7 +28,7 @@ enum data_loss {
 
 /* For callers that have the instance's expanded configuration, and only predict the guard's answer. */
 bool data_guard_protects(const struct settings *expanded);
-/* Fails with CAUSE_PROTECTED, and with the command that lifts the protection. */
+/* Fails with CAUSE_PROTECTED, and with the advice on lifting the protection. */
 int data_guard_refuse(const char *project, const char *name, enum data_loss loss, struct error *err);
 /* Refuses a protected instance. One that does not exist has nothing to lose. */
 int data_guard_instance(struct sql *sql, int64_t instance, enum data_loss loss, struct error *err);

@@ -12,7 +12,6 @@
 #include "server/core/base/project.h"
 #include "server/core/base/rehearsal.h"
 #include "server/core/base/strictness.h"
-#include "server/model/keys/project_name.h"
 #include "server/services/guest/deferred_events.h"
 #include "server/services/guest/profile_events.h"
 #include "server/services/instances/admission/admission.h"
@@ -93,9 +92,7 @@ static int check_protection(const struct profile_update *update, struct error *e
         const char *key = lifted.items[i].key;
         if (settings_get(&update->after.config, key) == NULL && !str_eq(key, removed)) {
             return edit_refuse_lifting(
-                key,
-                arena_printf(arena, "covey profile set %s%s", request->name, project_option(update->project, arena)),
-                err);
+                key, arena_printf(arena, "profile \"%s\" in project \"%s\"", request->name, update->project), err);
         }
     }
     return STATUS_OK;

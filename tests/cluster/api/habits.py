@@ -168,7 +168,8 @@ def refused_deletion_leaves_the_instance_running() -> None:
     cluster.import_image()
     member = cluster[1]
     member.covey("launch", "busybox", "web", "-c", "security.protection.delete=true", stdin="")
-    fails(member, "covey config set web security.protection.delete=false", "delete", "web", "--force")
+    fails(member, 'security.protection.delete=false on instance "web" in project "default"',
+          "delete", "web", "--force")
     assert member.rest.get("/1.0/instances/web")["status"] == "Running"
 
 

@@ -4,6 +4,8 @@ import json
 from harness import PASSWORD, Cluster, Member, busybox_image, main, needs_covey, refused, test, wait_until
 
 PROTECTION = "security.protection.delete"
+# No command, which would hit another "db" on the client's default remote or in its current project.
+LIFT = f'first set {PROTECTION}=false on instance "db" in project "default"'
 
 
 def run(member: Member, *commands: str) -> None:
@@ -144,13 +146,13 @@ def protection_guards_every_path():
     for command in ("delete db", "rebuild busybox db", "rebuild db --empty",
                     "storage volume restore default data early",
                     "storage volume copy default/spare default/data --refresh --replace"):
-        fails(member, f"{PROTECTION}=false", command)
+        fails(member, LIFT, command)
 
     fails(member, "without naming it", "profile remove db guarded")
     fails(member, "without naming it", "profile edit guarded", stdin="config: {}")
     run(member, f"config set db {PROTECTION}=true", "profile remove db guarded")
     edited = {"profiles": ["default"], "config": {"user.role": "db"}}
-    fails(member, f"covey config set db {PROTECTION}=false", "config edit db", stdin=json.dumps(edited))
+    fails(member, LIFT, "config edit db", stdin=json.dumps(edited))
     assert read(member, "db") == read_volume(member, "data") == "orders"
     member.lxc("config", "unset", "db", PROTECTION)
     run(member, "rebuild busybox db", "start db", "stop db --force")

@@ -9,13 +9,15 @@ from faults import is_about_the_test_host
 # The operator adds these to a command whose refusal names them.
 CONSENTS = ("--host-is-off", "--accept-loss", "--keep-volumes")
 READS = {"what-if", "list", "show", "info", "status", "doctor", "pull", "console", "--dry-run"}
+SETTING = r'first set (\S+) on instance "([^"]+)" in project "([^"]+)"'  # advice that names no command
 REFUSALS_MAX = 4  # a remedy that is refused in turn is followed to this depth
 REPEAT_SECONDS = 8
 
 
 def commands_in(text):
     """The arguments of the quoted commands that change something, and have no placeholder such as NAME."""
-    quoted = re.findall(r'"covey ([^"]+)"', " ".join(text.split()))
+    text = re.sub(SETTING, r'"covey config set \2 \1 --project \3"', " ".join(text.split()))
+    quoted = re.findall(r'"covey ([^"]+)"', text)
     found = [shlex.split(line) for line in dict.fromkeys(quoted) if not re.search(r"\b[A-Z]{3,}\b", line)]
     return [words for words in found if not READS & set(words)]
 

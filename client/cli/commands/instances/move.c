@@ -183,7 +183,7 @@ static int move_to_server(struct cli *cli, const struct move *move, const char *
     json_auto_t *instance = NULL; /* stays NULL for a snapshot */
     if (strchr(move->name, '/') == NULL &&
         (noun_get_named(cli, &noun_instances, move->from, move->name, &instance, NULL, err) != STATUS_OK ||
-         cli_check_deletable(cli, cli->argv[0], instance, err) != STATUS_OK ||
+         cli_check_deletable(cli->argv[0], instance, err) != STATUS_OK ||
          stop_for_move(cli, move, instance, &stopped, err) != STATUS_OK)) {
         return (int)err->code;
     }

@@ -111,9 +111,9 @@ struct settings edit_lifted_protections(const struct settings *before, const str
     return lifted;
 }
 
-int edit_refuse_lifting(const char *key, const char *command, struct error *err)
+int edit_refuse_lifting(const char *key, const char *object, struct error *err)
 {
     error_because(err, CAUSE_PROTECTED, STATUS_FAILED_PRECONDITION,
                   "This change would also turn %s off, without naming it", key);
-    return error_hint(err, "keep that key, or first run \"%s %s=false\"", command, key);
+    return error_hint(err, "keep that key, or first set %s=false on %s", key, object);
 }

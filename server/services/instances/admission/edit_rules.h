@@ -22,7 +22,7 @@ int edit_keep_records(const struct edit *edit, struct settings *next, struct are
 /* Lists the protections that `before` has and `after` lacks, as keys with the value "true". Both are expanded. */
 struct settings edit_lifted_protections(const struct settings *before, const struct settings *after,
                                         struct arena *arena);
-/* Refuses a change that lifts this protection in passing. `command` lifts it if the setting is appended. */
-int edit_refuse_lifting(const char *key, const char *command, struct error *err);
+/* Refuses a change that lifts this protection in passing. `object` names what has the key, for the advice. */
+int edit_refuse_lifting(const char *key, const char *object, struct error *err);
 
 #endif

@@ -1,5 +1,6 @@
 /* Rebuilds a stopped instance. It gets a new root volume, from an image or empty, and keeps its name, settings and
  * devices. One transaction switches it over, so a crash leaves either the former root or the new one. On the leader. */
+#include "proto/core/hint.h"
 #include "rebuild_options.h"
 #include "server/core/base/data_guard.h"
 #include "server/model/instances/image_requirements.h"
@@ -273,7 +274,8 @@ static int check_rebuild(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     if (snapshots > 0) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot rebuild an instance with snapshots");
+        error_set(err, STATUS_FAILED_PRECONDITION, "Cannot rebuild an instance with snapshots");
+        return error_hint(err, "first delete its snapshots, or create a new instance from the image");
     }
     in->image = "";
     if (rebuild_is_remote(in->source)) {

@@ -14,7 +14,6 @@
 #include "server/core/base/mask.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/strictness.h"
-#include "server/model/keys/project_name.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/edit_rules.h"
 #include "server/services/instances/admission/nics.h"
@@ -150,8 +149,7 @@ static int plan_protection(struct sql *sql, const struct instance_update *update
         const char *key = lifted.items[i].key;
         if (settings_get(&named, key) == NULL && !str_eq(key, edit->removed)) {
             return edit_refuse_lifting(
-                key, arena_printf(arena, "covey config set %s%s", after->name, project_option(after->project, arena)),
-                err);
+                key, arena_printf(arena, "instance \"%s\" in project \"%s\"", after->name, after->project), err);
         }
     }
     return STATUS_OK;
