@@ -9,6 +9,7 @@
 #include "server/core/base/project.h"
 #include "server/model/backups/encryption_keys.h"
 #include "server/model/keys/spelling.h"
+#include "server/services/config/backup_keys.h"
 #include "server/services/config/retry.h"
 #include <stdcountof.h>
 #include <string.h>
@@ -75,7 +76,7 @@ static int read_users(struct sql *sql, void *ud, struct error *err)
         " UNION SELECT 'volumes', p.name, o.name, s.name FROM storage_volumes_config c"
         " JOIN storage_volumes o ON o.id = c.storage_volume_id JOIN storage_pools s ON s.id = o.storage_pool_id"
         " JOIN projects p ON p.id = o.project_id WHERE c.key = ?1 AND c.value = ?2 ORDER BY 1, 2, 3",
-        "ss", "backups.target", in->target->name);
+        "ss", TARGET_USERS_KEY, in->target->name);
     in->target->used_by = NULL;
     in->target->n_used_by = 0;
     while (sql_next(s)) {
@@ -178,6 +179,9 @@ int target_store(struct rpc_call *call, const struct target_update *update, stru
         add_change(&request, arena_printf(arena, RETIRED_KEYS_PREFIX "%s", name), "", arena);
         request.forgetting_target = (char *)name;
     }
+    char *kept[] = {TARGET_USERS_KEY};
+    request.keep = kept;
+    request.n_keep = update->keeps_users ? countof(kept) : 0;
     const struct rpc_options options = {.request_id = rpc_request_id(call), .on_behalf_of = call};
     ProtobufCMessage *response = NULL;
     pthread_mutex_lock(&lock);
@@ -195,7 +199,8 @@ static int delete_backup_target(struct rpc_call *call, const Covey__V1__DeleteBa
                                 Covey__V1__Empty **response, struct error *err, void *ud)
 {
     struct arena *arena = rpc_arena(call);
-    const struct target_update removal = {.name = request->name, .before = bucket_settings(request->name, arena)};
+    const struct target_update removal = {
+        .name = request->name, .before = bucket_settings(request->name, arena), .keeps_users = request->force};
     Target *target = NULL;
     if (show_target(request->name, arena, &target, err) != STATUS_OK) {
         return err->code == STATUS_NOT_FOUND ? config_accept_retry(call, err) : (int)err->code;

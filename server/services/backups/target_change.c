@@ -143,7 +143,9 @@ static int store(struct rpc_call *call, struct draft *draft, const struct settin
         bucket_run("directory-mark", bucket_command(&draft->bucket, "", draft->arena), NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return target_store(call, &(struct target_update){draft->name, *before, draft->keys, draft->forgotten_keys}, err);
+    const struct target_update update = {
+        .name = draft->name, .before = *before, .after = draft->keys, .forgotten_keys = draft->forgotten_keys};
+    return target_store(call, &update, err);
 }
 
 /* ---- the members ---- */
@@ -347,15 +349,27 @@ static bool gives_key(const Covey__V1__CreateBackupTargetRequest *request)
     return false;
 }
 
+/* For a retry. A key is generated only for a target without backups; any other key was given, or had been retired. */
+static bool has_generated_key(const struct draft *draft, const Covey__V1__CreateBackupTargetRequest *request)
+{
+    const struct settings stored = bucket_settings(draft->name, draft->arena);
+    struct bucket bucket;
+    struct target_content content;
+    struct error unknown = ERROR_INIT;
+    return !gives_key(request) &&
+           (bucket_of_settings(draft->name, &stored, draft->arena, &bucket, &unknown) != STATUS_OK ||
+            target_inspect(&bucket, draft->arena, &content, &unknown) != STATUS_OK || content.is_empty);
+}
+
 /* An earlier attempt with the same request ID may have stored the target, with another key than this one generated. */
-static Report *report_stored(struct draft *draft, const Covey__V1__CreateBackupTargetRequest *request)
+static Report *report_stored(struct draft *draft, bool is_generated)
 {
     const struct settings stored = bucket_settings(draft->name, draft->arena);
     const char *format = settings_get(&stored, "format"), *key = settings_get(&stored, "encryption_key");
     if (format != NULL) {
         draft->report->format = (char *)format;
     }
-    if (*encryption_keys_of(key) != '\0' && !gives_key(request)) {
+    if (*encryption_keys_of(key) != '\0' && is_generated) {
         draft->report->encryption_key = (char *)key;
     }
     return draft->report;
@@ -378,7 +392,7 @@ int create_backup_target(struct rpc_call *call, const Covey__V1__CreateBackupTar
         if (config_accept_retry(call, err) != STATUS_OK) {
             return (int)err->code;
         }
-        *response = report_stored(&draft, request);
+        *response = report_stored(&draft, has_generated_key(&draft, request));
         return STATUS_OK;
     }
     if (apply_keys(&draft, &none, request->config, request->n_config, err) != STATUS_OK) {
@@ -398,7 +412,7 @@ int create_backup_target(struct rpc_call *call, const Covey__V1__CreateBackupTar
         (err->cause != CAUSE_CONFLICT || config_accept_retry(call, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    *response = request->dry_run ? draft.report : report_stored(&draft, request);
+    *response = request->dry_run ? draft.report : report_stored(&draft, !str_empty(draft.report->encryption_key));
     return STATUS_OK;
 }
 
@@ -460,6 +474,18 @@ static int accept_retry(struct rpc_call *call, const char *name, Report **respon
     return STATUS_OK;
 }
 
+/* The location of a removed target is unknown, so nothing can tell whether its backups need the keys. */
+static int forget_keys_of_removed(struct rpc_call *call, const Covey__V1__UpdateBackupTargetRequest *request,
+                                  const char *retired, struct error *err)
+{
+    if (request->force) {
+        return target_store(call, &(struct target_update){.name = request->name, .forgotten_keys = retired}, err);
+    }
+    error_set(err, STATUS_FAILED_PRECONDITION, "Backup target \"%.64s\" was removed, and its backups may need the keys",
+              request->name);
+    return error_hint(err, "if you need none of those backups, add --force");
+}
+
 int update_backup_target(struct rpc_call *call, const Covey__V1__UpdateBackupTargetRequest *request, Report **response,
                          struct error *err, void *ud)
 {
@@ -467,11 +493,16 @@ int update_backup_target(struct rpc_call *call, const Covey__V1__UpdateBackupTar
         "url bucket directory path region access_key secret_key session_token ca_cert format encryption_key";
     struct draft draft = draft_begin(call, request->name);
     struct settings before;
+    const char *retired = bucket_retired_keys(request->name, draft.arena);
+    if (request->forget_retired_keys && request->n_config == 0 && *retired != '\0' &&
+        bucket_settings(request->name, draft.arena).count == 0) {
+        *response = draft.report;
+        return forget_keys_of_removed(call, request, retired, err);
+    }
     if (target_find(request->name, draft.arena, &before, err) != STATUS_OK ||
         etag_check(request->if_match, target_etag(&before, draft.arena), err) != STATUS_OK) {
         return accept_retry(call, request->name, response, err);
     }
-    const char *retired = bucket_retired_keys(request->name, draft.arena);
     draft.retired_keys = encryption_keys_join(settings_get(&before, "encryption_key"), retired, draft.arena);
     if (request->update_mask != NULL) {
         settings_overlay(&draft.keys, &before, draft.arena);

@@ -15,15 +15,44 @@ static const char *field_of(const json_t *config, const char *target, const char
 }
 
 /* A target can be defined with one key after another, and stores nothing until it is complete. */
-static bool lacks_key(const json_t *config, const char *target, struct arena *arena)
+static bool is_complete(const json_t *config, const char *target, struct arena *arena)
 {
     static const char *const of_bucket[] = {"url", "bucket", "access_key", "secret_key"};
     bool is_bucket = true;
     for (size_t i = 0; i < countof(of_bucket); i++) {
         is_bucket = is_bucket && *field_of(config, target, of_bucket[i], arena) != '\0';
     }
-    return (is_bucket || *field_of(config, target, "directory", arena) != '\0') &&
-           *field_of(config, target, "encryption_key", arena) == '\0';
+    return is_bucket || *field_of(config, target, "directory", arena) != '\0';
+}
+
+static bool lacks_key(const json_t *config, const char *target, struct arena *arena)
+{
+    return is_complete(config, target, arena) && *field_of(config, target, "encryption_key", arena) == '\0';
+}
+
+static int check_unused(struct sql *sql, const struct backup_keys_change *change, const char *target, struct error *err)
+{
+    int64_t users = 0;
+    if (change->keeps_users || !is_complete(change->before, target, change->arena) ||
+        is_complete(change->after, target, change->arena)) {
+        return STATUS_OK;
+    }
+    if (sql_get_int(sql, &users, err,
+                    "SELECT EXISTS (SELECT 1 FROM instances_config WHERE key = ?1 AND value = ?2)"
+                    " OR EXISTS (SELECT 1 FROM profiles_config WHERE key = ?1 AND value = ?2)"
+                    " OR EXISTS (SELECT 1 FROM storage_volumes_config WHERE key = ?1 AND value = ?2)",
+                    "ss", TARGET_USERS_KEY, target) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (users == 0 && !str_eq(json_text(change->after, "backups.database.target"), target)) {
+        return STATUS_OK;
+    }
+    error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
+                  "Backup target \"%.64s\" is in use, and needs a directory, or url, bucket, access_key and secret_key",
+                  target);
+    return error_hint(err, "keep those keys, or first unset %s",
+                      users > 0 ? TARGET_USERS_KEY " on the instances, profiles and volumes that use it"
+                                : "backups.database.target");
 }
 
 /* A target from before version 0.6 may lack the key already. It keeps working, and a condition reports it. */
@@ -63,6 +92,10 @@ static int retire_keys(struct sql *sql, const struct backup_keys_change *change,
     if (*encryption_keys_without(retired, encryption_keys_join(active, given, arena), arena) != '\0') {
         error_set(err, STATUS_FAILED_PRECONDITION, "Backups in \"%.64s\" may need the keys in %s", target, name);
         error_field(err, "config.%s", name);
+        if (!is_complete(change->before, target, arena)) {
+            return error_hint(err, "if you need none of those backups, edit the removed target with the options "
+                                   "--forget-retired-keys --force");
+        }
         return error_hint(err, "\"covey backup target edit %s --forget-retired-keys\" removes them if none does",
                           target);
     }
@@ -108,8 +141,8 @@ int backup_keys_guard(struct sql *sql, const struct backup_keys_change *change, 
     add_changed_targets(targets, change->after, change->before);
     json_object_foreach(targets, target, unused)
     {
-        if (check_has_key(change, target, err) != STATUS_OK || check_format(change, target, err) != STATUS_OK ||
-            retire_keys(sql, change, target, err) != STATUS_OK) {
+        if (check_unused(sql, change, target, err) != STATUS_OK || check_has_key(change, target, err) != STATUS_OK ||
+            check_format(change, target, err) != STATUS_OK || retire_keys(sql, change, target, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -108,7 +108,7 @@ static int check_receivers(struct sql *sql, const struct set *in, struct error *
 static int guard_backup_keys(struct sql *sql, const struct set *in, const json_t *before, struct error *err)
 {
     json_auto_t *after = read_global(sql, err);
-    const struct backup_keys_change change = {before, after, in->request->forgetting_target, in->arena};
+    const struct backup_keys_change change = {before, after, in->request->forgetting_target, is_named(in->request, TARGET_USERS_KEY), in->arena};
     return after != NULL ? backup_keys_guard(sql, &change, err) : (int)err->code;
 }
 

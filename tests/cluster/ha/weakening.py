@@ -73,12 +73,9 @@ def check_rest(member: Member) -> None:
 
 def check_target(member: Member) -> None:
     key, old, new = "backups.target.off.encryption_key", "a" * 64, "b" * 64
-    directory = member.rest.get("/1.0")["config"]["backups.target.off.directory"]
     warns(member, f"config set {key}={old}")
     warns(member, f"config set {key}={new},{old}")
     warns(member, f"config set {key}={new}")
-    warns(member, "config unset backups.target.off.directory", "lacks backups.target.off.url or .directory")
-    warns(member, f"config set backups.target.off.directory={directory}")
     warns(member, f"config set {key}=none", "stored unencrypted")
 
 
@@ -102,8 +99,7 @@ def weakened_backups_are_warned_of() -> None:
     warns(member, "project set other restricted=true", "its project lacks restricted.backups=allow")
     warns(member, "config unset a --project other backups.schedule")
     warns(member, "config set a --project other backups.schedule=@daily", "Its scheduled backups fail, because its")
-    warns(member, "config set backups.target.off.directory= backups.target.off.encryption_key=",
-          'Instance "b": It is no longer backed up to off')
+    warns(member, "backup target remove off --force", 'Instance "b": It is no longer backed up to off')
     warns(member, "delete b")
 
 

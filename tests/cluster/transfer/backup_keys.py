@@ -59,7 +59,9 @@ def check_retirement(member: Member) -> None:
     directory = member.rest.get(TARGET)["config"]["directory"]
     member.covey("backup", "target", "remove", "off")
     assert member.rest.get("/1.0/backup-targets") == [] and retired(member)[0] == "3" * 64
-    member.covey("backup", "target", "add", "off", directory, stdin="")
+    fails(member, "--forget-retired-keys --force", f"config unset {RETIRED}")
+    fails(member, "add --force", "backup target edit off --forget-retired-keys")
+    assert "3" * 64 not in member.covey("backup", "target", "add", "off", directory, stdin="").stdout
     expect_readable(member, backups)
 
     for key in backups[:-1]:
@@ -67,6 +69,22 @@ def check_retirement(member: Member) -> None:
     member.covey("backup", "target", "edit", "off", "--forget-retired-keys")
     assert retired(member) == []
     expect_readable(member, [backups[-1], back_up(member, VOLUME)])
+
+
+def check_removal(member: Member) -> None:
+    location = "backups.target.off.directory"
+    for use in ("storage volume set default v backups.target=", "profile set default backups.target=",
+                "config set backups.database.target="):
+        member.covey(*f"{use}off".split())
+        fails(member, "is in use", f"config unset {location}")
+        rest = {key: value for key, value in member.rest.get("/1.0")["config"].items() if ".off" not in key}
+        refused(400, "is in use", member.rest.put, "/1.0", {"config": rest})
+        member.covey(*use.split())
+    member.covey("profile", "set", "default", "backups.target=off")
+    member.covey("backup", "target", "remove", "off", "--force")
+    assert retired(member)
+    member.covey("backup", "target", "edit", "off", "--forget-retired-keys", "--force")
+    assert retired(member) == [] and member.rest.get("/1.0/backup-targets") == []
 
 
 @test(240)
@@ -78,6 +96,7 @@ def replaced_keys_still_open_archives() -> None:
     plain = back_up(member, VOLUME)
     assert not plain.endswith(".enc") and not member.rest.get(TARGET)["encrypted"]
     expect_readable(member, [encrypted, plain])
+    check_removal(member)
 
 
 @test(400, cost="costly")
