@@ -12,6 +12,7 @@
 #include "noun.h"
 #include "covey/v1/image.pb-c.h"
 #include "client/cli/core/terminal.h"
+#include "proto/core/hint.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -218,13 +219,40 @@ int run_image_delete(struct cli *cli, struct error *err)
 
 /* ---- aliases of new images ---- */
 
+static bool moves_aliases(struct cli *cli)
+{
+    return cli_switch(cli, "reuse") || str_eq(cli->program, "lxc");
+}
+
+int image_check_aliases(struct cli *cli, struct covey_client *client, struct error *err)
+{
+    const char *aliases[CLI_FLAGS_MAX];
+    const size_t count = moves_aliases(cli) ? 0 : cli_flag_list(cli, "alias", aliases, CLI_FLAGS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        json_auto_t *old = NULL;
+        const int status = cli_call(cli, client, "Images/GetImageAlias", json_pack("{s:s}", "name", aliases[i]), &old, err);
+        if (status == STATUS_OK) {
+            error_set(err, STATUS_ALREADY_EXISTS, "Alias \"%s\" already names the image %.12s", aliases[i],
+                      json_text(old, "target"));
+            return error_hint(err, "choose another alias, or add --reuse to move it to the new image");
+        }
+        if (status != STATUS_NOT_FOUND) {
+            return status;
+        }
+        *err = (struct error)ERROR_INIT;
+    }
+    return STATUS_OK;
+}
+
 int image_add_alias(struct cli *cli, struct covey_client *client, const char *name, const char *fingerprint, struct error *err)
 {
     json_t *old;
     int status = cli_call(cli, client, "Images/GetImageAlias", json_pack("{s:s}", "name", name), &old, err);
-    if (!status) { /* as lxc does: the alias moves to the new image */
+    if (!status) { /* the creation refuses an alias that another image has taken since the check */
+        const bool replaces = moves_aliases(cli) || str_eq(json_text(old, "target"), fingerprint);
         json_decref(old);
-        status = cli_call(cli, client, "Images/DeleteImageAlias", json_pack("{s:s}", "name", name), NULL, err);
+        if (replaces)
+            status = cli_call(cli, client, "Images/DeleteImageAlias", json_pack("{s:s}", "name", name), NULL, err);
     } else if (status == STATUS_NOT_FOUND) {
         status = STATUS_OK;
     }

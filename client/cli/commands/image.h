@@ -11,7 +11,9 @@
 int image_find(struct cli *cli, struct covey_client *client, char **name, struct error *err);
 /* With --vm, refuses the record of a container's image. */
 int image_check_type(struct cli *cli, const json_t *image, struct error *err);
-/* Creates the alias, or moves it from another image. */
+/* Refuses an --alias that exists, unless it may move: with --reuse, or as lxc. */
+int image_check_aliases(struct cli *cli, struct covey_client *client, struct error *err);
+/* Creates the alias, or moves it from another image if it may. */
 int image_add_alias(struct cli *cli, struct covey_client *client, const char *name, const char *fingerprint,
                     struct error *err);
 /* Builds the source with which another server fetches the image that `arg` names. *image is the image's record, or NULL

@@ -1,7 +1,7 @@
 /* Rows of the command table (../table.c): images. */
 {"image", "", "", 0, 0, "",
  "Manage images", NULL},
-{"image import", "", "<file> [<rootfs>] [<remote>:] [<key>=<value>...]", 1, -1, "public,alias",
+{"image import", "", "<file> [<rootfs>] [<remote>:] [<key>=<value>...]", 1, -1, "public,alias,reuse",
  "Import an image from files", run_image_import,
  .description = "Give either a unified image, or the metadata file and the root file system of a split image. A "
                 "disk without metadata, such as a cloud image, becomes the image of a virtual machine. The "

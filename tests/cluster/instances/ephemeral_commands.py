@@ -1,5 +1,20 @@
 """Commands of the client that stop an instance on the way to something else. A stop deletes an ephemeral instance."""
-from harness import Cluster, main, needs_covey, test
+from harness import Cluster, busybox_image, main, needs_covey, test
+
+
+def check_taken_alias(member):
+    def aliases():
+        return {one["name"]: one["target"] for one in member.rest.get("/1.0/images/aliases?recursion=1")}
+
+    before, images = aliases(), member.rest.get("/1.0/images")
+    pid = member.rest.get("/1.0/instances/c/state")["pid"]
+    for command in (("publish", "c", "--force"), ("image", "import", busybox_image())):
+        result = member.covey(*command, "--alias", "new", "--alias", "published", check=False)
+        assert result.returncode == 1 and "add --reuse" in result.stderr, result
+    assert (aliases(), member.rest.get("/1.0/images")) == (before, images)
+    assert member.rest.get("/1.0/instances/c/state")["pid"] == pid
+    member.covey("publish", "copy", "--alias", "published", "--reuse", "--compression", "none")
+    assert aliases()["published"] != before["published"]
 
 
 @test(200)
@@ -21,6 +36,7 @@ def forced_commands_keep_ephemeral_instances():
     member.covey("publish", "c", "--force", "--alias", "published")
     check_kept()
     member.covey("init", "published", "copy")
+    check_taken_alias(member)
     assert read_mark("c") == read_mark("copy") == "kept"
 
     member.covey("rebuild", "busybox", "c", "--force")

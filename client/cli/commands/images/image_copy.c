@@ -378,6 +378,8 @@ int run_publish(struct cli *cli, struct error *err)
         status = cli_resolve(cli, names_target ? cli->argv[1] : NULL, &target, NULL, err);
     for (int i = names_target ? 2 : 1; i < cli->argc && !status; i++)
         status = cli_pair(properties, cli->argv[i], err);
+    if (!status)
+        status = image_check_aliases(cli, target, err);
     const bool snapshot = !status && strchr(name, '/');
     if (!status && !snapshot)
         status = stop_for_publishing(cli, client, name, &stopped, err);

@@ -185,6 +185,7 @@ int run_image_import(struct cli *cli, struct error *err)
     const char *aliases[CLI_FLAGS_MAX];
     const bool imported = parse_arguments(cli, &import, err) == STATUS_OK && check_files(&import, err) == STATUS_OK &&
                           cli_resolve(cli, import.remote, &client, NULL, err) == STATUS_OK &&
+                          image_check_aliases(cli, client, err) == STATUS_OK &&
                           create_image(cli, client, &import, &final, err) == STATUS_OK;
     json_decref(import.properties);
     if (!imported) {
