@@ -357,6 +357,13 @@ def copy_and_delete_take_own_volumes() -> None:
 
     member.covey("copy", "c1", "c2", "--volumes")
     assert set(volumes()) - set(before) == {f"c2-data@{member.name}"} and not snapshots_of(member, "/1.0/instances/c2")
+    attach("c1", "added", "data/sub")
+    member.lxc("copy", "c1", "c2", "--refresh")
+    for path, expected in ("c2", {"added": "c2-data/sub"}), ("c2/snapshots/old", {}):
+        disks = member.rest.get(f"/1.0/instances/{path}")["devices"]
+        assert {name: disk["source"] for name, disk in disks.items()} == expected | {
+            "data": "c2-data", "part": "c2-data/sub", "common": "common", "manual": "manual"}, disks
+    member.covey("config", "device", "remove", "c1", "added")
     member.covey("start", "c1", "c2")
     assert shell(member, "c2", "echo second >>/data/sub/file; cat /part/file").split() == ["first", "second"]
     assert shell(member, "c1", "cat /part/file") == "first"

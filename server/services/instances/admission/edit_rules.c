@@ -6,6 +6,8 @@
 #include "server/model/machines/machine_hardware.h"
 #include "server/model/machines/machine_identity.h"
 #include "server/services/instances/rules.h"
+#include "server/services/volumes/devices.h"
+#include <string.h>
 
 #define UUID_KEY "volatile.uuid"
 
@@ -93,6 +95,58 @@ int edit_keep_records(const struct edit *edit, struct settings *next, struct are
         }
     }
     return STATUS_OK;
+}
+
+/* ---- volumes ---- */
+
+static bool is_same_volume(const struct device_settings *a, const struct device_settings *b, struct arena *arena)
+{
+    const char *name = volume_of_device(a, arena);
+    return name != NULL && str_eq(name, volume_of_device(b, arena)) &&
+           str_eq(settings_get(&a->options, "pool"), settings_get(&b->options, "pool"));
+}
+
+/* The present device of that name, if it attaches another volume than `disk` would. */
+static const struct device_settings *find_displaced(const struct device_set *present,
+                                                    const struct device_settings *disk, struct arena *arena)
+{
+    const struct device_settings *own = devices_find(present, disk->name);
+    const bool is_data_disk =
+        str_eq(settings_get(&disk->options, "type"), "disk") && !str_eq(settings_get(&disk->options, "path"), "/");
+    return is_data_disk && own != NULL && volume_of_device(own, arena) != NULL && !is_same_volume(own, disk, arena)
+               ? own
+               : NULL;
+}
+
+static void add_redirected(struct device_set *out, const struct device_settings *disk,
+                           const struct device_settings *own, const char *source, struct arena *arena)
+{
+    struct settings *options = &devices_add(out, disk->name, arena)->options;
+    settings_overlay(options, &disk->options, arena);
+    settings_set(options, "pool", settings_get(&own->options, "pool"), arena);
+    settings_set(options, "source", source, arena);
+}
+
+struct device_set edit_keep_volumes(const struct device_set *present, const struct device_set *next,
+                                    struct arena *arena)
+{
+    struct device_set kept = {0};
+    for (size_t i = 0; i < next->count; i++) {
+        const struct device_settings *disk = &next->items[i], *own = find_displaced(present, disk, arena);
+        if (own == NULL) {
+            continue;
+        }
+        add_redirected(&kept, disk, own, settings_get(&own->options, "source"), arena);
+        for (size_t k = 0; k < next->count; k++) {
+            const struct device_settings *added = &next->items[k];
+            if (devices_find(present, added->name) == NULL && is_same_volume(added, disk, arena)) {
+                const char *subpath = strchrnul(settings_get(&added->options, "source"), '/');
+                add_redirected(&kept, added, own, arena_printf(arena, "%s%s", volume_of_device(own, arena), subpath),
+                               arena);
+            }
+        }
+    }
+    return kept;
 }
 
 /* ---- protection ---- */

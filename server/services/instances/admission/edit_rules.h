@@ -19,6 +19,11 @@ struct edit {
 /* For a full update: gives `next` the stored records. Refuses a value that a file cannot set as meant. */
 int edit_keep_records(const struct edit *edit, struct settings *next, struct arena *arena, struct error *err);
 
+/* For devices that a refresh brings from the original: a disk keeps the custom volume that it attaches in `present`,
+ * and new disks of the same volume follow it. Returns the devices of `next` that this changes. Both are expanded. */
+struct device_set edit_keep_volumes(const struct device_set *present, const struct device_set *next,
+                                    struct arena *arena);
+
 /* Lists the protections that `before` has and `after` lacks, as keys with the value "true". Both are expanded. */
 struct settings edit_lifted_protections(const struct settings *before, const struct settings *after,
                                         struct arena *arena);

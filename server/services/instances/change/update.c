@@ -155,6 +155,22 @@ static int plan_protection(struct sql *sql, const struct instance_update *update
     return STATUS_OK;
 }
 
+/* A refreshed copy must not begin to write to its original's volumes, whether a device or a profile brings them. */
+static int plan_volumes(struct sql *sql, const struct instance_update *update, const struct change_plan *plan,
+                        struct error *err)
+{
+    struct instance *after = plan->after;
+    struct arena *arena = update->arena;
+    struct spec expanded = {0};
+    if (instance_expand(sql, after->profile_ids, after->profile_count, &after->own, &expanded, arena, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct spec kept = {.devices = edit_keep_volumes(&plan->before->expanded.devices, &expanded.devices, arena)};
+    spec_overlay(&after->own, &kept, arena);
+    return STATUS_OK;
+}
+
 static int plan_profiles(struct sql *sql, const struct instance_update *update, struct instance *after,
                          struct error *err)
 {
@@ -213,6 +229,7 @@ static int complete_plan(struct sql *sql, const struct instance_update *update, 
     if (check_preconditions(update, plan->before, err) != STATUS_OK ||
         plan_settings(sql, update, plan, &edit, err) != STATUS_OK ||
         plan_profiles(sql, update, plan->after, err) != STATUS_OK ||
+        (edit.is_from_origin && plan_volumes(sql, update, plan, err) != STATUS_OK) ||
         plan_protection(sql, update, plan, &edit, err) != STATUS_OK ||
         plan_row(update->request, plan->after, err) != STATUS_OK) {
         return (int)err->code;

@@ -14,6 +14,7 @@
 #include "server/core/base/project.h"
 #include "server/core/operations/interrupt.h"
 #include "server/model/machines/machine_hardware.h"
+#include "server/services/instances/admission/edit_rules.h"
 #include "server/services/instances/apply/disk_size.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/root_transfer.h"
@@ -158,6 +159,28 @@ static void override_profiles(const struct refresh *in)
     }
 }
 
+/* Otherwise the restore of an arriving snapshot would attach the original's volumes instead of the copy's own. */
+static void keep_volumes_in_snapshot(const struct refresh *in, Covey__V1__InstanceSnapshot *was)
+{
+    struct arena *arena = in->arena;
+    struct spec own = {0}, expanded = {0};
+    devices_from_map(&own.devices, was->devices, was->n_devices, arena);
+    devices_from_map(&expanded.devices, was->expanded_devices, was->n_expanded_devices, arena);
+    spec_overlay(&expanded, &own, arena); /* another server may offer only the snapshot's own devices */
+    const struct spec kept = {.devices = edit_keep_volumes(&in->now->expanded.devices, &expanded.devices, arena)};
+    if (kept.devices.count == 0) {
+        return;
+    }
+    spec_overlay(&own, &kept, arena);
+    spec_overlay(&expanded, &kept, arena);
+    spec_finish_expansion(&expanded);
+    was->devices =
+        devices_to_map(&own.devices, &covey__v1__instance_snapshot__devices_entry__descriptor, &was->n_devices, arena);
+    was->expanded_devices =
+        devices_to_map(&expanded.devices, &covey__v1__instance_snapshot__expanded_devices_entry__descriptor,
+                       &was->n_expanded_devices, arena);
+}
+
 /* The transfer has its source, with all snapshots that are wanted. */
 static int transfer_and_switch(struct refresh *in, struct error *err)
 {
@@ -187,6 +210,11 @@ static int transfer_and_switch(struct refresh *in, struct error *err)
     }
     if (in->request->source->override_snapshot_profiles) {
         override_profiles(in);
+    }
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        if (transfer->snapshots[i].recorded) {
+            keep_volumes_in_snapshot(in, transfer->snapshots[i].was);
+        }
     }
     return transfer_write(transfer, "refresh-over", write_switch, in, err);
 }
