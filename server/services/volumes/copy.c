@@ -51,6 +51,29 @@ static int find_source(struct sql *sql, const struct copying *in, const char *na
     return volume_find(sql, &filter, in->arena, out, err);
 }
 
+/* A refresh follows the copy to its member, unless the user has named one. lxc names the source's member by default, so
+ * that one counts only if it has the volume. Restricted clients are strict even if they are lxc. */
+static int find_refreshed(struct sql *sql, struct copying *in, const struct volume *source, struct error *err)
+{
+    struct volume_filter named = {.pool = in->request->pool,
+                                  .project = project_or_default(in->request->project),
+                                  .name = in->request->name,
+                                  .member = in->member};
+    if (in->member != 0) {
+        struct volume *there = NULL;
+        size_t count = 0;
+        if (volumes_load(sql, &named, in->arena, &there, &count, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        const bool may_be_default = in->member == source->member && (!in->strict || in->caller->restricted);
+        if (count > 0 || !may_be_default) {
+            return STATUS_OK;
+        }
+        named.member = 0;
+    }
+    return volume_task_find_refreshed(sql, &named, source, &in->task.member, in->arena, err);
+}
+
 /* Finds the destination. The name must be free there, unless that volume is to be refreshed. */
 static int find_place(struct sql *sql, struct copying *in, struct error *err)
 {
@@ -134,6 +157,9 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     in->task.replace = in->request->source->replace;
     in->task.member = in->member != 0 ? in->member : source->remote ? in->asked : source->member;
     in->task.name = in->request->name;
+    if (in->from->refresh && find_refreshed(sql, in, source, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     /* Clients send the source's configuration. A request without one inherits it. */
     struct settings config = {0};
     settings_from_map(&config, in->request->config, in->request->n_config, in->arena);

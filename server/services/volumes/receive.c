@@ -220,6 +220,14 @@ static int check_source(const Covey__V1__StorageVolumeSource *source, const stru
     return migration_check_pull(source->operation, source->n_secrets, err);
 }
 
+static int find_refreshed(struct sql *sql, void *ud, struct error *err)
+{
+    struct receiving *in = ud;
+    const struct volume_filter named = {
+        .pool = in->request->pool, .project = project_or_default(in->request->project), .name = in->request->name};
+    return volume_task_find_refreshed(sql, &named, NULL, &in->member, in->arena, err);
+}
+
 int volume_receive(struct rpc_call *call, const Request *request, uint64_t member, Covey__V1__Operation **out,
                    struct error *err)
 {
@@ -229,6 +237,10 @@ int volume_receive(struct rpc_call *call, const Request *request, uint64_t membe
                            .targeted = member != 0,
                            .member = member};
     if (member == 0 && volume_default_member(call, request->project, &in.member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (member == 0 && request->source->refresh &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, find_refreshed, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct volume_filter made = {
@@ -246,8 +258,12 @@ int volume_receive(struct rpc_call *call, const Request *request, uint64_t membe
         return (int)err->code;
     }
     if (!member_online(the_daemon, in.member)) {
-        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline",
-                             request->target);
+        const struct view *view = view_get();
+        const Covey__Internal__V1__ViewMember *offline = view_member_by_id(view, in.member);
+        error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline",
+                      offline != NULL ? offline->name : "(unknown)");
+        view_unref(view);
+        return (int)err->code;
     }
     if (is_pushed(request)) {
         source.secrets = migration_new_secrets(&covey__v1__storage_volume_source__secrets_entry__descriptor,

@@ -66,6 +66,10 @@ int volume_switch_content(struct sql *sql, const struct volume *volume, const st
 /* Admits the new or refreshed volume that the request describes. The caller fills in the rest of `admission`. */
 int volume_task_admit(struct sql *sql, const Covey__Internal__V1__VolumeTask *request, const char *content,
                       struct volume_admission admission, struct arena *arena, struct error *err);
+/* For a refresh that names no member: sets *member to the one that has the volume `named`, if any has. Of several such
+ * volumes, only one may be a copy of `source`, which is NULL on another server. */
+int volume_task_find_refreshed(struct sql *sql, const struct volume_filter *named, const struct volume *source,
+                               uint64_t *member, struct arena *arena, struct error *err);
 /* Refuses to refresh a volume that is not a copy of its source. That is `source` in this cluster, and otherwise the
  * sender of `transfer`. Does nothing for a new volume. */
 int volume_task_guard(struct sql *sql, const Covey__Internal__V1__VolumeTask *request, const struct volume *source,

@@ -2,6 +2,8 @@
 #include "guard.h"
 #include "task.h"
 
+#include "proto/core/hint.h"
+
 typedef Covey__Internal__V1__VolumeTask Request;
 
 int volume_task_admit(struct sql *sql, const Request *request, const char *content, struct volume_admission admission,
@@ -22,6 +24,35 @@ int volume_task_admit(struct sql *sql, const Request *request, const char *conte
     admission.next = &next;
     admission.current = refreshed;
     return volume_admit(sql, &admission, err);
+}
+
+int volume_task_find_refreshed(struct sql *sql, const struct volume_filter *named, const struct volume *source,
+                               uint64_t *member, struct arena *arena, struct error *err)
+{
+    struct volume *found = NULL;
+    size_t count = 0, candidates = 0;
+    if (volumes_load(sql, named, arena, &found, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count == 0 || found->remote) {
+        return STATUS_OK;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const char *origin = NULL;
+        if (data_origin_load(sql, DATA_OF_VOLUME, found[i].id, arena, &origin, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (count == 1 || source == NULL || origin == NULL ||
+            str_eq(origin, data_identity_of_volume(source->created_ns, arena))) {
+            *member = found[i].member;
+            candidates++;
+        }
+    }
+    if (candidates == 1) {
+        return STATUS_OK;
+    }
+    error_invalid(err, "target", "More than one cluster member has a volume named \"%s\"", named->name);
+    return error_hint(err, "choose the one to refresh with --destination-target, or rename the others");
 }
 
 int volume_task_guard(struct sql *sql, const Request *request, const struct volume *source,

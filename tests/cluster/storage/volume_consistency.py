@@ -71,6 +71,25 @@ def refresh_replaces_snapshots(one, other):
             {"name": "disk", "source": {"type": "copy", "name": "data", "refresh": True}})
 
 
+def refresh_finds_the_copy(one, two, other):
+    """The copies are on another member than the source, and than the one that is asked."""
+    def places(name):
+        return [volume["location"] for volume in one.rest.get(f"{VOLUMES}?recursion=1") if volume["name"] == name]
+    copy = ("storage", "volume", "copy", "default/data", "default/far")
+    one.covey(*copy, "--destination-target", two.name)
+    for number, client in enumerate((one.covey, one.lxc)):
+        write_note(one, "data", f"refresh {number}")
+        client(*copy, "--refresh")
+        assert places("far") == [two.name] and read_note(two, "far") == f"refresh {number}"
+    one.covey(*copy, "--refresh", "--destination-target", one.name)
+    assert "--destination-target" in one.covey(*copy, "--refresh", check=False).stderr
+
+    migrate(other, "spare", two, "arrived")
+    write_note(other, "spare", "thursday")
+    migrate(other, "spare", one, "arrived", refresh=True)
+    assert places("arrived") == [two.name] and read_note(two, "arrived") == "thursday"
+
+
 def changes_during_move(one, two):
     two.pause()
     try:
@@ -143,6 +162,7 @@ def volume_consistency():
     other.preseed({"config": {"core.https_address": other.core_address},
                    "storage_pools": [{"name": "default", "driver": "dir"}]})
     refresh_replaces_snapshots(cluster[1], other)
+    refresh_finds_the_copy(cluster[1], cluster[2], other)
     changes_during_move(cluster[1], cluster[2])
     without_disk(other)
 
