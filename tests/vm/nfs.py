@@ -271,7 +271,7 @@ def library(cluster, nas):
     covey(first, "backup create t a")
     covey(first, "stop --force a")
     fails(first, "never replaces", "backup restore t nas/media --in-place")
-    fails(first, "The restore is incomplete", "backup restore t a --in-place")
+    fails(first, "The restore would be incomplete", "backup restore t a --in-place")
     covey(first, "backup restore t nas/media restored")
     assert covey(first, "storage volume file pull nas restored/films/one -") == "film\n"
     covey(first, "delete --force a")

@@ -136,6 +136,12 @@ def a_restore_keeps_expired_snapshots_and_names_other_users() -> None:
     run(member, "init --empty reader", "storage volume attach default data reader /data")
     result = member.covey("backup", "restore", "off", "web", "--in-place", "--dry-run", check=False)
     assert "because /1.0/instances/reader uses it too" in result.stderr, result
+    run(member, "config set web user.state=new")
+    result = member.covey("backup", "restore", "off", "web", "--in-place", check=False)
+    assert result.returncode == 1 and "--keep-volumes" in result.stderr, result
+    assert member.rest.get("/1.0/instances/web")["config"]["user.state"] == "new"
+    run(member, "backup restore off web --in-place --keep-volumes")
+    assert "user.state" not in member.rest.get("/1.0/instances/web")["config"]
 
 
 main()

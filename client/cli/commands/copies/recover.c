@@ -129,7 +129,9 @@ static int add_recover_flags(const struct cli *cli, json_t *request, struct erro
             return error_set(err, STATUS_INVALID_ARGUMENT, "The flags must be valid UTF-8");
         }
     }
-    json_object_set_new(request, "allow_incomplete", json_true()); /* to show all notes, and then to fail */
+    /* To show all notes, and then to fail. But an incomplete result must not replace present data. */
+    json_object_set_new(request, "allow_incomplete",
+                        json_boolean(!cli_switch(cli, "recover-in-place") || cli_switch(cli, "host-is-off")));
     return STATUS_OK;
 }
 

@@ -216,6 +216,10 @@ int recovery__find_volumes(struct sql *sql, const struct recovery *recovery, str
 bool recovery__is_backup_of(const struct stored *backup, int64_t origin_ns, int64_t id, int64_t created_ns);
 /* Decides the rest, and tries recovery__store(). Changes nothing, except the copy of an active rehearsal. Blocks. */
 int recovery__plan(struct recovery *recovery, struct error *err);
+/* Whether the plan overwrites an instance or a volume on a member that is online. */
+bool recovery__replaces_data(const struct recovery *recovery);
+/* Refuses a plan that replaces present data with an incomplete result, unless the request accepts that. */
+int recovery__check_complete(const struct recovery *recovery, struct error *err);
 /* Tries recovery__store() again with the same decisions, after the size of a disk has become known. */
 int recovery__try_again(struct recovery *recovery, struct error *err);
 /* Adds a note, whose other fields the caller may set. */

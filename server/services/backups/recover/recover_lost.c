@@ -130,16 +130,12 @@ int recovery__find_lost(struct sql *sql, struct recovery *recovery, struct error
 
 int recovery__check_not_back(const struct recovery *recovery, struct error *err)
 {
-    bool replaces = recovery->root != NULL && recovery->root->present != NULL;
-    for (size_t i = 0; i < recovery->volume_count; i++) {
-        replaces = replaces || recovery->volumes[i].action == RECOVERY_REPLACE;
-    }
     const bool has_moved = recovery->op != NULL && recovery->root != NULL && recovery->root->present != NULL &&
                            op_member(recovery->op) != recovery->member;
     if (has_moved) {
         return error_set(err, STATUS_ABORTED, "The instance has moved or returned during the recovery");
     }
-    if (!replaces || !(recovery->request->host_is_off || recovery->lost.member != 0)) {
+    if (!recovery__replaces_data(recovery) || !(recovery->request->host_is_off || recovery->lost.member != 0)) {
         return STATUS_OK;
     }
     error_set(err, STATUS_FAILED_PRECONDITION, "The restore would overwrite data on %s, which is online",

@@ -452,7 +452,7 @@ static int rehearse_and_recreate(struct recreation *in, struct error *err)
     if (rehearsal_begin(err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = recreate(in, err);
+    const int status = recreate(in, err) == STATUS_OK ? recovery__check_complete(&in->result, err) : (int)err->code;
     rehearsal_end();
     return status != STATUS_OK || in->first->request->dry_run ? status : recreate(in, err);
 }

@@ -634,6 +634,37 @@ int recovery__plan(struct recovery *recovery, struct error *err)
     return run_trial(&in, err) == STATUS_OK ? check_volume_idle(recovery, err) : (int)err->code;
 }
 
+bool recovery__replaces_data(const struct recovery *recovery)
+{
+    bool replaces = recovery->root != NULL && recovery->root->present != NULL;
+    for (size_t i = 0; i < recovery->volume_count; i++) {
+        replaces = replaces || recovery->volumes[i].action == RECOVERY_REPLACE;
+    }
+    return replaces;
+}
+
+int recovery__check_complete(const struct recovery *recovery, struct error *err)
+{
+    if (recovery->request->dry_run || recovery->request->allow_incomplete || !recovery__replaces_data(recovery)) {
+        return STATUS_OK;
+    }
+    for (size_t i = 0; i < recovery->note_count; i++) {
+        const Covey__V1__RecoveryNote *note = recovery->notes[i];
+        if (!note->incomplete) {
+            continue;
+        }
+        error_set(err, STATUS_FAILED_PRECONDITION, "The restore would be incomplete, so nothing was changed: %s",
+                  note->text);
+        if (!str_empty(note->missing_kind)) {
+            return error_hint(err, "create the %s %s%s, or restore a copy under a new name", note->missing_kind,
+                              note->missing_name,
+                              str_eq(note->missing_kind, "volume") ? " and use --keep-volumes" : "");
+        }
+        return error_hint(err, "leave the volumes as they are with --keep-volumes, or restore a copy under a new name");
+    }
+    return STATUS_OK;
+}
+
 int recovery__try_again(struct recovery *recovery, struct error *err)
 {
     return run_trial(&(struct planning){.recovery = recovery}, err);

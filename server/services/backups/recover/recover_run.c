@@ -462,7 +462,8 @@ static int name_full_member(const struct recovery *recovery, struct error *err)
 static int plan_and_restore(struct run *run, struct error *err)
 {
     struct recovery *recovery = &run->recovery;
-    if (recovery__choose(recovery, err) != STATUS_OK || recovery__plan(recovery, err) != STATUS_OK) {
+    if (recovery__choose(recovery, err) != STATUS_OK || recovery__plan(recovery, err) != STATUS_OK ||
+        recovery__check_complete(recovery, err) != STATUS_OK) {
         return (int)err->code;
     }
     show_plan(run->op, recovery__show(recovery));
