@@ -323,7 +323,7 @@ int cli_read_given(struct cli *cli, json_t **given, struct error *err)
     struct buf text = {0};
     *given = NULL;
     int status = has_document(cli) ? cli_read_all(cli->in, &text, err) : STATUS_OK;
-    if (!status && text.len) {
+    if (!status && text.len && !str_eq(text.data, "yes\n")) { /* scripts give that answer to every command that might ask */
         *given = yaml_parse(text.data, text.len, false, err);
         status = !*given                                                ? (int)err->code
                  : json_is_object(*given) || json_is_null(*given) ? STATUS_OK

@@ -80,8 +80,7 @@ def follow_guide(member, heading, key=""):
     said = ""
     for line in commands_of(heading):
         typed = line.replace("/mnt/backups", f"{harness.CURRENT.dir}/backups")
-        reads_settings = re.match(r"covey (profile|launch|init|(storage|storage volume|network) create)", line)
-        answer = key if "target add" in line else "" if reads_settings else "yes\n"
+        answer = key if "target add" in line else "" if line.startswith("covey profile") else "yes\n"
         said += member.run(["bash", "-ec", f"cd {harness.CURRENT.dir}; {typed}"],
                            stdin=answer, env={"PATH": path}, seconds=2 * SECONDS).stdout
     note(f"{heading}\n{said}")
