@@ -171,7 +171,11 @@ int bucket_of_settings(const char *name, const struct settings *keys, struct are
 
 const char *bucket_retired_keys(const char *name, struct arena *arena)
 {
-    return bucket_server_setting(arena_printf(arena, RETIRED_KEYS_PREFIX "%s", name), arena);
+    const struct view *view = view_get(); /* a request's name need not form a valid key */
+    const char *keys = view_config(view, arena_printf(arena, RETIRED_KEYS_PREFIX "%s", name));
+    keys = arena_strdup(arena, keys != NULL ? keys : "");
+    view_unref(view);
+    return keys;
 }
 
 void bucket_add_keys(struct bucket *bucket, const char *keys, struct arena *arena)
