@@ -176,6 +176,7 @@ def check_id_maps(member):
     refused((400, 500), "security.protection.shift", start_with, member, {"security.protection.shift": "true"})
     [program] = glob.glob(f"{member.dir}/storage-pools/default/containers/*/rootfs/probe")[:1]
     assert os.stat(program).st_uid == 5000000
+    member.covey("config", "set", "c", "security.protection.shift=false")
 
 
 def check_proxy_user(member):

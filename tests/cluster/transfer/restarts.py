@@ -43,7 +43,7 @@ def failed_download_keeps_the_former_file() -> None:
     folder = pathlib.Path(member.test.dir, "downloads")
     folder.mkdir()
     commands = (("export", "c1", "export.tar.gz"), ("file", "pull", "c1/bin/busybox", "chosen"),
-                ("file", "pull", "c1/bin/busybox", "."), ("image", "export", "busybox", "image"))
+                ("file", "pull", "c1/bin/busybox", "."), ("image", "export", "busybox", "image.tar.gz"))
 
     def limit_files() -> None:
         signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
