@@ -274,7 +274,7 @@ static int open_export(const char *where, const char *name, size_t files, size_t
     if (!where || (stat(where, &info) == 0 && S_ISDIR(info.st_mode)))
         *path = xasprintf("%s/%s", where ? where : ".", name);
     else if (files == 1)
-        *path = xasprintf("%s%s", where, dot ? dot : "");
+        *path = xasprintf("%s%s", where, dot && !(strlen(where) > strlen(dot) && str_eq(where + strlen(where) - strlen(dot), dot)) ? dot : "");
     else
         *path = xasprintf("%s%s%s", where, index ? ".root" : "", dot ? dot : "");
     const bool is_named = str_eq(*path, where);
