@@ -480,7 +480,7 @@ static void dialogue(void **state)
     assert_non_null(strstr(log, "UpdateCluster {\"server_name\":\"node1\",\"enabled\":true"));
     free(log);
     /* standalone, all defaults but the network */
-    expect_in(run_input("\n\n\n\n\nyes\n\n\npw\npw\n\n\n", "$C admin init"), 0, "Name of the new storage pool [default=default]: ", "");
+    expect_in(run_input("\n\n\n\nno\n\nyes\n\n\npw\npw\n\n\n", "$C admin init"), 0, "Name of the new storage pool [default=default]: ", "");
     logged("\"core.https_address\":\"[::]:8443\"");
     /* the end of the input is no answer */
     expect_in(run_input("yes\n", "$C admin init"), 1, "", "Error: EOF\n");

@@ -26,7 +26,6 @@ static int reset(void **state)
     atomic_store(&w.not_leader_left, 0);
     atomic_store(&w.creates, 0);
     atomic_store(&w.here, false);
-    atomic_store(&w.no_bunches, false);
     return 0;
 }
 
@@ -234,14 +233,6 @@ static void brief_calls_go_in_bunches(void **state)
     atomic_store(&w.here, false); /* there they would take long: each comes back, and goes alone */
     create_many(false, NULL);
     assert_true(atomic_load(&w.route_calls) - routed >= 2 * MANY);
-}
-
-static void member_without_bunches(void **state)
-{
-    atomic_store(&w.route_to, as_member);
-    atomic_store(&w.here, true);
-    atomic_store(&w.no_bunches, true);
-    create_many(false, NULL);
 }
 
 /* The gateway speaks for its clients, one by one, and each may do no more than alone. */
@@ -507,7 +498,6 @@ int main(void)
         cmocka_unit_test_setup(broken_connection_is_tried_again, reset),
         cmocka_unit_test_setup(denied_after_an_unknown_outcome, reset),
         cmocka_unit_test_setup(brief_calls_go_in_bunches, reset),
-        cmocka_unit_test_setup(member_without_bunches, reset),
         cmocka_unit_test_setup(gateway_calls_go_together, reset),
         cmocka_unit_test_setup(bidi_is_pumped, reset),
         cmocka_unit_test_setup(server_stream_is_pumped_with_back_pressure, reset),

@@ -47,7 +47,7 @@ static struct {
     struct rpc_channel *to_local;
     /* what the policy answers */
     _Atomic(struct rpc_channel *) route_to; /* for calls that were not forwarded yet */
-    atomic_bool route_on, always_forward, here, no_bunches;
+    atomic_bool route_on, always_forward, here;
     atomic_int route_calls, not_leader_left;
     struct caller seen; /* of the last Profiles call; read after the call has ended */
     char seen_id[37], seen_cert[2048];
@@ -275,8 +275,7 @@ static bool world_here(void *ud, struct rpc_call *call, const ProtobufCMessage *
 /* A member of a version without bunches. */
 static int world_admit(void *ud, struct rpc_call *call, struct error *err)
 {
-    bool unknown = atomic_load(&w.no_bunches) && strcmp(rpc_call_method(call)->service, "covey.internal.v1.Bunches") == 0;
-    return unknown ? error_set(err, STATUS_UNIMPLEMENTED, "not implemented") : STATUS_OK;
+    return STATUS_OK;
 }
 
 static struct rpc_policy world_policy = {.classify = world_classify, .route = world_route, .here_now = world_here, .admit = world_admit};

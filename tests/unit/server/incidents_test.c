@@ -118,7 +118,7 @@ static void dead_host_is_one_incident(void **state)
     for (size_t i = 0; i < incident->n_steps; i++) {
         assert_int_equal(incident->steps[i]->destructive, i + 1 == incident->n_steps);
     }
-    assert_true(advises(incident, "remove --force node2\". That deletes what exists only there: web."));
+    assert_true(advises(incident, "remove --force --host-is-off node2\". That deletes what exists only there: web."));
 
     world.scene.restore_delay_s = 300;
     incident = expect(1, 0);
