@@ -90,7 +90,7 @@ def setting_without_effect_is_refused() -> None:
     member = Cluster(1)[1]
     run(member, "init --empty c1 -c security.privileged=true", "storage volume create default v",
         "network create direct --type macvlan parent=lo", "profile set default security.secureboot=false")
-    refuses(member, "only virtual machines", "config set c1 security.protection.state=true",
+    refuses(member, "only virtual machines", "config set c1 security.secureboot=true",
             "init --empty c2 -c limits.memory.hugepages=true")
     refuses(member, "has no UID/GID map", "config set c1 security.idmap.isolated=true")
     refuses(member, "would have no effect", "storage set default rsync.bwlimit=1MB",

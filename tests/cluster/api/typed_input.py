@@ -64,7 +64,8 @@ def typed_spellings() -> None:
         for key, typed, stored in cases:
             reply = member.rest.request("PATCH", path, {"config": {key: typed}})
             assert reply.code == (200 if stored else 400), (key, typed, reply.body)
-            assert not stored or member.rest.get(path)["config"][key] == stored, (key, member.rest.get(path))
+            shown = member.rest.get(f"{path}?reveal={key}" if key.endswith("_key") else path)["config"]
+            assert not stored or shown[key] == stored, (key, shown)
     member.lxc("init", "--empty", "c1", "-d", "root,size=2.5 GB", "-c", "limits.memory=1 GiB")
     assert member.rest.get("/1.0/instances/c1")["devices"]["root"]["size"] == "2500MB"
     assert "is empty" in member.covey("config", "set", "backups.target.a.encryption_key=-", stdin="",
