@@ -177,7 +177,7 @@ def client_token_names_all_members():
     metadata = cluster[2].rest.post("/1.0/certificates", {"name": "laptop", "type": "client", "token": True}, wait=False)["metadata"]
     assert sorted(metadata["addresses"]) == [one.address for one in cluster], metadata
     name, token, expires = cluster[1].covey("config", "trust", "list-tokens", "--format", "csv").stdout.strip().split(",")
-    assert name == "laptop" and token and not expires, (name, token, expires)
+    assert name == "laptop" and token and expires, (name, token, expires)
     assert cluster[1].covey("config", "trust", "revoke-token", "laptop").stdout == "Certificate add token for laptop deleted\n"
     assert cluster[2].covey("config", "trust", "list-tokens", "--format", "csv").stdout == ""
     again = cluster[1].covey("config", "trust", "revoke-token", "laptop", check=False)

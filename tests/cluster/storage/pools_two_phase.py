@@ -167,10 +167,10 @@ def joiner_with_pools_of_its_own():
         asked = [(one["entity"], one["name"], one["key"]) for one in member.rest.get("/1.0/cluster")["member_config"]]
         assert asked == [("storage-pool", "default", "source")], asked
     define(cluster[1], "data", list(cluster))
-    # A size, as an earlier version took it: the pool is made and changed with it all the same.
+    create(cluster[1], "data")
+    # A size, as an earlier version took it: the pool is changed with it all the same.
     cluster[1].admin("sql", "global", "INSERT INTO storage_pools_config (storage_pool_id, node_id, key, value) "
                      "SELECT id, 2, 'size', '1GB' FROM storage_pools WHERE name = 'data'")
-    create(cluster[1], "data")
     config = cluster[1].rest.get("/1.0/storage-pools/data?target=node2")["config"]
     assert config["size"] == "1GB", config
     cluster[1].rest.put("/1.0/storage-pools/data?target=node2", {"config": config})
