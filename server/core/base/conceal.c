@@ -5,7 +5,7 @@
 
 static bool is_masked(const struct config_key *key, const char *name, const char *value, struct reader reader)
 {
-    if (key_is_secret(key, value)) {
+    if (key != NULL && key_is_secret(key, value)) {
         const bool is_requested = str_eq(reader.reveal, name) || str_eq(reader.reveal, "*");
         return !reader.may_change || !is_requested || key->secrecy == KEY_WRITE_ONLY;
     }

@@ -116,6 +116,7 @@ static json_t *read_scalar(struct reader *r, const yaml_event_t *event)
     const size_t length = event->data.scalar.length;
     const bool is_plain = event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
     int64_t number = 0;
+    covey_assert(text != NULL);
     r->bytes += length;
     if (length > r->scalar_bytes_max) {
         return refuse(r, event, "a string is too long");

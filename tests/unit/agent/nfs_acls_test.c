@@ -13,11 +13,13 @@
 #define INHERITED_USER ENTRY("\0", "\x80", "\4", "1000")
 #define DENIED_USER ENTRY("\1", "\0", "\4", "1000")
 #define GROUP ENTRY("\0", "\x40", "\4", "1000")
+// NOLINTBEGIN(bugprone-macro-parentheses): `entries` is joined to a string literal
 #define ACL(count, entries)                                                                                            \
     (struct nfs_acl)                                                                                                   \
     {                                                                                                                  \
         (const uint8_t *)NUMBER(count) entries, sizeof(NUMBER(count) entries) - 1                                      \
     }
+// NOLINTEND(bugprone-macro-parentheses)
 
 static void only_new_names_count(void **state)
 {
