@@ -277,7 +277,8 @@ def release_shards_remember_repeats():
 
 @test(120)
 def linter_finds_tests_that_never_run():
-    tree, lint = Tree(), "/usr/bin/env PYTHONPATH=tests/lib /usr/bin/python3 -B tests/linters/lint_suites.py build/release"
+    tree = Tree()
+    lint = "/usr/bin/env PYTHONPATH=tests/lib /usr/bin/python3 -B tests/linters/lint_suites.py build/release"
     assert tree.run(lint) == ""
     tree.write("tests/suites/shards", SUITES["shards"].replace("world tsan\n", "")
                + "[new]\nneeds renamed\n$ tests/soak/deleted\n")

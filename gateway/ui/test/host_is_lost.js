@@ -44,7 +44,7 @@ async function othersMayNot(open) {
     await sees(card(page, "Replicas"), "Usable");
     assert.equal(await button(page, "Promote replica").count(), 0);
     await follow(page, "Cluster");
-    await row(page, "node4").waitFor();
+    await row(page, "node4").first().waitFor();
     assert.equal(await button(page, "Reboot hosts").count(), 0);
     await follow(row(page, "node4"), "node4");
     await card(page, "Details").waitFor();

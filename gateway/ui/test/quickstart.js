@@ -11,5 +11,5 @@ await inBrowser(async (open) => {
   await page.keyboard.type("echo $(hostname)-$((6 * 7))\n");
   await sees(page, "c2-42");
   const [help] = await Promise.all([page.waitForEvent("popup"), follow(page, "Help")]);
-  await help.locator(":target").waitFor();
+  await help.getByText(/^# \w/).waitFor(); // the demo has no site, so it serves the Markdown
 });

@@ -29,7 +29,7 @@ def join_is_not_disturbed():
     joiner.rest.post("/1.0/instances", {"name": "own", "source": source})
     request = {"enabled": True, "server_name": joiner.name, "server_address": joiner.address,
                "cluster_address": target.address, "cluster_password": PASSWORD,
-               "cluster_certificate": target.certificate()}
+               "cluster_certificate": target.certificate(), "discard_data": True}
     crash_at(joiner, "join:completed")
     leader.pause()  # the join waits at its first step
     joiner.rest.put("/1.0/cluster", request, wait=False)

@@ -66,6 +66,7 @@ def web_ui_host_is_lost() -> None:
     shell(first, "shop", "echo paid >/order")
     first.covey("backup", "create", "nas", "shop")
     first.covey("backup", "create", "nas", "default/photos")
+    first.covey("project", "set", "default", "restricted=false")  # The doctor reports that with an operator.
     run_script(cluster, "host_is_lost.js", host=host)
     assert sorted(first.members()) == ["node1", "node2", "node3"]
     assert sorted(replicated.locations(first)) == sorted(replicated.locations(first, "Running")) == ["db", "shop"]
