@@ -3,12 +3,12 @@
 
 #include "members.h"
 #include "proto/core/cleanup.h"
-#include "proto/core/speedup.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/phase.h"
 #include "server/core/base/state.h"
 #include "server/core/warnings/publish.h"
 #include "upgrade.h"
+#include <stdlib.h>
 
 enum {
     PLANNED_MS = 3600 * 1000, /* a longer upgrade is an incident */
@@ -61,7 +61,8 @@ void upgrade_report_wait(int64_t waited_ms)
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     struct condition overdue = {.kind = WARNING_VERSION, .escalation = 1};
-    const char *state = waited_ms >= speedup_shorten(PLANNED_MS) ? upgrade_describe(&arena) : NULL;
+    const int64_t planned_ms = getenv("COVEY_TEST_UPGRADE_OVERDUE") != NULL ? 1 : PLANNED_MS;
+    const char *state = waited_ms >= planned_ms ? upgrade_describe(&arena) : NULL;
     if (state == NULL) {
         condition_clear(&overdue);
         return;

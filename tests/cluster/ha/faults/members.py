@@ -88,7 +88,7 @@ def other_clock(cluster):
 @fault("version")
 def unfinished_upgrade(cluster):
     member = next(one for one in reversed(cluster.members) if one is not cluster.leader())
-    member.extra_environment = {"COVEY_TEST_API_LEVEL_BUMP": "1", "COVEY_TEST_SPEEDUP": "1000"}
+    member.extra_environment = {"COVEY_TEST_API_LEVEL_BUMP": "1", "COVEY_TEST_UPGRADE_OVERDUE": "1"}
     member.stop().start(wait=False)
     yield Finding("version", "more than an hour", member=member, warning=False)  # a blocked member has no metrics
     wait_until(lambda: any("more than an hour" in one["last_message"]
