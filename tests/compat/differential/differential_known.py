@@ -149,6 +149,7 @@ DIFFERENCES = {
     "Incomplete answers": (OTHER_RESULT, []),
     "Shared directories of machines": (OTHER_RESULT, []),
     "Existing files": (OTHER_RESULT, []),
+    "Existing aliases": (OTHER_RESULT, []),
     "Formulas in CSV": (OTHER_RESULT, []),
     "Protected instances": (OTHER_RESULT, []),
     "Pulled links": (OTHER_RESULT, []),
