@@ -160,6 +160,8 @@ const struct flag flag_table[] = {
     {"compression", "compression", 0, "algorithm",
      "gzip, bzip2, xz, lzma, zstd or none, optionally with a level (\"gzip -9\")"},
     {"volumes", "volumes", 0, NULL, "Also delete the writable custom volumes that only this instance attaches"},
+    {"share-volumes", "share-volumes", 0, NULL, "Attach the original's custom volumes instead of copies of them"},
+    {"keep-ports", "keep-ports", 0, NULL, "Keep the exposed ports for the next instance of this name"},
     {"volume-only", "volume-only", 0, NULL, "Omit the volume's snapshots"},
     {"refresh", "refresh", 0, NULL, "Update an existing copy incrementally"},
     {"refresh-replace", "replace", 0, NULL, "With --refresh: erase a target that is not a copy of the source"},
@@ -244,7 +246,7 @@ const struct flag flag_table[] = {
 const size_t flag_table_count = countof(flag_table);
 
 const struct flag_meaning flag_meanings[] = {
-    {"volumes", "copy", "Also copy the writable custom volumes that only this instance attaches, and no snapshots"},
+    {"volumes", "copy", "Copy the writable custom volumes that only this instance attaches; this is the default"},
     {"force", "stop,restart", "Kill the instance's processes instead of shutting it down"},
     {"force", "delete", "Stop a running instance first"},
     {"force", "rebuild,publish", "Stop a running instance, and start it again afterwards"},

@@ -116,10 +116,10 @@
 {"resume", "unpause,unfreeze", "[<remote>:]<instance>...", 0, -1, "all",
  "Let paused instances continue", run_resume,
  .examples = "covey resume web"},
-{"delete", "rm", "[<remote>:]<instance>...", 1, -1, "force,interactive,disk-volumes,volumes",
+{"delete", "rm", "[<remote>:]<instance>...", 1, -1, "force,interactive,disk-volumes,volumes,keep-ports",
  "Delete instances or snapshots", run_delete,
- .description = "Deleting an instance also deletes its snapshots. Its exposed ports stay, and lead to the next "
-                "instance of that name; \"covey unexpose\" withdraws them.",
+ .description = "Deleting an instance also deletes its snapshots, and withdraws its exposed ports. Its custom volumes "
+                "stay unless you add --volumes.",
  .examples = "covey delete web --force\n"
              "covey delete web/snap0"},
 {"rebuild", "", "[<remote>:]<image> [<remote>:]<instance>", 1, 2, "empty,force,discard-data,wait-healthy,healthy-timeout",
@@ -141,12 +141,12 @@
  .examples = "covey move web --target node2 --stateless\n"
              "covey move web --storage fast\n"
              "covey move web other:web"},
-{"export", "", "[<remote>:]<instance> [<file>]", 1, 2, "instance-only,optimized-storage,compression",
+{"export", "", "[<remote>:]<instance> [<file>]", 1, 2, "instance-only,optimized-storage,compression,backup-no-volumes",
  "Export an instance to a backup file", run_export,
- .description = "The backup contains the configuration, the root file system and the snapshots. The default file is "
-                "backup.tar.gz, which must not exist yet, and - writes to standard output.",
+ .description = "The backup contains the configuration, the root file system, the instance's own volumes and the "
+                "snapshots. The default file is backup.tar.gz, which must not exist yet, and - writes to standard output.",
  .examples = "covey export web web.tar.zst --compression zstd"},
-{"import", "", "[<remote>:] <file> [<name>]", 1, 3, "storage,target,config,device",
+{"import", "", "[<remote>:] <file> [<name>]", 1, 3, "storage,target,config,device,share-volumes",
  "Create an instance from a backup, a disk or an OVA", run_import,
  .description = "Accepts backups of covey, LXD, Incus and Proxmox VE (vzdump and .vma). The profiles and networks "
                 "that the instance uses must exist. "
@@ -157,9 +157,10 @@
              "covey import appliance.ova mail"},
 {"copy", "cp", "[<remote>:]<instance>[/<snapshot>] [[<remote>:]<name>]", 1, 2,
  "allow-inconsistent,target,instance-only,config,device,profile,no-profiles,ephemeral,storage,refresh,"
- "refresh-exclude-older,refresh-replace,target-project,image-mode,stateless-start,volumes",
+ "refresh-exclude-older,refresh-replace,target-project,image-mode,stateless-start,volumes,share-volumes",
  "Copy an instance or a snapshot to a new instance", run_copy,
- .description = "The copy gets new MAC addresses. With --refresh, an existing copy is updated incrementally. "
+ .description = "The copy gets new MAC addresses, and copies of the writable custom volumes that only the original "
+                "attaches. With --refresh, an existing copy is updated incrementally. "
                 "An instance that is not a copy of the source needs --replace, and a protected one is refused.",
  .examples = "covey copy web/snap0 test\n"
              "covey copy web other:web --refresh"},
@@ -168,10 +169,10 @@
  .description = "A snapshot keeps the present state of an instance in its storage pool, so that you can undo a change. "
                 "Without a name, the snapshot is named according to the instance's snapshots.pattern key.\n"
                 "Put list, restore or delete before the instance to work with its snapshots. A restore loses all "
-                "changes that were made after the snapshot, and does not ask. If an instance has the name of one of "
+                "changes that were made after the snapshot, also in the instance's own volumes. If an instance has the name of one of "
                 "these verbs, and only one argument follows, the command takes a snapshot of that instance.",
  .examples = "covey snapshot web before-upgrade --no-expiry\n"
-             "covey snapshot db --disk-volumes all-exclusive\n"
+             "covey snapshot db --disk-volumes root\n"
              "covey snapshot list web\n"
              "covey snapshot restore web before-upgrade\n"
              "covey snapshot delete web before-upgrade"},
