@@ -11,6 +11,7 @@
 #include "server/services/placement/candidates.h"
 #include "server/services/pools/remote.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 #include "sharing.h"
 #include <stdlib.h>
 #include <string.h>
@@ -152,8 +153,8 @@ static int find_targets(struct sql *sql, struct fleet_loading *in, const struct 
     struct volume *followers = NULL;
     size_t count = 0;
     struct spec bound = instance->expanded;
-    if (volumes_following(sql, instance->project_id, instance->id, instance->member, &bound, in->arena, &followers,
-                          &count, err) != STATUS_OK) {
+    if (volumes_that_follow(sql, instance->project_id, instance->id, instance->member, &bound, in->arena, &followers,
+                            &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (count > 0) {

@@ -4,6 +4,7 @@
 
 #include "server/model/storage/hidden_user.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 #include "server/services/volumes/volumes.h"
 
 static uint64_t member_of(const struct instance *instance, const struct placement_assumptions *assumed)
@@ -96,8 +97,8 @@ static int read_without_followers(struct sql *sql, void *ud, struct error *err)
     const struct instance *instance = in->held->instance;
     struct volume *followers = NULL;
     size_t count = 0;
-    const int status = volumes_following(sql, instance->project_id, instance->id, instance->member, &instance->expanded,
-                                         &in->held->arena, &followers, &count, err);
+    const int status = volumes_that_follow(sql, instance->project_id, instance->id, instance->member,
+                                           &instance->expanded, &in->held->arena, &followers, &count, err);
     in->out->devices = volumes_other_devices(&instance->expanded.devices, followers, count, &in->held->arena);
     return status;
 }
@@ -105,7 +106,7 @@ static int read_without_followers(struct sql *sql, void *ud, struct error *err)
 int held_without_followers(struct held *held, struct spec *out, struct error *err)
 {
     *out = held->instance->expanded;
-    if (!volumes_may_follow(held->instance->type, out)) {
+    if (!volumes_any_attached(&out->devices, &held->arena)) {
         return STATUS_OK;
     }
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_without_followers, &(struct reduction){held, out}, NULL, err);

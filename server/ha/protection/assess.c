@@ -10,6 +10,7 @@
 #include "server/services/pools/remote.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 #include <inttypes.h>
 
 bool protection__has_backups(const struct protection *protection)
@@ -193,26 +194,24 @@ static int find_freeze_gap(struct sql *sql, struct protection *out, struct arena
     return STATUS_OK;
 }
 
-static void find_replica_gap(struct protection *out, const struct volume *volume, struct arena *arena)
+static int find_replica_gap(struct sql *sql, struct protection *out, const struct volume *volume, struct arena *arena,
+                            struct error *err)
 {
-    for (size_t i = 0; i < out->followers.count; i++) {
-        if (out->followers.volumes[i].id == volume->id) {
-            return;
-        }
-    }
     const struct instance *instance = out->instance;
-    bool may_follow = volume->block ? volumes_all_disks_follow(instance->type, &instance->expanded.config)
-                                    : config_flag(&instance->expanded.config, VOLUMES_FOLLOW, false) != 0;
-    for (size_t i = 0; i < instance->expanded.devices.count && !may_follow; i++) {
-        const struct device_settings *device = &instance->expanded.devices.items[i];
-        may_follow = volume_is_dependent(device) && str_eq(volume_of_device(device, arena), volume->name);
+    enum volume_relation relation;
+    if (volume_relation_find(sql, volume, instance->id, &instance->expanded, arena, &relation, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (volume_relation_follows(relation)) {
+        return STATUS_OK;
     }
     const char *text =
         arena_printf(arena, "The volume %s/%s is not replicated, because %s.%s", volume->pool, volume->name,
-                     may_follow ? "another instance attaches it too" : VOLUMES_FOLLOW " is not true",
+                     volume_relation_reason(relation),
                      out->possible_replicas > 0 ? " A failover attaches another member's volume of that name." : "");
     add_gap(out, (struct protection_gap){GAP_FAILOVER, arena_printf(arena, "replica %" PRId64, volume->id), text},
             arena);
+    return STATUS_OK;
 }
 
 static void find_host_paths(struct protection *out, struct arena *arena)
@@ -284,8 +283,9 @@ int protection__assess(struct sql *sql, const struct instance *instance, const s
         if (protection__has_backups(out)) {
             find_backup_gap(out, one, arena);
         }
-        if (out->wanted_replicas > 0 && !one->volume->remote) {
-            find_replica_gap(out, one->volume, arena);
+        if (out->wanted_replicas > 0 && !one->volume->remote &&
+            find_replica_gap(sql, out, one->volume, arena, err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
     find_host_paths(out, arena);

@@ -6,11 +6,12 @@
 #include "server/services/instances/apply/pending.h"
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/volumes/admission.h"
-#include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 #include <stdlib.h>
 #include <string.h>
 
-/* No other key is ever changed, whatever a record says. Both lists are sorted. */
+/* No other key is ever changed, whatever a record says. Both lists are sorted. Only the records of earlier
+ * versions have volumes.follow. */
 static const char *const instance_key_names[] = {
     "backups.freeze",  "backups.keep",     "backups.schedule", "backups.target",
     "replica.members", "replica.schedule", VOLUMES_FOLLOW,     NULL};

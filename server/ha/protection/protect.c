@@ -15,7 +15,6 @@
 #include "server/services/backups/set.h"
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/pools/pools.h"
-#include "server/services/volumes/devices.h"
 #include <inttypes.h>
 #include <string.h>
 
@@ -108,9 +107,6 @@ static int choose_replicas(struct sql *sql, struct protection_plan *plan, struct
     struct arena *arena = plan->arena;
     struct followers followers;
     struct pool_abilities pools;
-    if (config_flag(&step->next.expanded.config, VOLUMES_FOLLOW, false) == 0) { /* also for volumes that come later */
-        protection__set(plan, step, VOLUMES_FOLLOW, "true");
-    }
     if (choose_count(sql, plan, step, err) != STATUS_OK ||
         followers_load(sql, &step->next, arena, &followers, err) != STATUS_OK ||
         read_abilities(sql, &step->next, followers.volumes, followers.count, arena, &pools, err) != STATUS_OK) {

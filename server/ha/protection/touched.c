@@ -6,6 +6,7 @@
 #include "server/services/instances/instance.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 #include "server/services/volumes/volumes.h"
 
 #include <stdcountof.h>

@@ -3,14 +3,15 @@
 
 #include "server/model/devices/volume_source.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 #include "server/services/volumes/reserved.h"
 
 int followers_load(struct sql *sql, const struct instance *instance, struct arena *arena, struct followers *out,
                    struct error *err)
 {
     *out = (struct followers){0};
-    if (volumes_following(sql, instance->project_id, instance->id, instance->member, &instance->expanded, arena,
-                          &out->volumes, &out->count, err) != STATUS_OK) {
+    if (volumes_that_follow(sql, instance->project_id, instance->id, instance->member, &instance->expanded, arena,
+                            &out->volumes, &out->count, err) != STATUS_OK) {
         return (int)err->code;
     }
     return reserved_volumes_add_replicated(sql, instance->id, arena, &out->volumes, &out->count, err);

@@ -1,4 +1,4 @@
-/* The custom volumes that are replicated with an instance (volumes.follow), and what they mean for placement. Inside
+/* The custom volumes that are replicated with an instance, and what they mean for placement. Inside
  * transactions; everything lives in the given arena. */
 #ifndef COVEY_SERVER_REPLICAS_FOLLOWERS_H
 #define COVEY_SERVER_REPLICAS_FOLLOWERS_H

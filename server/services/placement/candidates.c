@@ -18,6 +18,7 @@
 #include "server/services/networks/addresses/proxy_ports.h"
 #include "server/services/networks/addresses/proxy_tenants.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 #include "turn.h"
 #include <stdlib.h>
 #include <string.h>
@@ -325,9 +326,9 @@ static int load_volumes(struct sql *sql, struct placement_query *query, struct a
         return STATUS_OK;
     }
     if (query->moves_from != 0 && has_id(query->online.ids, query->online.count, query->moves_from) &&
-        volumes_following(sql, query->project, query->instance, query->moves_from,
-                          &(const struct spec){.config = *query->config, .devices = *query->devices}, arena, &following,
-                          &count, err) != STATUS_OK) {
+        volumes_that_follow(sql, query->project, query->instance, query->moves_from,
+                            &(const struct spec){.config = *query->config, .devices = *query->devices}, arena,
+                            &following, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct device_set others = volumes_other_devices(query->devices, following, count, arena);
@@ -470,7 +471,7 @@ int placement_check_rules(const struct placement_member *member, struct error *e
                          "Cluster member \"%s\" does not have the storage volume \"%s\"", member->name, member->lacks);
     }
     if (member->volume_taken != NULL) {
-        return volumes_refuse_taken(member->name, member->volume_taken, err);
+        return volumes_refuse_namesake(member->name, member->volume_taken, err);
     }
     if (member->together_forbids) {
         return error_because(

@@ -3,6 +3,7 @@
 
 #include "devices.h"
 #include "nfs.h"
+#include "proto/core/hint.h"
 #include "volumes.h"
 
 /* What the instance's disks of one volume have in common. */
@@ -143,6 +144,15 @@ int volumes_that_follow(struct sql *sql, int64_t project, int64_t instance, uint
                         struct error *err)
 {
     return list_selected(sql, project, instance, member, expanded, follows, arena, out, count, err);
+}
+
+int volumes_refuse_namesake(const char *member, const char *name, struct error *err)
+{
+    error_set(
+        err, STATUS_FAILED_PRECONDITION,
+        "The storage volume \"%s\" follows the instance, but cluster member \"%s\" already has a volume of that name",
+        name, member);
+    return error_hint(err, "rename one of the two volumes, or set " VOLUMES_FOLLOW "=false to use the other one there");
 }
 
 int volumes_not_own(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,

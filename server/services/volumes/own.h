@@ -48,6 +48,8 @@ bool volume_relation_follows(enum volume_relation relation);
 int volumes_that_follow(struct sql *sql, int64_t project, int64_t instance, uint64_t member,
                         const struct spec *expanded, struct arena *arena, struct volume **out, size_t *count,
                         struct error *err);
+/* FAILED_PRECONDITION, because the member has another volume with the name of one that follows the instance. */
+int volumes_refuse_namesake(const char *member, const char *name, struct error *err);
 /* Whether a disk attaches a custom volume. Without one, all these lists are empty. Pure. */
 bool volumes_any_attached(const struct device_set *devices, struct arena *arena);
 

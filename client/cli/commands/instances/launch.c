@@ -175,7 +175,6 @@ static void add_volume_disk(struct launch *launch, json_t *request, const char *
     }
     json_decref(volume);
     json_object_set_new(is_missing ? launch->missing : json_object_get(request, "devices"), name, disk);
-    json_object_update_missing_new(json_object_get(request, "config"), json_pack("{s:s}", "volumes.follow", "true"));
 }
 
 static int add_volume(struct launch *launch, json_t *request, const char *pool, const char *text, struct arena *arena,

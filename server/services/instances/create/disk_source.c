@@ -288,11 +288,6 @@ static int add_hardware(struct sql *sql, struct creation *creation, struct error
         return (int)err->code;
     }
     foreign_add_settings(upload->foreign, upload->pool, &profiles.devices, &creation->own, creation->arena);
-    /* The mount points are part of the container, as the further disks of a machine are without this key. */
-    if (upload->foreign->container && upload->foreign->n_drives > 1 &&
-        settings_get(&profiles.config, VOLUMES_FOLLOW) == NULL) {
-        settings_set(&creation->own.config, VOLUMES_FOLLOW, "true", creation->arena);
-    }
     if (smbios_uuid_keep_own(sql, 0, &(struct settings){0}, &creation->own.config, creation->arena, err) != STATUS_OK ||
         drop_low_level(sql, creation, err) != STATUS_OK) {
         return (int)err->code;

@@ -4,6 +4,7 @@
 
 #include "server/services/transfer/passes.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 #include "server/services/volumes/task.h"
 
 struct follower {
@@ -59,8 +60,7 @@ int cargo_lock(struct cargo *cargo, struct op *op, const struct instance *instan
 {
     struct search search = {cargo, instance->id};
     *cargo = (struct cargo){.op = op, .to = to};
-    if (to->abandoned || (to->more == NULL && to->project == NULL && !to->live &&
-                          !volumes_may_follow(instance->type, &instance->expanded))) { /* most moves need no read */
+    if (to->abandoned || !volumes_any_attached(&instance->expanded.devices, op_arena(op))) {
         return STATUS_OK;
     }
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_followers, &search, NULL, err) != STATUS_OK) {

@@ -1,5 +1,5 @@
 /* The data that a move copies: the root volume, unless it stays in a shared pool, and the custom volumes that follow
- * the instance (volumes.follow), each with its snapshots. Thread: the operation's. */
+ * the instance, each with its snapshots. Thread: the operation's. */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_MOVE_CARGO_H
 #define COVEY_SERVER_SERVICES_INSTANCES_MOVE_CARGO_H
 

@@ -11,6 +11,7 @@
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 #include "server/services/volumes/volumes.h"
 #include <stdlib.h>
 #include <string.h>
@@ -157,12 +158,12 @@ int destination_followers(struct sql *sql, const struct instance *now, const str
          project_of_feature(sql, there->project_id, feature) != project_of_feature(sql, now->project_id, feature))) {
         return STATUS_OK;
     }
-    if (volumes_following(sql, now->project_id, now->id, now->member, &there->expanded, arena, out, count, err) !=
+    if (volumes_that_follow(sql, now->project_id, now->id, now->member, &there->expanded, arena, out, count, err) !=
             STATUS_OK ||
         volumes_taken(sql, *out, *count, there->member, &taken, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return taken == NULL ? STATUS_OK : volumes_refuse_taken(there->member_name, taken, err);
+    return taken == NULL ? STATUS_OK : volumes_refuse_namesake(there->member_name, taken, err);
 }
 
 static bool has_namesake(const struct volume *volume, const struct volume *others, size_t count)

@@ -8,7 +8,7 @@
 #include "server/services/instances/read/disk_usage.h"
 #include "server/services/placement/machine_hosts.h"
 #include "server/services/pools/pools.h"
-#include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 #include "server/services/volumes/volumes.h"
 
 static void fill_query(struct target_choice *choice)
@@ -59,8 +59,8 @@ static int read_moved_data(struct sql *sql, void *ud, struct error *err)
     struct target_choice *choice = in->choice;
     const struct instance *who = choice->instance;
     if (pool_is_remote(sql, who->pool_id, &in->root_is_shared, err) != STATUS_OK ||
-        volumes_following(sql, who->project_id, who->id, who->member, &who->expanded, choice->arena, &in->followers,
-                          &in->count, err) != STATUS_OK) {
+        volumes_that_follow(sql, who->project_id, who->id, who->member, &who->expanded, choice->arena, &in->followers,
+                            &in->count, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *row = sql_query(sql,

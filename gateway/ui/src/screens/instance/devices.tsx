@@ -17,7 +17,6 @@ import {
   CONTENT_TYPES,
   type PoolVolume,
   attachesVolume,
-  attachesVolumes,
   isAttachedBy,
   isSharedDriver,
   isUsableOn,
@@ -43,7 +42,7 @@ interface Props {
 
 function attach(
   instance: Instance,
-  volume: Pick<PoolVolume, "pool" | "name" | "content_type">,
+  volume: Pick<PoolVolume, "pool" | "name">,
   options: Config,
 ): Promise<unknown> {
   return update<Instance, UpdateInstanceRequest>(instanceUrl(instance), (stored) => {
@@ -53,11 +52,7 @@ function attach(
       name = `${stem}-${number}`;
     }
     const device = { type: "disk", pool: volume.pool, source: volume.name, ...options };
-    // As at a launch: otherwise the first volume would tie the instance to its member.
-    const follows = !attachesVolumes(stored.expanded_devices) && !("volumes.follow" in stored.expanded_config);
-    const config: Config =
-      follows && volume.content_type !== "iso" ? { ...stored.config, "volumes.follow": "true" } : stored.config;
-    return { ...stored, config, devices: { ...stored.devices, [name]: device } };
+    return { ...stored, devices: { ...stored.devices, [name]: device } };
   });
 }
 
@@ -141,7 +136,7 @@ function VolumeDialog({ instance }: Props): JSX.Element {
       content_type: newType,
       config: size ? { size } : {},
     });
-    return attach(instance, { pool, name, content_type: newType }, options).catch(async (error: unknown) => {
+    return attach(instance, { pool, name }, options).catch(async (error: unknown) => {
       throw new Error(`${messageOf(error)}; ${await undoCreations([volumeUrl({ pool, project, name, location })])}`);
     });
   };

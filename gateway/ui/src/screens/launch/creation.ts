@@ -162,7 +162,7 @@ export async function withOptions(
       disks.fillable.push(name);
     }
   }
-  return { config: { ...(given.some(({ pool }) => pool) && { "volumes.follow": "true" }), ...config }, devices, disks };
+  return { config, devices, disks };
 }
 
 interface Creation {
