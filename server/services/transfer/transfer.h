@@ -73,10 +73,14 @@ struct transfer {
     const char *image;
     const char *upload;
     Covey__Internal__V1__UploadedDisk *disk; /* in that upload, if it is no backup */
+    unsigned carried; /* the number, from 1, of a custom volume that comes with an instance's backup or migration */
     struct restore_route *restore;
     const Covey__Internal__V1__MigrationOffer *offer;
     const char *sender_id_map;      /* optional: volatile.idmap.last of a custom volume from another server */
     ProtobufCBinaryData hard_links; /* optional: see covey.v1.InstanceSource */
+    uint32_t *wanted_carried;       /* these three: see TakeMigrationRequest */
+    size_t wanted_carried_count;
+    bool chooses_carried;
     bool peer_waits;                /* a session with another server is open */
 
     enum { PASSES_NONE, PASSES_STREAMED, PASSES_FILES } passes; /* see passes.h */
