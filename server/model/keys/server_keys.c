@@ -11,6 +11,7 @@
 #include "proto/core/size.h"
 #include "server/model/address.h"
 #include "server/model/backups/bucket_rules.h"
+#include "server/model/backups/target_reference.h"
 #include "server/model/instances/instance_sizes.h"
 #include "server/model/machines/machine_cpu.h"
 #include "server/model/schedule.h"
@@ -268,6 +269,7 @@ static const struct value_type backup_percent = {VALUE_INTEGER, "Value must be b
                                                  .max = 100};
 static const struct value_type backup_schedule = {VALUE_STRING, .check = schedule_check_backups};
 static const struct value_type bucket_name = {VALUE_STRING, .check = bucket_name_check};
+static const struct value_type database_target = {VALUE_STRING, .check = target_reference_check};
 static const struct value_type bucket_path = {VALUE_STRING, .check = bucket_path_check};
 static const struct value_type bucket_word = {VALUE_STRING, .check = bucket_word_check};
 static const struct value_type bucket_token = {VALUE_STRING, .check = bucket_token_check};
@@ -390,7 +392,7 @@ static const struct config_key server_rows[] = {
     {"backups.database.schedule", &backup_schedule, "@daily", KEY_LIVE,
      "When to send the database to `backups.database.target`: an alias or a five-field cron expression.",
      .later = true},
-    {"backups.database.target", &bucket_name, NULL, KEY_LIVE,
+    {"backups.database.target", &database_target, NULL, KEY_LIVE,
      "Name of the target that receives scheduled backups of the database; none are made if empty.", .later = true},
     {"backups.retired_keys.*", &retired_keys, NULL, KEY_LIVE,
      "Former encryption keys of the target with this name, which still decrypt its backups. covey adds each key that "

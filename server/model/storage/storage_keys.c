@@ -4,7 +4,7 @@
 #include "mirror_source.h"
 #include "nfs_rules.h"
 #include "proto/core/size.h"
-#include "server/model/backups/bucket_rules.h"
+#include "server/model/backups/target_reference.h"
 #include "server/model/expiry.h"
 #include "server/model/keys/key_hints.h"
 #include "server/model/keys/peer_keys.h"
@@ -304,7 +304,7 @@ static const struct value_type volume_expiry = {VALUE_EXPIRY, "not a duration su
 static const struct value_type volume_schedule = {VALUE_STRING, "@startup is only for instances", is_not_at_start,
                                                   schedule_check};
 static const struct value_type volume_record_size = {VALUE_SIZE, .check = check_record_size};
-static const struct value_type volume_backup_target = {VALUE_STRING, .check = bucket_name_check};
+static const struct value_type volume_backup_target = {VALUE_STRING, .check = target_reference_check_or_member};
 static const struct value_type volume_backup_periods = {VALUE_INTEGER, "not a number from 0 to 1000", .max = 1000};
 static const struct value_type volume_backup_count = {VALUE_INTEGER, "not a number from 1 to 1000", .min = 1,
                                                       .max = 1000};
@@ -322,12 +322,13 @@ static const struct config_key volume_rows[] = {
     {"backups.keep.weekly", &volume_backup_periods, "0", KEY_LIVE,
      "Also keep the last scheduled backup from each of this many weeks."},
     {"backups.schedule", &volume_schedule, NULL, KEY_LIVE,
-     "When to create backups: an alias such as `@daily`, or a five-field cron expression. Default: together with an "
-     "instance that attaches the volume and has a `backups.target`."},
+     "When to create backups: an alias such as `@daily`, or a five-field cron expression. The volume is also backed "
+     "up with each instance that attaches it and sends backups to the same target, unless this is `@never`."},
     {"backups.snapshots", &volume_boolean, "true", KEY_LIVE,
      "Include the snapshots in scheduled backups. A volume that follows an instance's schedule has its default."},
     {"backups.target", &volume_backup_target, NULL, KEY_LIVE,
-     "Name of the backup target that receives the scheduled backups; they stay on the member if empty."},
+     "Backup target that receives the scheduled backups, or `@member` to keep them on the member. Default: the "
+     "target of an instance that attaches the volume, or else the only target, or else `@member`."},
     {"initial.gid", &volume_id, "0", KEY_AT_CREATION, "Group of the root directory of a new, empty volume."},
     {"initial.mode", &volume_mode, "0711", KEY_AT_CREATION, "Mode of the root directory of a new, empty volume."},
     {"initial.uid", &volume_id, "0", KEY_AT_CREATION, "Owner of the root directory of a new, empty volume."},
