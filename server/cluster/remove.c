@@ -523,7 +523,7 @@ static int decide(struct rpc_call *call, struct removal *in, struct buf *result,
 static int finish_upgrade(struct removal *in, struct error *err)
 {
     if (!in->force) {
-        return error_set(err, STATUS_UNAVAILABLE, DAEMON_BLOCKED_TEXT);
+        return upgrade_refuse(err);
     }
     /* The end of the upgrade cannot be undone, so the removal's refusals come first. */
     in->spare_images = true;

@@ -8,12 +8,12 @@
 #include "server/core/base/state.h"
 #include "server/core/warnings/publish.h"
 #include "upgrade.h"
+#include <stdatomic.h>
 #include <stdlib.h>
 
 enum {
-    PLANNED_MS = 3600 * 1000, /* a longer upgrade is an incident */
-    STEPS_MS = 60 * 1000,     /* for the schema steps before a removal */
-    PRECEDING_API_LEVEL = 9,  /* of the oldest release beside which a blocked member keeps its services */
+    STEPS_MS = 60 * 1000,    /* for the schema steps before a removal */
+    PRECEDING_API_LEVEL = 9, /* of the oldest release beside which a blocked member keeps its services */
 };
 
 #define PRECEDING_RELEASE "0.5"
@@ -56,12 +56,37 @@ const char *upgrade_describe(struct arena *arena)
                                                : "");
 }
 
+int upgrade_refuse(struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    const char *older = compare_members(&arena).older;
+    return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_UNAVAILABLE, DAEMON_BLOCKED_TEXT "%s%s",
+                         older != NULL ? "; still to upgrade: " : "", older != NULL ? older : "");
+}
+
+int64_t upgrade_blocked_since_ns(uint64_t member)
+{
+    static _Atomic int64_t began_ns;
+    bool is_under_way = false;
+    const struct view *view = view_get();
+    const bool is_blocked = level_show(view->message, member).blocked;
+    for (size_t i = 0; i < view->message->n_members && !is_under_way; i++) {
+        is_under_way = level_show(view->message, view->message->members[i]->id).blocked;
+    }
+    view_unref(view);
+    if (!is_under_way || began_ns == 0) {
+        began_ns = is_under_way ? time_unix_ns() : 0;
+    }
+    return is_blocked ? began_ns : 0;
+}
+
 void upgrade_report_wait(int64_t waited_ms)
 {
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
     struct condition overdue = {.kind = WARNING_VERSION, .escalation = 1};
-    const int64_t planned_ms = getenv("COVEY_TEST_UPGRADE_OVERDUE") != NULL ? 1 : PLANNED_MS;
+    const int64_t planned_ms = getenv("COVEY_TEST_UPGRADE_OVERDUE") != NULL ? 1 : UPGRADE_PLANNED_MS;
     const char *state = waited_ms >= planned_ms ? upgrade_describe(&arena) : NULL;
     if (state == NULL) {
         condition_clear(&overdue);

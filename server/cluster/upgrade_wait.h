@@ -4,8 +4,16 @@
 
 #include "cluster.h"
 
+enum { UPGRADE_PLANNED_MS = 3600 * 1000 }; /* a longer upgrade is an incident */
+
 /* Names the members that wait and those that are still to upgrade. Returns NULL if all have the same version. */
 const char *upgrade_describe(struct arena *arena);
+
+/* The answer of a blocked member to a request that must wait. */
+int upgrade_refuse(struct error *err);
+
+/* When this daemon first saw the present upgrade, or 0 if that member is not blocked. */
+int64_t upgrade_blocked_since_ns(uint64_t member);
 
 /* Called repeatedly while this member is blocked, and with 0 when that ends. A long wait is a condition. */
 void upgrade_report_wait(int64_t waited_ms);

@@ -3,6 +3,7 @@
 
 #include "server/cluster/cluster.h"
 #include "server/services/instances/instance.h"
+#include "server/cluster/upgrade_wait.h"
 #include "server/core/base/state.h"
 #include "pragmas.h"
 #include "stopping.h"
@@ -26,7 +27,7 @@ static int ready(struct rpc_call *call, const Covey__V1__Empty *request, Covey__
         now = DAEMON_STARTING; /* scripts go on at once, with REST, with another cluster, or with what starts by itself */
     }
     if (now == DAEMON_BLOCKED) {
-        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_UNAVAILABLE, DAEMON_BLOCKED_TEXT);
+        return upgrade_refuse(err);
     }
     /* Who was removed will not be ready: nobody needs to wait. */
     return now == DAEMON_READY ? STATUS_OK : error_set(err, now == DAEMON_REMOVED ? STATUS_PERMISSION_DENIED : STATUS_UNAVAILABLE, "%s", texts[now]);

@@ -8,6 +8,7 @@
 #include "proto/rpc/call_request.h"
 #include "server/core/base/bulk_channel.h"
 #include "server/cluster/cluster.h"
+#include "server/cluster/upgrade_wait.h"
 #include "server/core/listener/gateway_socket.h"
 #include "server/core/operations/operations.h"
 #include "server/core/base/cluster_calls.h"
@@ -66,7 +67,7 @@ static int phase_check(const struct method *method, const ProtobufCMessage *requ
     case DAEMON_STARTING:
         return taken_while(method, RPC_PHASE_STARTING) || config_corrects_listeners(request) ? STATUS_OK : refuse_while_starting(err);
     case DAEMON_BLOCKED:
-        return taken_while(method, RPC_PHASE_BLOCKED) || config_corrects_listeners(request) ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, DAEMON_BLOCKED_TEXT);
+        return taken_while(method, RPC_PHASE_BLOCKED) || config_corrects_listeners(request) ? STATUS_OK : upgrade_refuse(err);
     case DAEMON_REMOVED:
         return taken_while(method, RPC_PHASE_REMOVED) ? STATUS_OK : error_set(err, STATUS_PERMISSION_DENIED, DAEMON_REMOVED_TEXT);
     case DAEMON_STOPPING:

@@ -47,7 +47,9 @@ static const char *make_title(const struct story *story)
 {
     const struct scene_member *member = story->member;
     const char *state = NULL;
-    if (story->planned_until_ns != 0 && has_shut_down(member)) {
+    if (member->blocked_ns != 0 && !is_silent(story) && !has_shut_down(member)) {
+        state = "waits for the upgrade of the other members";
+    } else if (story->planned_until_ns != 0 && has_shut_down(member)) {
         state = member->suspended ? "has shut down with the cluster" : "is rebooting";
     } else if (story->planned_until_ns != 0 && member->evacuated && !member->failed_over && !member->restores_at_boot) {
         state = "is evacuated for maintenance";

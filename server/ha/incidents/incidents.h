@@ -27,6 +27,7 @@ struct scene_member {
     bool suspended;                     /* see server/cluster/failover_suspension.h */
     int64_t seen_ns;                    /* while it is offline, when it was last heard */
     int64_t shutdown_ns, returned_ns;   /* of the last shutdown that it has announced */
+    int64_t blocked_ns;                 /* since when it waits for the upgrade of other members, or 0 */
     bool failed_over, restores_at_boot; /* the marks of server/cluster/failover_mark.h */
     bool failing_over, being_restored;  /* such an operation is running */
     bool being_evacuated;               /* likewise */

@@ -3,6 +3,7 @@
 
 #include "proto/core/speedup.h"
 #include "proto/core/time_units.h"
+#include "server/cluster/upgrade_wait.h"
 
 enum {
     TRAFFIC_S = 180,           /* in which the checks find what an absence does to networks and to Ceph */
@@ -96,6 +97,9 @@ static struct absence read_absence(const struct scene *scene, const struct scene
     if (absence.planned_until_ns > scene->now_ns) {
         note_absent_since(&absence, member->shutdown_ns);
         absence.latest_ns = scene->now_ns;
+    } else if (member->online && member->blocked_ns != 0) {
+        note_absent_since(&absence, member->blocked_ns);
+        absence.planned_until_ns = member->blocked_ns + (int64_t)UPGRADE_PLANNED_MS * NS_PER_MS;
     } else if (!member->online) {
         note_absent_since(&absence, member->seen_ns != 0 ? member->seen_ns : scene->now_ns);
         if (member->returned_ns == 0 && member->shutdown_ns != 0) {
@@ -215,7 +219,8 @@ const struct absence *presence__find_own(const struct grouping *grouping, const 
     }
     /* What a silent member has reported about its host cannot be checked, but a plan does not excuse an older fault. */
     const bool may_be_older = own->planned_until_ns == 0 && part->object.type != OBJECT_INSTANCE;
-    return (relies == ON_OWN_DAEMON || relies == ON_NAMED_PEER) && (own->silent || part->condition->ended) &&
+    const bool is_idle = own->silent || own->member->blocked_ns != 0 || part->condition->ended;
+    return (relies == ON_OWN_DAEMON || relies == ON_NAMED_PEER) && is_idle &&
                    (may_be_older || is_newer(grouping, own, part))
                ? own
                : NULL;

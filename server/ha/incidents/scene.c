@@ -4,6 +4,7 @@
 #include "reboots.h"
 #include "server/cluster/failover_mark.h"
 #include "server/cluster/failover_suspension.h"
+#include "server/cluster/upgrade_wait.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/core/operations/operations.h"
@@ -202,6 +203,7 @@ static int read_members(struct sql *sql, struct scene *scene, struct error *err)
                                         .being_restored = sql_int(row, 6) != 0,
                                         .being_evacuated = sql_int(row, 7) != 0,
                                         .has_reboot_turn = id == rebooted,
+                                        .blocked_ns = upgrade_blocked_since_ns(id),
                                         .shutdown_ns = sql_int(row, 8),
                                         .returned_ns = sql_int(row, 9)};
         if (member_has_failover_mark(sql, id, &member->failed_over, err) != STATUS_OK ||

@@ -4,6 +4,7 @@
 #include "server/agent/registry/statuses.h"
 #include "server/agent/system/newer_kernel.h"
 #include "server/cluster/cluster.h"
+#include "server/core/base/levels.h"
 #include "server/core/base/state.h"
 #include "server/ha/health/problems.h"
 
@@ -160,6 +161,7 @@ struct glances glances__take(bool hurries, struct arena *arena)
                                                             .address = arena_strdup(arena, member->address),
                                                             .voter = member->raft_role == ROLE_VOTER,
                                                             .evacuated = member->state == MEMBER_EVACUATED,
+                                                            .blocked = level_show(view->message, member->id).blocked,
                                                             .online = member->online,
                                                             .asked = is_asked,
                                                             .failure = is_asked ? NULL : "It is offline"};

@@ -13,7 +13,7 @@
 struct glance {
     uint64_t id;
     const char *name, *address;
-    bool voter, evacuated;
+    bool voter, evacuated, blocked;
     bool online;  /* in this member's view */
     bool asked;   /* false if it counted as offline from the start */
     bool answers; /* otherwise `failure` says why not */

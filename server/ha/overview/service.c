@@ -152,6 +152,9 @@ static const char *state_of(const struct glance *member, const Covey__V1__Cluste
     if (!member->answers) {
         return "silent";
     }
+    if (member->blocked) {
+        return "blocked";
+    }
     return member->evacuated ? "evacuated" : "online";
 }
 

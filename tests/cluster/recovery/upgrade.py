@@ -179,6 +179,27 @@ def replicated(cluster):
         rest.post(f"/1.0/instances/{name}/replicas", {})
 
 
+@test(120, cost="costly")
+def upgrade_is_planned_work():
+    """With the other members blocked, no replica of the serving member's instances is usable."""
+    cluster = Cluster(3, config={"cluster.healing_threshold": "60"})
+    replicated(cluster)
+    for member in (cluster[1], cluster[2]):
+        blocked(change(member, api=1))
+    serves(cluster, cluster[3])
+
+    def effects():
+        report = cluster[3].rest.get("/1.0/incidents")
+        assert [one["check"] for one in report["incidents"] if one["check"] != "version"] == [], report
+        return [one["title"] for one in report["planned"]]
+    assert "waits for the upgrade" in wait_until(effects, 2 * READY_SECONDS, "the effects of the upgrade")[0]
+    for member in cluster:
+        status = member.rest.get("/1.0/status")
+        assert [one["state"] for one in status["members"]] == ["blocked", "blocked", "online"], status
+        assert status["incidents"] == [], status
+    refused(503, "still to upgrade: node3", cluster[1].rest.get, "/1.0/profiles")
+
+
 @test(120, cost="long")
 def upgrade_with_a_member_lost():
     """When all others wait for one that will never come back, it is removed by force on a blocked member, and they go on, with
