@@ -312,7 +312,7 @@ static int call_message(struct covey_client *client, const struct method *method
 int client_call_message(struct covey_client *client, const struct method *method, const ProtobufCMessage *request, ProtobufCMessage **response,
                         struct arena *arena, const struct covey_options *options, struct error *err)
 {
-    if (server_version_check(client, request, arena, err))
+    if (server_version_check(client, method, request, arena, err))
         return (int)err->code;
     return call_message(client, method, request, response, arena, options, err);
 }

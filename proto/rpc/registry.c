@@ -378,6 +378,8 @@ static void method_fill(struct method *method, const char *service, const Google
         method->raw_body = rpc->raw_body;
         method->remembers_request_id = (method->route == RPC_ROUTE_LEADER && !method->client_streaming) || rpc->passes_request_id;
         method->ends_before_stop = rpc->ends_before_stop;
+        method->changed = rpc->changed;
+        method->changed_count = rpc->n_changed;
         scope_fill(method, rpc);
     }
     rules_fill(method, proto->options);

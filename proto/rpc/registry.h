@@ -46,6 +46,8 @@ struct method {
     unsigned taken_while;  /* a bit, 1 << RPC_PHASE_…, for each phase besides the usual one */
     bool may_remove_self, own_operations, ends_before_stop, raw_body;
     bool remembers_request_id; /* a retry of this write with the same ID happens once */
+    struct Covey__V1__ChangedResult *const *changed; /* requests for which earlier releases give another result */
+    size_t changed_count;
     enum rpc_reply reply;
     const char *location, *metadata_field, *special; /* "" when not set */
     const struct http_rule *rules;

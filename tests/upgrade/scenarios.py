@@ -11,8 +11,10 @@ import signal
 import threading
 import time
 
+import failover_packages
 import leftovers
 import machines
+from client_packages import token_naming_only
 from crashes import allow_crashes, crash_during
 from frozen_guests import freeze_problems, take_snapshot
 from harness import RestError, execute, main, test, wait_until
@@ -128,6 +130,25 @@ def upgraded_member_can_go_back():
     upgrade_all(cluster)
     assert pid_of(third, "c") == pid
     check_needs_no_restart(first, "c")
+
+
+@test(900, real_network=True)
+def client_packages_refuse_another_result():
+    _, steps = failover_packages.install()
+    cluster = Hosts(1)
+    programs = [failover_packages.Program(name, [*command, name], token_naming_only(cluster[1], name))
+                for name, command in steps.items()]
+
+    def refusals():
+        for program in programs:
+            program.succeeds("list")
+            program.send("refresh")
+        return ["would refresh any target, so upgrade all members" in program.read() for program in programs]
+    assert all(refusals())
+    upgrade_all(cluster)
+    assert not any(refusals())
+    for program in programs:
+        program.ends()
 
 
 @test(300)

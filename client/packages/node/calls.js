@@ -114,11 +114,30 @@ function withTimeLeft(message, elapsedSeconds) {
   return message;
 }
 
+function concerns({ field, value }, message) {
+  const camelCase = field.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
+  const given = camelCase.split(".").reduce((part, name) => part?.[name], message);
+  return value ? given === value : Boolean(given);
+}
+
+// Refuses a request for which the server would give another result. The server hides its version from an untrusted
+// client, and refuses that client's request itself.
+async function checkVersion(server, changed, { message, signal }) {
+  const change = changed.find((one) => concerns(one, message));
+  if (!change) return;
+  const { auth, environment } = await server.getServer({ withCoveyVersion: true }, { signal });
+  if (auth === "trusted" && (environment?.coveyVersion ?? "").localeCompare(change.since, "en", { numeric: true }) < 0) {
+    const text = `The server's version of covey ${change.earlier}, so upgrade all members to ${change.since} first`;
+    throw new ConnectError(text, Code.FailedPrecondition);
+  }
+}
+
 // All attempts carry one request ID, so the cluster applies a write only once.
 const retry = (members, server) => (next) => async (request) => {
   if (request.stream) return next(request);
   const { signal } = request;
-  const { write, route, passesRequestId } = getOption(request.method, rpc);
+  const { write, route, passesRequestId, changed } = getOption(request.method, rpc);
+  await checkVersion(server, changed, request);
   const isRepeatable = !write || route === Route.LEADER || passesRequestId;
   if (!isRepeatable) await server.listVersions({}, { signal }); // finds a working member for the only attempt
   if (!request.header.has("covey-request-id")) request.header.set("covey-request-id", crypto.randomUUID());

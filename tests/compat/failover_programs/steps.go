@@ -36,6 +36,9 @@ func run(ctx context.Context, channel *grpc.ClientConn, step, name string) (err 
 		_, err = instances.WaitInstance(ctx, &covey.WaitInstanceRequest{Name: name, Condition: stopped, TimeoutSeconds: 20})
 	case "operation":
 		_, err = covey.NewOperationsClient(channel).WaitOperation(ctx, &covey.WaitOperationRequest{Id: name, Timeout: "20"})
+	case "refresh":
+		source := &covey.InstanceSource{Type: "copy", Refresh: true}
+		_, err = instances.CreateInstance(ctx, &covey.CreateInstanceRequest{Name: name, Source: source})
 	default:
 		_, err = instances.ListInstances(ctx, &covey.ListInstancesRequest{})
 	}

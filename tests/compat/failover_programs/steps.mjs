@@ -18,6 +18,7 @@ const steps = {
     }),
   instance: () => instances.waitInstance({ name, condition: InstanceCondition.STOPPED, timeoutSeconds: 20n }),
   operation: () => createClient(Operations, transport).waitOperation({ id: name, timeout: "20" }),
+  refresh: () => instances.createInstance({ name, source: { type: "copy", refresh: true } }),
   list: () => instances.listInstances({}),
 };
 for await (const line of createInterface({ input: process.stdin })) {

@@ -30,8 +30,12 @@ def wait_for_operation():
     v1.OperationsStub(channel).WaitOperation(v1.WaitOperationRequest(id=name, timeout="20"))
 
 
+def refresh():
+    instances.CreateInstance(v1.CreateInstanceRequest(name=name, source={"type": "copy", "refresh": True}))
+
+
 STEPS = {"cycle": cycle, "set": set_own_key, "list": lambda: instances.ListInstances(v1.ListInstancesRequest()),
-         "instance": wait_for_stop, "operation": wait_for_operation}
+         "instance": wait_for_stop, "operation": wait_for_operation, "refresh": refresh}
 for line in sys.stdin:
     try:
         STEPS[line.strip()]()

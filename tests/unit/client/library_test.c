@@ -40,7 +40,7 @@ static void refuses_a_new_field_for_an_older_server(void **state)
     fake_set("UpdateBackupTarget", 0, "{}");
     fake_set("GetServer", 0, "{\"auth\":\"trusted\",\"environment\":{\"covey_version\":\"0.5.0\"}}");
     assert_int_equal(covey_call(client, method, request, NULL, NULL, &err), COVEY_FAILED_PRECONDITION);
-    assert_non_null(strstr(err.text, "covey 0.5.0, which would ignore forget_retired_keys"));
+    assert_non_null(strstr(err.text, "would ignore forget_retired_keys, so upgrade all members to 0.6"));
     assert_int_equal(covey_call(client, method, "{\"name\":\"off\"}", NULL, NULL, &err), 0);
     fake_set("GetServer", 0, "{\"auth\":\"trusted\",\"environment\":{\"covey_version\":\"0.6.0\"}}");
     assert_int_equal(covey_call(client, method, request, NULL, NULL, &err), 0);

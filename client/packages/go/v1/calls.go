@@ -188,6 +188,46 @@ func withTimeLeft(request interface{}, elapsed time.Duration) interface{} {
 	return request
 }
 
+// concerns tells whether the request sets the field of the change.
+func concerns(change *ChangedResult, request interface{}) bool {
+	known, is := request.(proto.Message)
+	if !is {
+		return false
+	}
+	message, names := known.ProtoReflect(), strings.Split(change.Field, ".")
+	for _, name := range names[:len(names)-1] {
+		message = message.Get(message.Descriptor().Fields().ByTextName(name)).Message()
+	}
+	field := message.Descriptor().Fields().ByTextName(names[len(names)-1])
+	return message.Has(field) && (change.Value == "" || message.Get(field).String() == change.Value)
+}
+
+// release returns 1002 for "1.2.3", and 0 for a server that does not tell its version.
+func release(version string) int {
+	var major, minor int
+	_, _ = fmt.Sscanf(version, "%d.%d", &major, &minor)
+	return major*1000 + minor
+}
+
+// checkVersion refuses a request for which the server would give another result. The server hides its version from an
+// untrusted client, and refuses that client's request itself.
+func checkVersion(ctx context.Context, channel *grpc.ClientConn, declared *Rpc, request interface{}) error {
+	for _, change := range declared.GetChanged() {
+		if !concerns(change, request) {
+			continue
+		}
+		server, err := NewServerClient(channel).GetServer(ctx, &GetServerRequest{WithCoveyVersion: true})
+		if err != nil {
+			return err
+		}
+		if server.Auth == "trusted" && release(server.GetEnvironment().GetCoveyVersion()) < release(change.Since) {
+			return status.Errorf(codes.FailedPrecondition,
+				"The server's version of covey %s, so upgrade all members to %s first", change.Earlier, change.Since)
+		}
+	}
+	return nil
+}
+
 // retry gives all attempts one request ID, so the cluster applies a write only once.
 func (c *cluster) retry(ctx context.Context, method string, request, response interface{}, channel *grpc.ClientConn,
 	invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
@@ -195,6 +235,9 @@ func (c *cluster) retry(ctx context.Context, method string, request, response in
 		return invoke(ctx, method, request, response, channel, options...)
 	}
 	declared := optionsOf(method)
+	if err := checkVersion(ctx, channel, declared, request); err != nil {
+		return err
+	}
 	isRepeatable := !declared.GetWrite() || declared.GetRoute() == Route_ROUTE_LEADER || declared.GetPassesRequestId()
 	if !isRepeatable { // a read finds a working member for its only attempt
 		if _, err := NewServerClient(channel).ListVersions(ctx, &ListVersionsRequest{}); err != nil {

@@ -1,6 +1,8 @@
 """What the package adds to each call: a request ID, retries, the client's project, and the end of an input."""
 import contextlib
 import functools
+import operator
+import re
 import time
 import uuid
 from copy import deepcopy
@@ -78,6 +80,37 @@ def _had_no_leader(call: Any) -> bool:
     return bool(call.code() == grpc.StatusCode.UNAVAILABLE and info.reason == "NO_LEADER")
 
 
+def _release(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", version)[:2]]
+
+
+def _find_change(options: Any, request: Any) -> Any:
+    """The covey.v1.ChangedResult that concerns the request, or None."""
+    for change in options.changed:
+        value = operator.attrgetter(change.field)(request)
+        if value == change.value if change.value else value:
+            return change
+    return None
+
+
+class _EarlierServer(grpc.RpcError):  # type: ignore[misc]
+    def code(self) -> grpc.StatusCode:
+        return grpc.StatusCode.FAILED_PRECONDITION
+
+    def details(self) -> str:
+        return str(self)
+
+    def trailing_metadata(self) -> tuple[()]:
+        return ()
+
+
+def _check_version(server: Any, change: Any) -> None:
+    """The server hides its version from an untrusted client, and refuses that client's request itself."""
+    if server.auth == "trusted" and _release(server.environment.covey_version) < _release(change.since):
+        raise _EarlierServer(f"The server's version of covey {change.earlier}, "
+                             f"so upgrade all members to {change.since} first")
+
+
 class _Retry(grpc.UnaryUnaryClientInterceptor):  # type: ignore[misc]
     """All attempts carry one request ID, so the cluster applies a write only once."""
 
@@ -91,8 +124,13 @@ class _Retry(grpc.UnaryUnaryClientInterceptor):  # type: ignore[misc]
         began, timeout, options = time.monotonic(), details.timeout, _options(details.method)
         retry_until = began + min(REQUEST_ID_SECONDS, timeout or REQUEST_ID_SECONDS)
         is_repeatable = not options.write or options.route == options_pb2.ROUTE_LEADER or options.passes_request_id
-        if not is_repeatable:  # a read finds a working member for its only attempt
+        change = _find_change(options, request)
+        if change or not is_repeatable:
             server = v1.ServerStub(grpc.intercept_channel(self._channel, self))
+        if change:
+            _check_version(server.GetServer(v1.GetServerRequest(with_covey_version=True), timeout=timeout,
+                                            metadata=metadata), change)
+        if not is_repeatable:  # a read finds a working member for its only attempt
             server.ListVersions(v1.ListVersionsRequest(), timeout=timeout, metadata=metadata)
 
         def attempt(sent: Any) -> Any:
