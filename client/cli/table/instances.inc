@@ -134,7 +134,7 @@
              "covey rename web/snap0 web/before-upgrade"},
 {"move", "mv", "[<remote>:]<instance>[/<snapshot>] [[<remote>:]<name>]", 1, 2,
  "allow-inconsistent,device,target,stateless,storage,target-project,instance-only,config,profile,no-profiles,"
- "image-mode",
+ "image-mode,share-volumes",
  "Move an instance to another member, pool, project or server", run_move,
  .description = "A running virtual machine moves live. With --stateless, a running instance is stopped, moved and "
                 "started again. With only a new name, the instance or snapshot is renamed.",

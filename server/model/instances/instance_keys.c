@@ -603,8 +603,8 @@ static const struct config_key rows[] = {
     {"snapshots.pattern", &any_string, "snap%d", KEY_LIVE, "Pattern for snapshot names."},
     {"snapshots.schedule", &snapshot_schedule, NULL, KEY_LIVE,
      "When to create snapshots: aliases such as `@daily` and `@startup`, or five-field cron expressions."},
-    {"snapshots.schedule.disk_volumes", &disk_volumes, "root", KEY_LIVE,
-     "Volumes in scheduled snapshots. `all-exclusive` adds the custom volumes that only this instance attaches."},
+    {"snapshots.schedule.disk_volumes", &disk_volumes, "all-exclusive", KEY_LIVE,
+     "Volumes in scheduled snapshots. `all-exclusive` includes the instance's own volumes, and `root` leaves them out."},
     {"snapshots.schedule.stopped", &boolean, "false", KEY_LIVE,
      "Create scheduled snapshots also while the instance is stopped."},
     {"user.meta-data", &any_lines, NULL, KEY_LIVE, "Additional metadata for cloud-init.", .secrecy = KEY_PRIVATE},
@@ -621,9 +621,9 @@ static const struct config_key rows[] = {
      "UUID in the system information of SMBIOS. A copy does not inherit it. Default: `volatile.uuid`.", MACHINES,
      .instance_only = true},
     {"volatile.*", &any_string, NULL, KEY_NEXT_START, "Internal state that covey maintains.", .instance_only = true},
-    {"volumes.follow", &boolean, "false", KEY_LIVE,
-     "Move and replicate the custom volumes that only this instance attaches together with the instance. "
-     "If it is not set, the block and ISO volumes of a virtual machine follow it."},
+    {"volumes.follow", &boolean, "true", KEY_LIVE,
+     "The custom volumes that only this instance attaches are part of it, and move and are replicated with it. With "
+     "`false`, it uses the volume of that name on each member, and its snapshots, copies and exports leave them out."},
 };
 const struct key_table instance_keys = {KEY_ROWS(rows), .variants = INSTANCE_TYPE_NAMES};
 
