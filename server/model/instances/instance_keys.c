@@ -5,7 +5,7 @@
 #include "instance_type.h"
 #include "oci_rules.h"
 #include "proto/core/hint.h"
-#include "server/model/backups/bucket_rules.h"
+#include "server/model/backups/target_reference.h"
 #include "server/model/device_rules.h"
 #include "server/model/keys/key_hints.h"
 #include "server/model/machines/machine_hardware.h"
@@ -301,7 +301,7 @@ static const struct value_type group_label = {VALUE_STRING, .check = check_word}
 static const struct value_type one_line = {VALUE_STRING, .check = check_line};
 static const struct value_type fuse_list = {VALUE_STRING, .check = check_fuse};
 static const struct value_type module_list = {VALUE_STRING, .check = check_modules};
-static const struct value_type backup_target = {VALUE_STRING, .check = bucket_name_check};
+static const struct value_type backup_target = {VALUE_STRING, .check = target_reference_check_or_member};
 static const struct value_type backup_schedule = {VALUE_STRING, .check = schedule_check_backups};
 static const struct value_type replica_schedule = {VALUE_STRING, .check = check_replica_schedule};
 static const struct value_type snapshot_schedule = {VALUE_STRING, .check = schedule_check};
@@ -358,7 +358,8 @@ static const struct config_key rows[] = {
      "When to create backups: an alias such as `@daily`, or a five-field cron expression."},
     {"backups.snapshots", &boolean, "true", KEY_LIVE, "Include the snapshots in scheduled backups."},
     {"backups.target", &backup_target, NULL, KEY_LIVE,
-     "Name of the backup target that receives the scheduled backups; they stay on the member if empty."},
+     "Backup target that receives the scheduled backups, or `@member` to keep them on the member. "
+     "Default: the only target, or else `@member`."},
     {"boot.autorestart", &boolean, "false", KEY_LIVE, "Restart the instance automatically when it exits unexpectedly."},
     {"boot.autorestart.condition", &restart_condition, "always", KEY_LIVE,
      "Whether `boot.autorestart` applies `always`, or only `on-failure`: after a crash or an exit status "
@@ -604,7 +605,8 @@ static const struct config_key rows[] = {
     {"snapshots.schedule", &snapshot_schedule, NULL, KEY_LIVE,
      "When to create snapshots: aliases such as `@daily` and `@startup`, or five-field cron expressions."},
     {"snapshots.schedule.disk_volumes", &disk_volumes, "all-exclusive", KEY_LIVE,
-     "Volumes in scheduled snapshots. `all-exclusive` includes the instance's own volumes, and `root` leaves them out."},
+     "Volumes in scheduled snapshots. `all-exclusive` includes the instance's own volumes, and `root` leaves them "
+     "out."},
     {"snapshots.schedule.stopped", &boolean, "false", KEY_LIVE,
      "Create scheduled snapshots also while the instance is stopped."},
     {"user.meta-data", &any_lines, NULL, KEY_LIVE, "Additional metadata for cloud-init.", .secrecy = KEY_PRIVATE},
