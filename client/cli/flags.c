@@ -90,8 +90,7 @@ const struct flag flag_table[] = {
     {"all", "all", 0, NULL, "Apply to all instances"},
     {"all-warnings", "all", 'a', NULL, "Include all warnings, also acknowledged and resolved ones"},
     {"disk-volumes", "disk-volumes", 0, "mode",
-     "all-exclusive includes the custom volumes that only this instance attaches; root keeps a restore from "
-     "including dependent disks"},
+     "root leaves out the instance's own custom volumes; the default is all-exclusive"},
     {"stateful", "stateful", 0, NULL, "Include the memory and CPU state of a virtual machine"},
     {"tty", "force-interactive", 't', NULL, "Allocate a terminal"},
     {"no-tty", "force-noninteractive", 'T', NULL, "Do not allocate a terminal"},

@@ -164,12 +164,13 @@
                 "An instance that is not a copy of the source needs --replace, and a protected one is refused.",
  .examples = "covey copy web/snap0 test\n"
              "covey copy web other:web --refresh"},
-{"snapshot", "", "[<remote>:]<instance> [<name>]", 1, 3, "stateful,diskonly,disk-volumes,expiry,no-expiry,reuse,format",
+{"snapshot", "", "[<remote>:]<instance> [<name>]", 1, 3, "stateful,diskonly,disk-volumes,expiry,no-expiry,reuse,format,yes",
  "Create, list, restore and delete the snapshots of an instance", run_snapshot,
  .description = "A snapshot keeps the present state of an instance in its storage pool, so that you can undo a change. "
                 "Without a name, the snapshot is named according to the instance's snapshots.pattern key.\n"
                 "Put list, restore or delete before the instance to work with its snapshots. A restore loses all "
-                "changes that were made after the snapshot, also in the instance's own volumes. If an instance has the name of one of "
+                "changes that were made after the snapshot, also in its custom volumes; on a terminal, it names them and "
+                "asks first. If an instance has the name of one of "
                 "these verbs, and only one argument follows, the command takes a snapshot of that instance.",
  .examples = "covey snapshot web before-upgrade --no-expiry\n"
              "covey snapshot db --disk-volumes root\n"
@@ -182,9 +183,10 @@
  .description = "The key=value pairs become properties of the image. With --force, a running instance is stopped "
                 "while the image is created, and started again afterwards.",
  .examples = "covey publish web/snap0 --alias web-base description=\"Web server\""},
-{"restore", "", "[<remote>:]<instance> <snapshot>", 2, 2, "stateful,diskonly,disk-volumes",
+{"restore", "", "[<remote>:]<instance> <snapshot>", 2, 2, "stateful,diskonly,disk-volumes,yes",
  "The same as \"snapshot restore\"", run_restore,
- .description = "Restores an instance from a snapshot. Changes that were made after the snapshot are lost.",
+ .description = "Restores an instance from a snapshot. Changes that were made after the snapshot are lost, also in "
+                "its custom volumes. On a terminal, the command names those and asks first.",
  .examples = "covey restore web before-upgrade"},
 {"protect", "", "[<remote>:]<instance>...", 1, -1,
  "no-failover,protect-replicas,replica-schedule,failover-after,no-backups,backup-target,backup-schedule,backup-keep,"
