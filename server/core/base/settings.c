@@ -190,6 +190,10 @@ void spec_overlay(struct spec *to, const struct spec *from, struct arena *arena)
     settings_overlay(&to->config, &from->config, arena);
     for (size_t i = 0; i < from->devices.count; i++) {
         struct device_settings *device = devices_add(&to->devices, from->devices.items[i].name, arena);
+        const struct disk_binding binding = from->devices.items[i].binding;
+        if (binding.name != NULL) {
+            device->binding = (struct disk_binding){binding.volume, arena_strdup(arena, binding.pool), arena_strdup(arena, binding.name)};
+        }
         memset(&device->options, 0, sizeof device->options);
         for (size_t k = 0; k < from->devices.items[i].options.count; k++) {
             const struct setting *option = &from->devices.items[i].options.items[k];
@@ -423,6 +427,10 @@ static int store_device(struct sql *sql, bool profile, int64_t id, const struct 
     int status = sql_exec(sql, err, profile ? "INSERT INTO profiles_devices (profile_id, name) VALUES (?1, ?2)" : "INSERT INTO instances_devices (instance_id, name) VALUES (?1, ?2)",
         "is", id, device->name);
     int64_t row = sql_last_id(sql);
+    if (!profile && status == STATUS_OK && settings_get(&device->options, "source") != NULL) {
+        /* The disk replaces one whose volume is gone. */
+        status = sql_exec(sql, err, "DELETE FROM instances_disks WHERE instance_id = ?1 AND device = ?2 AND storage_volume_id IS NULL", "is", id, device->name);
+    }
     for (size_t k = 0; k < device->options.count && status == STATUS_OK; k++) {
         status = sql_exec(sql, err, profile ? "INSERT INTO profiles_devices_config (profile_device_id, key, value) VALUES (?1, ?2, ?3)"
                                             : "INSERT INTO instances_devices_config (instance_device_id, key, value) VALUES (?1, ?2, ?3)",

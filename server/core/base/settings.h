@@ -15,9 +15,14 @@ struct settings { /* sorted by key, keys unique */
     struct setting *items;
     size_t count;
 };
+struct disk_binding { /* only services/volumes/bindings.h interprets it; comparisons, messages and spec_store() ignore it */
+    int64_t volume;
+    const char *pool, *name; /* what the disk named when it was bound; NULL: it is not bound */
+};
 struct device_settings {
     const char *name;
     struct settings options;
+    struct disk_binding binding;
 };
 struct device_set { /* sorted by name, names unique */
     struct device_settings *items;

@@ -15,6 +15,7 @@
 #include "server/services/instances/run/lost_start.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/volumes/admission.h"
+#include "server/services/volumes/bindings.h"
 #include "server/services/volumes/content_change.h"
 #include "server/services/volumes/replica_rows.h"
 #include "users.h"
@@ -374,7 +375,7 @@ static int place_volume(struct sql *sql, struct import *in, const struct found *
         return relocate_volume(sql, in, one, &found->config, err);
     }
     const int64_t created_ns = found->created_ns;
-    if (volume_insert(sql, found, 0, err) != STATUS_OK) {
+    if (volume_insert(sql, found, 0, err) != STATUS_OK || disks_bind_restored(sql, found->id, err) != STATUS_OK) {
         return (int)err->code;
     }
     *id = found->id;

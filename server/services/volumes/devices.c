@@ -2,6 +2,8 @@
 #include "devices.h"
 
 #include "admission.h"
+#include "bindings.h"
+#include "proto/core/hint.h"
 #include "server/core/base/project.h"
 #include "server/model/devices/volume_source.h"
 #include "volumes.h"
@@ -17,13 +19,49 @@ const char *volume_of_device(const struct device_settings *device, struct arena 
     return attaches ? arena_strndup(arena, source, strcspn(source, "/")) : NULL;
 }
 
-/* Member 0 means any member. *out is NULL if the volume does not exist. */
+int volume_of_disk(struct sql *sql, const struct device_settings *device, struct arena *arena, struct volume **out,
+                   struct error *err)
+{
+    struct error why = ERROR_INIT;
+    *out = NULL;
+    const int64_t id = disk_volume(device);
+    const int status = id > 0 ? volume_load(sql, id, arena, out, &why) : STATUS_OK;
+    if (status == STATUS_OK || status == STATUS_NOT_FOUND) {
+        return STATUS_OK;
+    }
+    *err = why;
+    return status;
+}
+
+static bool is_in_project(struct sql *sql, const struct volume *volume, int64_t project)
+{
+    return volume->project_id == project_of_feature(sql, project, "features.storage.volumes");
+}
+
+static int find_bound_volume(struct sql *sql, int64_t project, uint64_t member, const struct device_settings *device,
+                             struct arena *arena, struct volume **out, struct error *err)
+{
+    if (volume_of_disk(sql, device, arena, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct volume *volume = *out;
+    if (volume != NULL &&
+        ((member != 0 && !volume->remote && volume->member != member) || !is_in_project(sql, volume, project))) {
+        *out = NULL;
+    }
+    return STATUS_OK;
+}
+
+/* Member 0 means any member. *out is NULL if the volume does not exist there. */
 static int find_device_volume(struct sql *sql, int64_t project, uint64_t member, const struct device_settings *device,
                               struct arena *arena, struct volume **out, struct error *err)
 {
     char *name = NULL;
     size_t count = 0;
     *out = NULL;
+    if (disk_volume(device) != DISK_UNBOUND) {
+        return find_bound_volume(sql, project, member, device, arena, out, err);
+    }
     int status = sql_get_text(sql, &name, err, "SELECT name FROM projects WHERE id = ?1", "i", project);
     if (status != STATUS_OK) {
         return status;
@@ -103,6 +141,36 @@ static int check_subpath(const struct device_settings *device, const struct volu
     return STATUS_OK;
 }
 
+/* A namesake may be there, so the error says what has become of a bound disk's volume. */
+static int refuse_missing(struct sql *sql, int64_t project, uint64_t member, const struct device_settings *device,
+                          struct arena *arena, struct error *err)
+{
+    const bool has_prefix = after_type_prefix(device, arena) != NULL;
+    const char *name = has_prefix ? settings_get(&device->options, "source") : volume_of_device(device, arena);
+    const char *whereabouts = "";
+    struct volume *bound = NULL;
+    if (volume_of_disk(sql, device, arena, &bound, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (bound != NULL && is_in_project(sql, bound, project)) {
+        whereabouts = arena_printf(arena, ": the disk's volume is on member \"%s\"", bound->member_name);
+    } else if (bound != NULL) {
+        whereabouts = ": the disk's volume is in another project";
+    } else if (disk_volume(device) == DISK_GONE) {
+        whereabouts = ": the disk's volume was deleted";
+    }
+
+    error_invalid(err, "devices",
+                  "Invalid devices: Device validation failed for \"%s\": Storage volume \"%.64s\" not found in pool "
+                  "\"%.64s\"%s%s",
+                  device->name, name, settings_get(&device->options, "pool"),
+                  member != 0 ? " on the instance's cluster member" : "", whereabouts);
+    err->cause = CAUSE_NO_VOLUME;
+    return *whereabouts != '\0'
+               ? error_hint(err, "to use another volume of that name, detach the disk and attach it again")
+               : (int)err->code;
+}
+
 int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
                           struct error *err)
 {
@@ -119,14 +187,7 @@ int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, con
             status = check_subpath(device, volume, err);
         }
         if (status == STATUS_OK && name != NULL && volume == NULL) {
-            status = error_invalid(
-                err, "devices",
-                "Invalid devices: Device validation failed for \"%s\": Storage volume \"%.64s\" not found "
-                "in pool \"%.64s\"%s",
-                device->name,
-                after_type_prefix(device, &arena) != NULL ? settings_get(&device->options, "source") : name,
-                settings_get(&device->options, "pool"), member != 0 ? " on the instance's cluster member" : "");
-            err->cause = CAUSE_NO_VOLUME;
+            status = refuse_missing(sql, project, member, device, &arena, err);
         } else if (status == STATUS_OK && volume != NULL && member != 0 &&
                    (status = volume_serves(sql, volume->id, &serves, err)) == STATUS_OK && serves) {
             status =
@@ -304,47 +365,6 @@ bool volumes_any_dependent(const struct device_set *devices)
     return false;
 }
 
-bool volumes_all_disks_follow(enum instance_type type, const struct settings *config)
-{
-    return str_empty(settings_get(config, VOLUMES_FOLLOW)) ? type == INSTANCE_TYPE_MACHINE
-                                                           : volume_flag(config, VOLUMES_FOLLOW);
-}
-
-bool volumes_may_follow(enum instance_type type, const struct spec *expanded)
-{
-    return volumes_all_disks_follow(type, &expanded->config) || volumes_any_dependent(&expanded->devices);
-}
-
-int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,
-                      struct arena *arena, struct volume **out, size_t *count, struct error *err)
-{
-    *out = NULL;
-    *count = 0;
-    const bool all = volume_flag(&expanded->config, VOLUMES_FOLLOW);
-    const bool disks = volumes_all_disks_follow(INSTANCE_TYPE_MACHINE, &expanded->config);
-    for (size_t i = 0; i < expanded->devices.count; i++) {
-        const struct device_settings *device = &expanded->devices.items[i];
-        struct volume *volume = NULL;
-        bool follows = false;
-        const bool is_disk = settings_get(&device->options, "path") == NULL; /* containers have none */
-        int status =
-            (all || (disks && is_disk) || volume_is_dependent(device)) && volume_of_device(device, arena) != NULL
-                ? find_device_volume(sql, project, member, device, arena, &volume, err)
-                : STATUS_OK;
-        if (status == STATUS_OK && volume != NULL && !volume->remote && !volumes_contain(*out, *count, volume->id)) {
-            status = volume_attached_only_by(sql, volume, instance, arena, &follows, err);
-        }
-        if (status != STATUS_OK) {
-            return status;
-        }
-        if (follows) {
-            *out = arena_grow(arena, *out, *count, sizeof **out);
-            (*out)[(*count)++] = *volume;
-        }
-    }
-    return STATUS_OK;
-}
-
 int volumes_add_shared(struct sql *sql, int64_t project, int64_t instance, uint64_t member,
                        const struct device_set *devices, struct arena *arena, struct volume **list, size_t *count,
                        struct error *err)
@@ -384,8 +404,7 @@ struct device_set volumes_other_devices(const struct device_set *devices, const 
         const struct device_settings *device = &devices->items[i];
         bool attaches = false;
         for (size_t k = 0; k < count && !attaches; k++) {
-            attaches = str_eq(volume_of_device(device, arena), volumes[k].name) &&
-                       str_eq(settings_get(&device->options, "pool"), volumes[k].pool);
+            attaches = disk_attaches(device, volume_ref_of(&volumes[k]));
         }
         if (!attaches) {
             others.items[others.count++] = *device;
@@ -411,14 +430,6 @@ int volumes_taken(struct sql *sql, const struct volume *volumes, size_t count, u
         }
     }
     return STATUS_OK;
-}
-
-int volumes_refuse_taken(const char *member, const char *name, struct error *err)
-{
-    return error_set(err, STATUS_FAILED_PRECONDITION,
-                     "The storage volume \"%s\" follows the instance (" VOLUMES_FOLLOW
-                     "), but cluster member \"%s\" already has a volume of that name",
-                     name, member);
 }
 
 int volumes_find_sharers(struct sql *sql, int64_t project, int64_t instance, const struct device_set *devices,

@@ -1,5 +1,6 @@
-/* Checks disk devices that name custom volumes against the database, inside transactions. `project` is the instance's.
- */
+/* Checks disk devices that attach custom volumes against the database, inside transactions. `project` is the
+ * instance's. A bound disk (bindings.h) means its volume, which counts as missing on another member and in another
+ * project. Only an unbound disk means the volume of its name. */
 #ifndef COVEY_SERVER_VOLUMES_DEVICES_H
 #define COVEY_SERVER_VOLUMES_DEVICES_H
 
@@ -28,6 +29,10 @@ int volumes_lacking(struct sql *sql, int64_t project, uint64_t member, const str
                     struct arena *arena, const char **name, struct error *err);
 
 struct volume;
+/* The volume to which the disk is bound, wherever it is. *out is NULL if that is gone or unfinished, or if the disk is
+ * not bound. */
+int volume_of_disk(struct sql *sql, const struct device_settings *device, struct arena *arena, struct volume **out,
+                   struct error *err);
 bool volumes_contain(const struct volume *volumes, size_t count, int64_t id);
 /* Lists the custom volumes that the devices attach on the member, each once. */
 int volumes_attached(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
@@ -35,20 +40,9 @@ int volumes_attached(struct sql *sql, int64_t project, uint64_t member, const st
 /* Whether no other instance attaches the volume. */
 int volume_attached_only_by(struct sql *sql, const struct volume *volume, int64_t instance, struct arena *arena,
                             bool *only, struct error *err);
-#define VOLUMES_FOLLOW "volumes.follow"
-/* The option `dependent` makes the volume of one disk follow. These four are pure; `device` may be NULL. */
+/* The option `dependent` makes the volume of one disk follow. These two are pure; `device` may be NULL. */
 bool volume_is_dependent(const struct device_settings *device);
 bool volumes_any_dependent(const struct device_set *devices);
-/* Whether the expanded configuration lets block volumes follow without that option. */
-bool volumes_all_disks_follow(enum instance_type type, const struct settings *config);
-/* False if no volume follows an instance with these settings. */
-bool volumes_may_follow(enum instance_type type, const struct spec *expanded);
-/* Lists the custom volumes that move and are replicated with an instance, each once. `expanded` is the instance's
- * expanded configuration and devices, and `member` is where it is now. The list has the volumes on that member that no
- * other instance attaches, and none from a pool that all members share. Without volumes.follow, it has only the disks
- * of a virtual machine and the dependent ones. */
-int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,
-                      struct arena *arena, struct volume **out, size_t *count, struct error *err);
 
 /* Whether the disk has attached=false. */
 bool volume_is_detached(const struct device_settings *device);
@@ -65,7 +59,6 @@ struct device_set volumes_other_devices(const struct device_set *devices, const 
 /* The first of these volumes whose name another volume in its pool has on the member; NULL: none. */
 int volumes_taken(struct sql *sql, const struct volume *volumes, size_t count, uint64_t member, const char **name,
                   struct error *err);
-int volumes_refuse_taken(const char *member, const char *name, struct error *err);
 
 struct volume_user;
 /* volume_users() for the volume that the device attaches on the member. None if it attaches none. */

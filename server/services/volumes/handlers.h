@@ -2,6 +2,7 @@
 #ifndef COVEY_SERVER_VOLUMES_HANDLERS_H
 #define COVEY_SERVER_VOLUMES_HANDLERS_H
 
+#include "admission.h"
 #include "covey/internal/v1/control.rpc.h"
 #include "covey/v1/volume.rpc.h"
 #include "volumes.h"
@@ -25,7 +26,11 @@ void volume_copy_register(void);
 
 int volume_move(struct rpc_call *call, const Covey__V1__RenameStorageVolumeRequest *request,
                 const struct volume_filter *filter, Covey__V1__Operation **out, struct error *err);
-/* Inside a write: admits and stores the task's name, pool, project and member. Devices that name the volume follow. */
+/* Inside a transaction: admits the task's place. The caller fills in the fields of `admission` that describe the
+ * request. */
+int volume_place_admit(struct sql *sql, const struct volume *volume, const Covey__Internal__V1__VolumeTask *task,
+                       struct volume_admission admission, struct arena *arena, struct error *err);
+/* Inside a write: admits and stores the task's name, pool, project and member. The disks of its users follow. */
 int volume_place_change(struct sql *sql, const struct volume *volume, const Covey__Internal__V1__VolumeTask *task,
                         struct arena *arena, struct error *err);
 /* Inside a transaction: FAILED_PRECONDITION while an operation other than `operation` (or "") is moving the volume. */

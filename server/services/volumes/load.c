@@ -313,29 +313,23 @@ char *volume_resources(const struct volume_filter *filter, struct arena *arena)
 
 /* ---- users ---- */
 
-/* Joins the devices of a table's objects that name the volume ?1 in the pool ?2. */
-#define NAMING(table, reference)                                                                                       \
-    table "_devices d JOIN " table "_devices_config s ON s." reference                                                 \
-          " = d.id AND s.key = 'source' AND " SQL_SOURCE_NAMES(                                                        \
-              "s.value", "?1") " JOIN " table "_devices_config q ON q." reference                                      \
-                               " = d.id AND q.key = 'pool' AND q.value = ?2"
-
 int volume_users(struct sql *sql, const struct volume *volume, struct arena *arena, struct volume_user **out,
                  size_t *count, struct error *err)
 {
     static const char text[] =
-        "SELECT s.id, 0, i.name, p.name, p.id, i.id, i.node_id FROM " NAMING("instances", "instance_device_id") //
-        " JOIN instances i ON i.id = d.instance_id JOIN projects p ON p.id = i.project_id WHERE (?3 = 0 OR i.node_id = "
-        "?3)"
-        " UNION ALL SELECT s.id, 1, o.name, p.name, p.id, 0, 0 FROM " NAMING("profiles", "profile_device_id") //
+        "SELECT coalesce(s.id, 0), 0, i.name, p.name, p.id, i.id, i.node_id FROM instances_disks b"
+        " JOIN instances i ON i.id = b.instance_id JOIN projects p ON p.id = i.project_id"
+        " LEFT JOIN instances_devices d ON d.instance_id = i.id AND d.name = b.device"
+        " LEFT JOIN instances_devices_config s ON s.instance_device_id = d.id AND s.key = 'source'"
+        " WHERE b.storage_volume_id = ?3"
+        " UNION ALL SELECT s.id, 1, o.name, p.name, p.id, 0, 0 FROM profiles_devices d"
+        " JOIN profiles_devices_config q ON q.profile_device_id = d.id AND q.key = 'pool' AND q.value = ?2"
         " JOIN profiles o ON o.id = d.profile_id JOIN projects p ON p.id = o.project_id"
-        " UNION ALL SELECT 0, 0, i.name, p.name, p.id, i.id, i.node_id FROM " NAMING("profiles", "profile_device_id") //
-        " JOIN instances_profiles u ON u.profile_id = d.profile_id JOIN instances i ON i.id = u.instance_id"
-        " JOIN projects p ON p.id = i.project_id WHERE (?3 = 0 OR i.node_id = ?3) AND NOT EXISTS"
-        " (SELECT 1 FROM instances_devices own WHERE own.instance_id = i.id AND own.name = d.name)"
+        " JOIN profiles_devices_config s ON s.profile_device_id = d.id AND s.key = 'source'"
+        " AND " SQL_SOURCE_NAMES("s.value", "?1") //
         " UNION ALL SELECT NULL, 0, i.name, p.name, p.id, i.id, i.node_id FROM instances_reserved_volumes r"
         " JOIN instances i ON i.id = r.instance_id JOIN projects p ON p.id = i.project_id"
-        " WHERE r.storage_volume_id = ?4 ORDER BY 2, 4, 3";
+        " WHERE r.storage_volume_id = ?3 ORDER BY 2, 4, 3";
     struct volume_user *all = NULL;
     int64_t *projects = NULL;
     size_t n = 0;
@@ -350,8 +344,7 @@ int volume_users(struct sql *sql, const struct volume *volume, struct arena *are
         (*out)[(*count)++] = (struct volume_user){.server = true, .url = "/1.0"};
         return STATUS_OK;
     }
-    struct sql_stmt *s = sql_query(sql, text, "ssii", volume->name, volume->pool,
-                                   volume->remote ? 0 : (int64_t)volume->member, volume->id);
+    struct sql_stmt *s = sql_query(sql, text, "ssi", volume->name, volume->pool, volume->id);
     while (sql_next(s)) {
         all = arena_grow(arena, all, n, sizeof *all);
         projects = arena_grow(arena, projects, n, sizeof *projects);
@@ -366,8 +359,8 @@ int volume_users(struct sql *sql, const struct volume *volume, struct arena *are
                                         .url = project_url(arena, path, sql_text(s, 3))};
     }
     int status = sql_done(s, err);
-    for (size_t i = 0; i < n && status == STATUS_OK; i++) { /* other projects mean another volume of that name */
-        if (project_of_feature(sql, projects[i], FEATURE) == volume->project_id) {
+    for (size_t i = 0; i < n && status == STATUS_OK; i++) { /* the profiles of other projects mean another volume */
+        if (!all[i].profile || project_of_feature(sql, projects[i], FEATURE) == volume->project_id) {
             all[(*count)++] = all[i];
         }
     }

@@ -1,16 +1,19 @@
 /* Moves a custom volume with its snapshots to another pool, member or project. Devices that name it follow. The
  * destination gets copies, one transaction switches the volume over, and the former copies are removed. A move that
  * changes only the project copies no data. */
+#include "bindings.h"
 #include "handlers.h"
 #include "server/core/base/strictness.h"
 #include "shown_users.h"
 #include "task.h"
 
+#include "proto/core/cleanup.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/core/scheduler/results.h"
 #include "server/model/conditions.h"
 #include "server/model/sql_values.h"
+#include "server/services/instances/instance.h"
 #include "server/services/pools/pools.h"
 #include "server/services/snapshots/references.h"
 #include <string.h>
@@ -19,6 +22,27 @@ typedef Covey__V1__RenameStorageVolumeRequest Request;
 typedef Covey__Internal__V1__VolumeTask Task;
 
 /* ---- rules, also for a rename ---- */
+
+/* Sets *where to what separates the instance from the volume's new place, or leaves it. */
+static int find_obstacle(struct sql *sql, const struct volume_user *user, const struct volume *volume, const Task *task,
+                         bool to_shared_pool, const char **where, struct error *err)
+{
+    int64_t project = 0;
+    const bool stays = !volume->remote && task->member == volume->member;
+    if (!to_shared_pool && !stays && user->member != task->member) {
+        *where = "cluster member";
+        return STATUS_OK;
+    }
+    if (sql_get_int(sql, &project, err, "SELECT project_id FROM instances WHERE id = ?1", "i", user->instance) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    if (task->project != volume->project_id &&
+        project_of_feature(sql, project, "features.storage.volumes") != task->project) {
+        *where = "project";
+    }
+    return STATUS_OK;
+}
 
 /* A volume must not move to where the instances that use it cannot see it. */
 static int check_users(struct sql *sql, const struct volume_user *users, size_t count, const struct volume *volume,
@@ -33,10 +57,11 @@ static int check_users(struct sql *sql, const struct volume_user *users, size_t 
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
-        const char *where = !remote && users[i].member != task->member ? "cluster member"
-                            : task->project != volume->project_id      ? "project"
-                                                                       : NULL;
-        if (where != NULL && !users[i].profile) {
+        const char *where = NULL;
+        if (!users[i].profile && find_obstacle(sql, &users[i], volume, task, remote, &where, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (where != NULL) {
             return error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
                                  "The storage volume is used by %s, which stays on its %s: detach it first",
                                  volume_user_is_shown(&users[i], NULL, arena) ? users[i].url : VOLUME_HIDDEN_USER,
@@ -70,8 +95,7 @@ int volume_check_not_moving(struct sql *sql, const struct volume *volume, const 
                          "Storage volume is busy running a \"move\" operation");
 }
 
-/* The caller fills in the fields of `admission` that describe the request. */
-static int admit_place(struct sql *sql, const struct volume *volume, const Task *task,
+int volume_place_admit(struct sql *sql, const struct volume *volume, const Task *task,
                        struct volume_admission admission, struct arena *arena, struct error *err)
 {
     const struct volume_snapshot_filter all = {.volume = volume->id, .operation = ""};
@@ -158,16 +182,86 @@ static int move_failures(struct sql *sql, const struct volume *former, struct ar
     return schedule_results_follow(sql, &from, &to, err);
 }
 
+/* ---- the names in devices ---- */
+
+/* A profile's disk means the volume of its name on each member. */
+static int has_namesake(struct sql *sql, const struct volume *volume, bool *out, struct error *err)
+{
+    int64_t count = 0;
+    const int status = sql_get_int(sql, &count, err,
+                                   "SELECT count(*) FROM storage_volumes WHERE storage_pool_id = ?1 AND project_id = ?2"
+                                   " AND type = " SQL_VOLUME_CUSTOM " AND name = ?3 AND name <> '' AND id <> ?4",
+                                   "iisi", volume->pool_id, volume->project_id, volume->name, volume->id);
+    *out = count > 0;
+    return status;
+}
+
+/* `source` is the row of the disk's option. */
+static int rename_in_profile(struct sql *sql, int64_t source, struct volume_ref to, struct error *err)
+{
+    if (sql_exec(
+            sql, err,
+            "UPDATE profiles_devices_config SET value = ?2 || substr(value, instr(value || '/', '/')) WHERE id = ?1",
+            "is", source, to.name) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err,
+                    "UPDATE profiles_devices_config SET value = ?2 WHERE key = 'pool'"
+                    " AND profile_device_id = (SELECT profile_device_id FROM profiles_devices_config WHERE id = ?1)",
+                    "is", source, to.pool);
+}
+
+static int rename_in_instance(struct sql *sql, int64_t id, const struct volume_map *map, bool keeps_profiles,
+                              struct arena *arena, struct error *err)
+{
+    struct instance *instance = NULL;
+    struct spec own = {};
+    if (instance_load_id(sql, id, arena, &instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    spec_overlay(&own, &instance->own, arena);
+    if (keeps_profiles) {
+        volume_map_apply_expanded(map, &own.devices, &instance->expanded.devices, arena);
+    } else {
+        volume_map_apply(map, &own.devices, arena);
+    }
+    references_note_change(id);
+    return spec_replace(sql, "instance", id, &instance->own, &own, err);
+}
+
+/* Before the row changes. Profiles stay as they are while other members have volumes of the former name, and the users
+ * of this volume then get disks of their own. */
+static int rename_in_devices(struct sql *sql, const struct volume *volume, const Task *task,
+                             const struct volume_user *users, size_t count, struct arena *arena, struct error *err)
+{
+    AUTO(free_memory) char *pool = NULL;
+    bool keeps_profiles = false;
+    if (task->pool == volume->pool_id && str_eq(task->name, volume->name)) {
+        return STATUS_OK;
+    }
+    if (sql_get_text(sql, &pool, err, "SELECT name FROM storage_pools WHERE id = ?1", "i", task->pool) != STATUS_OK ||
+        has_namesake(sql, volume, &keeps_profiles, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+
+    struct volume_mapping renamed = {volume_ref_of(volume), {volume->id, pool, task->name}};
+    for (size_t i = 0; i < count; i++) {
+        if (users[i].instance != 0 && rename_in_instance(sql, users[i].instance, &(struct volume_map){&renamed, 1},
+                                                         keeps_profiles, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    for (size_t i = 0; i < count && !keeps_profiles; i++) {
+        if (users[i].profile && rename_in_profile(sql, users[i].source, renamed.to, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 int volume_place_change(struct sql *sql, const struct volume *volume, const Task *task, struct arena *arena,
                         struct error *err)
 {
-    static const char *const follow[] = {
-        "UPDATE instances_devices_config SET value = ?2 || substr(value, instr(value || '/', '/')) WHERE id = ?1",
-        "UPDATE profiles_devices_config SET value = ?2 || substr(value, instr(value || '/', '/')) WHERE id = ?1",
-        "UPDATE instances_devices_config SET value = (SELECT name FROM storage_pools WHERE id = ?2) WHERE key = 'pool'"
-        " AND instance_device_id = (SELECT instance_device_id FROM instances_devices_config WHERE id = ?1)",
-        "UPDATE profiles_devices_config SET value = (SELECT name FROM storage_pools WHERE id = ?2) WHERE key = 'pool'"
-        " AND profile_device_id = (SELECT profile_device_id FROM profiles_devices_config WHERE id = ?1)"};
     struct volume_user *users = NULL;
     size_t count = 0;
     if (volume_users(sql, volume, arena, &users, &count, err) != STATUS_OK ||
@@ -180,28 +274,18 @@ int volume_place_change(struct sql *sql, const struct volume *volume, const Task
                                  .name = task->name,
                                  .member = task->member};
     if (volume_name_free(sql, &there, err) != STATUS_OK ||
-        admit_place(sql, volume, task, (struct volume_admission){0}, arena, err) != STATUS_OK ||
-        rename_in_snapshots(sql, volume, task, err) != STATUS_OK) {
+        volume_place_admit(sql, volume, task, (struct volume_admission){0}, arena, err) != STATUS_OK ||
+        rename_in_snapshots(sql, volume, task, err) != STATUS_OK ||
+        rename_in_devices(sql, volume, task, users, count, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (sql_exec(
             sql, err,
             "UPDATE storage_volumes SET name = ?2, storage_pool_id = ?3, project_id = ?4, node_id = ?5 WHERE id = ?1",
-            "isiii", volume->id, task->name, task->pool, task->project, (int64_t)task->member) != STATUS_OK ||
-        move_failures(sql, volume, arena, err) != STATUS_OK) {
+            "isiii", volume->id, task->name, task->pool, task->project, (int64_t)task->member) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < count; i++) {
-        if (users[i].instance != 0) {
-            references_note_change(users[i].instance);
-        }
-        if (users[i].source != 0 &&
-            (sql_exec(sql, err, follow[users[i].profile], "is", users[i].source, task->name) != STATUS_OK ||
-             sql_exec(sql, err, follow[2 + users[i].profile], "ii", users[i].source, task->pool) != STATUS_OK)) {
-            return (int)err->code;
-        }
-    }
-    return STATUS_OK;
+    return move_failures(sql, volume, arena, err);
 }
 
 /* ---- the request ---- */
@@ -260,7 +344,7 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     if (volume_name_free(sql, &there, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return admit_place(sql, volume, &in->task, admission, in->arena, err);
+    return volume_place_admit(sql, volume, &in->task, admission, in->arena, err);
 }
 
 static int prepare_move(struct sql *sql, void *ud, const char *uuid, struct error *err)

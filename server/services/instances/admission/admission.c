@@ -17,6 +17,7 @@
 #include "server/services/networks/addresses/proxy_tenants.h"
 #include "server/services/snapshots/names.h"
 #include "server/services/volumes/admission.h"
+#include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
 #include "without_quorum.h"
 #include <string.h>
@@ -173,6 +174,20 @@ static int check_ports_of_projects(struct sql *sql, const struct check *check, s
                                       : error_set(err, conflict.code, "%s on the target member", conflict.text);
 }
 
+/* A restore can change a disk's volume without changing its options. */
+static struct device_set disks_changed(const struct device_set *before, const struct device_set *after,
+                                       struct arena *arena)
+{
+    struct device_set changed = devices_changed(before, after, arena);
+    for (size_t i = 0; i < after->count; i++) {
+        const struct device_settings *device = &after->items[i];
+        if (disk_volume(device) != disk_volume(devices_find(before, device->name))) {
+            *devices_add(&changed, device->name, arena) = *device;
+        }
+    }
+    return changed;
+}
+
 /* Checks the networks and volumes that devices name. A volume belongs to a project and is stored on a member. */
 static int check_references(struct sql *sql, const struct check *check, struct error *err)
 {
@@ -186,12 +201,14 @@ static int check_references(struct sql *sql, const struct check *check, struct e
         proxy_ports_check_devices(sql, next->member, &check->accepted->devices, all, check->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
+    const struct device_set disks = arrives ? *all : disks_changed(&check->expanded->devices, all, check->arena);
     const struct device_set attached =
-        volumes_other_devices(arrives ? all : &changed, admission->followers, admission->follower_count, check->arena);
+        volumes_other_devices(&disks, admission->followers, admission->follower_count, check->arena);
     if (volumes_check_devices(sql, next->project_id, next->member, &attached, err) != STATUS_OK) {
         return admission->now != NULL && check->enters_project && err->cause == CAUSE_NO_VOLUME
-                   ? error_hint(err, "volumes do not follow to another project, so first copy it with \"covey storage "
-                                     "volume copy --target-project\", or detach it")
+                   ? error_hint(err,
+                                "only an instance's own volumes follow it to another project, so first copy it with "
+                                "\"covey storage volume copy --target-project\", or detach it")
                    : (int)err->code;
     }
     return volumes_check_twins(sql, next->project_id, next->member, &changed, all, check->arena, err);
@@ -270,6 +287,27 @@ static int check_begin(struct sql *sql, const struct admission *admission, struc
     return restrictions_load_for(sql, next->project_id, admission->tenant, &check->rules, arena, err);
 }
 
+/* A disk that still names the same volume keeps its binding, unless the request gives the instance a disk of its own
+ * in place of a profile's. */
+static int keep_bindings(struct sql *sql, const struct check *check, struct error *err)
+{
+    const struct instance *now = check->admission->now;
+    struct instance *next = check->admission->next;
+    struct device_set *devices = &next->expanded.devices;
+    if (now == NULL) {
+        return STATUS_OK;
+    }
+    for (size_t i = 0; i < devices->count; i++) {
+        const char *name = devices->items[i].name;
+        const bool is_own = devices_find(&next->own.devices, name) != NULL;
+        disks_keep(&(struct device_set){&devices->items[i], 1}, is_own ? &now->own.devices : &now->expanded.devices);
+    }
+    if (next->member == now->member && !check->enters_project) {
+        return STATUS_OK;
+    }
+    return disks_for_move(sql, now, devices, check->arena, devices, err);
+}
+
 /* Gives `next` settings of its own with the volatile keys that it must have, and expands them. */
 static int compose_settings(struct sql *sql, const struct check *check, struct error *err)
 {
@@ -288,7 +326,11 @@ static int compose_settings(struct sql *sql, const struct check *check, struct e
     }
     next->own = own;
     next->expanded = (struct spec){0};
-    return instance_expand(sql, next->profile_ids, next->profile_count, &own, &next->expanded, check->arena, err);
+    if (instance_expand(sql, next->profile_ids, next->profile_count, &own, &next->expanded, check->arena, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    return keep_bindings(sql, check, err);
 }
 
 int admission_check(struct sql *sql, const struct admission *admission, struct arena *arena, struct error *err)

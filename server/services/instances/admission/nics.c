@@ -8,6 +8,7 @@
 #include "server/services/networks/delivery/catch_up.h"
 #include "server/services/networks/read/lans.h"
 #include "server/services/placement/candidates.h"
+#include "server/services/volumes/bindings.h"
 
 /* ---- hooks ---- */
 
@@ -180,11 +181,20 @@ static int run_hooks(struct sql *sql, struct hook_run run, struct error *err)
 
 int instance_nics_hook(struct sql *sql, enum nic_event event, int64_t instance, struct error *err)
 {
+    if (event != NIC_START && event != NIC_DELETE &&
+        disks_bind(sql, instance, event == NIC_MOVE || event == NIC_RENAME, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return run_hooks(sql, (struct hook_run){.event = event, .instance = instance}, err);
 }
 
 int instance_nics_hook_plan(struct sql *sql, const struct change_plan *users, struct error *err)
 {
+    for (size_t i = 0; i < users->count; i++) {
+        if (disks_store(sql, users->after[i].id, &users->after[i].expanded.devices, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
     return run_hooks(sql, (struct hook_run){.event = NIC_CHANGE, .users = users}, err);
 }
 

@@ -49,7 +49,7 @@ int instance_nic_hwaddr(struct sql *sql, const struct instance *instance, struct
                         struct settings *generated, const char **out, struct arena *arena, struct error *err);
 
 /* Call in the transaction that changes an instance: after the write, or before it for NIC_DELETE. An error, such as a
- * conflict or a full subnet, must roll the transaction back. */
+ * conflict or a full subnet, must roll the transaction back. It also binds the instance's disks (disks_bind()). */
 int instance_nics_hook(struct sql *sql, enum nic_event event, int64_t instance, struct error *err);
 /* Runs NIC_CHANGE for the users of a profile whose devices have just been stored. */
 int instance_nics_hook_plan(struct sql *sql, const struct change_plan *users, struct error *err);

@@ -7,6 +7,7 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 #include "server/services/volumes/volumes.h"
 #include <stdcountof.h>
 
@@ -33,8 +34,8 @@ static int check_follows(struct sql *sql, const struct instance *instance, int64
 {
     struct volume *all = NULL;
     size_t count = 0;
-    if (volumes_following(sql, instance->project_id, instance->id, instance->member, &instance->expanded, arena, &all,
-                          &count, err) != STATUS_OK) {
+    if (volumes_that_follow(sql, instance->project_id, instance->id, instance->member, &instance->expanded, arena, &all,
+                            &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     *follows = volumes_contain(all, count, volume);

@@ -29,6 +29,7 @@
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/read/unfinished.h"
 #include "server/services/networks/read/ovn_wait.h"
+#include "server/services/volumes/bindings.h"
 #include <stdcountof.h>
 #include <string.h>
 
@@ -400,7 +401,8 @@ static int store_instance(struct sql *sql, const struct change_plan *plan, struc
     if (sql_exec(sql, err, "UPDATE instances SET description = ?2, ephemeral = ?3, architecture = ?4 WHERE id = ?1",
                  "isii", after->id, after->description, (int64_t)after->ephemeral, after->architecture) != STATUS_OK ||
         instance_store_profiles(sql, plan->before, after->profile_ids, after->profile_count, err) != STATUS_OK ||
-        spec_store(sql, "instance", after->id, &after->own, arena, err) != STATUS_OK) {
+        spec_store(sql, "instance", after->id, &after->own, arena, err) != STATUS_OK ||
+        disks_store(sql, after->id, &after->expanded.devices, err) != STATUS_OK) {
         return (int)err->code;
     }
     return instance_nics_hook(sql, NIC_CHANGE, after->id, err);

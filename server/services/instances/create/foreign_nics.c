@@ -360,7 +360,7 @@ static bool must_yield(struct sql *sql, const struct foreign_nics *nics, int64_t
     if (device == NULL || import_overrides_have_device(nics->overrides, device->name)) {
         return false;
     }
-    const struct device_set ours = {&(struct device_settings){device->name, device->options}, 1};
+    const struct device_set ours = {&(struct device_settings){.name = device->name, .options = device->options}, 1};
     for (size_t i = 0; i < nics->machine->n_nics; i++) {
         const struct device_settings *other = find_nic(nics, own, i);
         if (i == index || other == NULL ||
@@ -368,7 +368,7 @@ static bool must_yield(struct sql *sql, const struct foreign_nics *nics, int64_t
             continue;
         }
         const int lead = rank_of(nics, other, i) - rank_of(nics, device, index);
-        const struct device_set theirs = {&(struct device_settings){other->name, other->options}, 1};
+        const struct device_set theirs = {&(struct device_settings){.name = other->name, .options = other->options}, 1};
         if ((lead > 0 || (lead == 0 && i < index)) &&
             networks_check_beside(sql, "", NULL, (struct project_devices){project, &ours},
                                   (struct project_devices){project, &theirs},

@@ -4,6 +4,7 @@
 
 #include "pending_items.h"
 #include "server/model/instances/oci_rules.h"
+#include "server/services/volumes/bindings.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -157,6 +158,7 @@ static struct spec expand(const struct spec *const *layers, size_t count, struct
         for (size_t d = 0; d < layers[i]->devices.count; d++) {
             const struct device_settings *from = &layers[i]->devices.items[d];
             struct device_settings *to = devices_add(&out.devices, from->name, arena);
+            to->binding = from->binding;
             to->options.count = 0;
             for (size_t k = 0; k < from->options.count; k++) {
                 append_setting(&to->options, from->options.items[k], arena);
@@ -199,7 +201,9 @@ static int expand_from_cache(struct profile_cache *cache, struct instance *insta
         layers[i] = &profile->spec;
     }
     layers[instance->profile_count] = &instance->own;
+    const struct device_set former = instance->expanded.devices;
     instance->expanded = expand(layers, instance->profile_count + 1, cache->arena);
+    disks_keep(&instance->expanded.devices, &former);
     return STATUS_OK;
 }
 
@@ -390,7 +394,7 @@ static int visit_instance(struct reading *in, const struct instance_scan *scan, 
         read_config(in, &one);
         read_pending(in, &one);
         read_devices(in, &one);
-        if (read_profiles(in, &one, err) != STATUS_OK ||
+        if (read_profiles(in, &one, err) != STATUS_OK || disks_load(in->sql, &one, in->arena, err) != STATUS_OK ||
             (one.pending != 0 &&
              pending_items_load(in->sql, one.id, in->arena, &one.pending_items, err) != STATUS_OK)) {
             return (int)err->code;

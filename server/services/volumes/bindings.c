@@ -1,0 +1,330 @@
+/* See bindings.h. The map is in volume_map.c. */
+#include "bindings.h"
+
+#include "devices.h"
+#include "own.h"
+#include "proto/core/cleanup.h"
+#include "server/model/devices/volume_source.h"
+#include "server/model/sql_values.h"
+#include "server/model/storage/storage_keys.h"
+#include "server/services/instances/instance.h"
+#include "volumes.h"
+
+#define FEATURE "features.storage.volumes"
+
+/* ---- in memory ---- */
+
+static bool names_volume(const struct device_settings *device, const char *pool, const char *name)
+{
+    const struct settings *options = &device->options;
+    return name != NULL && volume_source_names(settings_get(options, "source"), name) &&
+           str_eq(settings_get(options, "pool"), pool) && str_eq(settings_get(options, "type"), "disk");
+}
+
+int64_t disk_volume(const struct device_settings *device)
+{
+    const bool holds = device != NULL && names_volume(device, device->binding.pool, device->binding.name);
+    return holds ? device->binding.volume : DISK_UNBOUND;
+}
+
+void disk_set_volume(struct device_settings *device, int64_t volume, struct arena *arena)
+{
+    const char *name = volume != DISK_UNBOUND ? volume_of_device(device, arena) : NULL;
+    device->binding = (struct disk_binding){};
+    if (name != NULL) {
+        device->binding = (struct disk_binding){volume, settings_get(&device->options, "pool"), name};
+    }
+}
+
+bool disk_attaches(const struct device_settings *device, struct volume_ref volume)
+{
+    const int64_t bound = disk_volume(device);
+    return bound != DISK_UNBOUND && volume.id != 0 ? bound == volume.id
+                                                   : names_volume(device, volume.pool, volume.name);
+}
+
+void disk_redirect(struct device_settings *device, struct volume_ref to, struct arena *arena)
+{
+    const char *subpath = volume_source_subpath(settings_get(&device->options, "source"));
+    struct settings options = {};
+    settings_overlay(&options, &device->options, arena);
+    settings_set(&options, "pool", to.pool, arena);
+    settings_set(&options, "source", arena_printf(arena, "%s%s", to.name, subpath), arena);
+    device->options = options;
+    disk_set_volume(device, to.id, arena);
+}
+
+int disk_follow_volume(struct sql *sql, struct device_settings *device, int64_t volume, struct arena *arena,
+                       struct error *err)
+{
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT o.name, v.name FROM storage_volumes v"
+                                     " JOIN storage_pools o ON o.id = v.storage_pool_id WHERE v.id = ?1",
+                                     "i", volume);
+    if (sql_next(row) && volume_of_device(device, arena) != NULL) {
+        disk_redirect(device, (struct volume_ref){volume, sql_text(row, 0), sql_text(row, 1)}, arena);
+    } else {
+        disk_set_volume(device, DISK_GONE, arena);
+    }
+    return sql_done(row, err);
+}
+
+void disks_keep(struct device_set *devices, const struct device_set *before)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        struct device_settings *device = &devices->items[i];
+        const struct device_settings *former = devices_find(before, device->name);
+        if (disk_volume(device) == DISK_UNBOUND && disk_volume(former) != DISK_UNBOUND) {
+            device->binding = former->binding; /* it holds only if the names are the same */
+        }
+    }
+}
+
+/* Whether the disk means the volume of its name on whichever member the instance is. */
+static int is_per_member(struct sql *sql, const struct instance *instance, const struct device_settings *device,
+                         struct arena *arena, bool *out, struct error *err)
+{
+    const struct settings *config = &instance->expanded.config;
+    enum volume_relation relation = VOLUME_OWN;
+    struct volume *volume = NULL;
+    *out = false;
+    if (volume_of_disk(sql, device, arena, &volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (volume == NULL) {
+        *out = !config_flag(config, VOLUMES_FOLLOW, true) && !volume_is_dependent(device);
+        return STATUS_OK;
+    }
+
+    if (volume_relation_find(sql, volume, instance->id, &instance->expanded, arena, &relation, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = relation == VOLUME_SHARED || relation == VOLUME_PER_MEMBER;
+    return STATUS_OK;
+}
+
+int disks_for_move(struct sql *sql, const struct instance *instance, const struct device_set *devices,
+                   struct arena *arena, struct device_set *out, struct error *err)
+{
+    struct device_set moved = {};
+    for (size_t i = 0; i < devices->count; i++) {
+        struct device_settings device = devices->items[i];
+        bool per_member = false;
+        if (disk_volume(&device) != DISK_UNBOUND &&
+            is_per_member(sql, instance, &device, arena, &per_member, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (per_member) {
+            device.binding = (struct disk_binding){};
+        }
+        moved.items = arena_grow(arena, moved.items, moved.count, sizeof *moved.items);
+        moved.items[moved.count++] = device;
+    }
+    *out = moved;
+    return STATUS_OK;
+}
+
+/* ---- loading ---- */
+
+/* A member that waits for an upgrade reads instances from the tables of the preceding release. */
+static bool lacks_table(struct sql *sql)
+{
+    int64_t count = 1;
+    return sql_get_int(sql, &count, ERROR_IGNORED, "SELECT count(*) FROM sqlite_schema WHERE name = 'instances_disks'",
+                       "") == STATUS_OK &&
+           count == 0;
+}
+
+int disks_load(struct sql *sql, struct instance *instance, struct arena *arena, struct error *err)
+{
+    if (!volumes_any_attached(&instance->expanded.devices, arena)) {
+        return STATUS_OK;
+    }
+    struct sql_stmt *rows = sql_query(sql,
+                                      "SELECT b.device, v.id, o.name, v.name FROM instances_disks b"
+                                      " LEFT JOIN storage_volumes v ON v.id = b.storage_volume_id"
+                                      " LEFT JOIN storage_pools o ON o.id = v.storage_pool_id WHERE b.instance_id = ?1",
+                                      "i", instance->id);
+    while (sql_next(rows)) {
+        struct device_settings *device = devices_find(&instance->expanded.devices, sql_text(rows, 0));
+        if (device != NULL && sql_null(rows, 1)) {
+            disk_set_volume(device, DISK_GONE, arena);
+        } else if (device != NULL && names_volume(device, sql_text(rows, 2), sql_text(rows, 3))) {
+            disk_set_volume(device, sql_int(rows, 1), arena); /* otherwise, this write has just redirected the disk */
+        }
+    }
+    struct error why = ERROR_INIT;
+    if (sql_done(rows, &why) != STATUS_OK && !lacks_table(sql)) {
+        *err = why;
+        return (int)err->code;
+    }
+    disks_keep(&instance->own.devices, &instance->expanded.devices);
+    return STATUS_OK;
+}
+
+/* ---- storing ---- */
+
+/* Sets *id to the volume that the disk's name means on the instance's member, or to DISK_GONE. */
+static int resolve_name(struct sql *sql, int64_t instance, const struct device_settings *device, struct arena *arena,
+                        int64_t *id, struct error *err)
+{
+    int64_t project = 0;
+    if (sql_get_int(sql, &project, err, "SELECT project_id FROM instances WHERE id = ?1", "i", instance) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_get_int(sql, id, err,
+                       "SELECT coalesce(min(v.id), ?5) FROM instances i, storage_pools o JOIN storage_volumes v"
+                       " ON v.storage_pool_id = o.id AND v.project_id = ?2 AND v.type = " SQL_VOLUME_CUSTOM
+                       " AND v.name = ?4 AND v.name <> ''" /* for the index storage_volumes_name */
+                       " WHERE i.id = ?1 AND o.name = ?3 AND (v.node_id = i.node_id OR o." POOL_REMOTE ")",
+                       "iissi", instance, project_of_feature(sql, project, FEATURE),
+                       settings_get(&device->options, "pool"), volume_of_device(device, arena), (int64_t)DISK_GONE);
+}
+
+static int store_disk(struct sql *sql, int64_t instance, const struct device_settings *device, struct arena *arena,
+                      struct error *err)
+{
+    int64_t volume = disk_volume(device);
+    if (volume == DISK_UNBOUND && resolve_name(sql, instance, device, arena, &volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err,
+                    "INSERT INTO instances_disks (instance_id, device, storage_volume_id)"
+                    " VALUES (?1, ?2, (SELECT id FROM storage_volumes WHERE id = ?3))"
+                    " ON CONFLICT DO UPDATE SET storage_volume_id = excluded.storage_volume_id"
+                    " WHERE storage_volume_id IS NOT excluded.storage_volume_id",
+                    "isi", instance, device->name, volume);
+}
+
+static int drop_other_rows(struct sql *sql, int64_t instance, const struct device_set *expanded, struct arena *arena,
+                           struct error *err)
+{
+    struct device_set others = {};
+    struct sql_stmt *rows = sql_query(sql, "SELECT device FROM instances_disks WHERE instance_id = ?1", "i", instance);
+    while (sql_next(rows)) {
+        const struct device_settings *device = devices_find(expanded, sql_text(rows, 0));
+        if (device == NULL || volume_of_device(device, arena) == NULL) {
+            devices_add(&others, sql_text(rows, 0), arena);
+        }
+    }
+    if (sql_done(rows, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+
+    for (size_t i = 0; i < others.count; i++) {
+        if (sql_exec(sql, err, "DELETE FROM instances_disks WHERE instance_id = ?1 AND device = ?2", "is", instance,
+                     others.items[i].name) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+int disks_store(struct sql *sql, int64_t instance, const struct device_set *expanded, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    for (size_t i = 0; i < expanded->count; i++) {
+        if (volume_of_device(&expanded->items[i], &arena) != NULL &&
+            store_disk(sql, instance, &expanded->items[i], &arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return drop_other_rows(sql, instance, expanded, &arena, err);
+}
+
+/* Where the new place has no namesake, the disk keeps its volume, so that one created later does not take its place. */
+static int take_namesakes(struct sql *sql, struct instance *instance, struct arena *arena, struct error *err)
+{
+    struct device_set moved;
+    if (disks_for_move(sql, instance, &instance->expanded.devices, arena, &moved, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < moved.count; i++) {
+        struct device_settings *device = &instance->expanded.devices.items[i];
+        int64_t namesake = DISK_GONE;
+        if (disk_volume(&moved.items[i]) != disk_volume(device) &&
+            resolve_name(sql, instance->id, device, arena, &namesake, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (namesake != DISK_GONE) {
+            disk_set_volume(device, namesake, arena);
+        }
+    }
+    return STATUS_OK;
+}
+
+/* Spares most writes the loading of the instance. */
+static int may_have_disks(struct sql *sql, int64_t instance, int64_t *out, struct error *err)
+{
+    return sql_get_int(sql, out, err,
+                       "SELECT EXISTS (SELECT 1 FROM instances_disks WHERE instance_id = ?1)"
+                       " OR EXISTS (SELECT 1 FROM instances_devices d CROSS JOIN instances_devices_config c"
+                       " ON c.instance_device_id = d.id AND c.key = 'source' WHERE d.instance_id = ?1)"
+                       " OR EXISTS (SELECT 1 FROM instances_profiles u CROSS JOIN profiles_devices d USING (profile_id)"
+                       " CROSS JOIN profiles_devices_config c ON c.profile_device_id = d.id AND c.key = 'source'"
+                       " WHERE u.instance_id = ?1)",
+                       "i", instance);
+}
+
+int disks_bind(struct sql *sql, int64_t instance, bool has_moved, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    struct instance *stored = NULL;
+    int64_t may_have = 0;
+    if (may_have_disks(sql, instance, &may_have, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (may_have == 0) {
+        return STATUS_OK;
+    }
+    if (instance_load_id(sql, instance, &arena, &stored, err) != STATUS_OK ||
+        (has_moved && take_namesakes(sql, stored, &arena, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    return disks_store(sql, instance, &stored->expanded.devices, err);
+}
+
+static int bind_gone_disks(struct sql *sql, int64_t id, int64_t volume, struct arena *arena, struct error *err)
+{
+    struct instance *instance = NULL;
+    if (instance_load_id(sql, id, arena, &instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < instance->expanded.devices.count; i++) {
+        struct device_settings *device = &instance->expanded.devices.items[i];
+        int64_t named = DISK_GONE;
+        if (disk_volume(device) == DISK_GONE && resolve_name(sql, id, device, arena, &named, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (named == volume) {
+            disk_set_volume(device, volume, arena);
+        }
+    }
+    return disks_store(sql, id, &instance->expanded.devices, err);
+}
+
+int disks_bind_restored(struct sql *sql, int64_t volume, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    int64_t *instances = NULL;
+    size_t count = 0;
+    struct sql_stmt *rows =
+        sql_query(sql, "SELECT DISTINCT instance_id FROM instances_disks WHERE storage_volume_id IS NULL", "");
+    while (sql_next(rows)) {
+        instances = arena_grow(&arena, instances, count, sizeof *instances);
+        instances[count++] = sql_int(rows, 0);
+    }
+    if (sql_done(rows, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+
+    for (size_t i = 0; i < count; i++) {
+        if (bind_gone_disks(sql, instances[i], volume, &arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
