@@ -153,7 +153,7 @@ async function copiesFromSnapshots(page) {
   await button(row(page, "monday"), "Copy").click();
   await expectingFailedRequests(async () => {
     await fillDialog(page, { "New name": "web1" });
-    await sees(page.locator("dialog"), "nothing was kept");
+    await sees(page.locator("dialog"), "already exists");
   });
   await fill(page, { "New name": "old", Member: "node3" });
   await screenshot(page, "copy-from-snapshot");

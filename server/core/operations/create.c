@@ -59,7 +59,7 @@ static int insert_prepared(struct sql *sql, void *ud, struct buf *result, struct
     }
     const struct op_spec *spec = in->spec;
     int status = insert_values(sql, in, name, err);
-    const char *resources = spec->resources_json;
+    const char *resources = spec->resources_json, *metadata = spec->metadata_json;
     if (status == STATUS_OK && spec->prepare != NULL) {
         status = spec->prepare(sql, spec->ud, op->uuid, err);
     }
@@ -67,6 +67,11 @@ static int insert_prepared(struct sql *sql, void *ud, struct buf *result, struct
         json_decref(op->resources);
         in->op->resources = json_loads(spec->resources_json, 0, NULL);
         status = sql_exec(sql, err, "UPDATE operations SET resources = ?2 WHERE uuid = ?1", "ss", op->uuid, spec->resources_json);
+    }
+    if (status == STATUS_OK && spec->metadata_json != metadata) { /* `prepare` has added notes */
+        json_decref(op->metadata);
+        in->op->metadata = json_loads(spec->metadata_json, 0, NULL);
+        status = sql_exec(sql, err, "UPDATE operations SET metadata = ?2 WHERE uuid = ?1", "ss", op->uuid, spec->metadata_json);
     }
     if (status == STATUS_OK) {
         buf_puts(result, op->uuid);

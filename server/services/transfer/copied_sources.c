@@ -13,14 +13,21 @@ enum {
     ABORTED_COUNTS_MS = 3000,
 };
 
+static int find_last_snapshot(struct sql *sql, struct copied_source source, bool with_snapshots, int64_t *last,
+                              struct error *err)
+{
+    const char *newest = source.type == JOB_ON_VOLUME ? "SELECT coalesce(max(id), 0) FROM storage_volumes_snapshots"
+                                                      : "SELECT coalesce(max(id), 0) FROM instances_snapshots";
+    *last = source.snapshot;
+    return with_snapshots && source.snapshot == 0 ? sql_get_int(sql, last, err, newest, "") : STATUS_OK;
+}
+
 int copied_source_add(struct sql *sql, const char *operation, enum job_kind kind, struct copied_source source,
                       bool with_snapshots, struct error *err)
 {
     const bool is_volume = source.type == JOB_ON_VOLUME;
-    const char *newest = is_volume ? "SELECT coalesce(max(id), 0) FROM storage_volumes_snapshots"
-                                   : "SELECT coalesce(max(id), 0) FROM instances_snapshots";
-    int64_t last = source.snapshot;
-    if (with_snapshots && source.snapshot == 0 && sql_get_int(sql, &last, err, newest, "") != STATUS_OK) {
+    int64_t last = 0;
+    if (find_last_snapshot(sql, source, with_snapshots, &last, err) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_exec(sql, err,
@@ -28,6 +35,36 @@ int copied_source_add(struct sql *sql, const char *operation, enum job_kind kind
                     " last_snapshot) SELECT uuid, ?2, ?3, ?4, ?5, ?6 FROM operations WHERE uuid = ?1",
                     "ssiiii", operation, job_kind_info(kind)->action, (int64_t)is_volume, source.id, source.snapshot,
                     last);
+}
+
+int copied_source_add_volume(struct sql *sql, const char *operation, const char *device, struct copied_source source,
+                             bool with_snapshots, struct error *err)
+{
+    int64_t last = 0;
+    if (find_last_snapshot(sql, source, with_snapshots, &last, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err,
+                    "INSERT INTO copied_volumes (operation, device, storage_volume_id, first_snapshot, last_snapshot)"
+                    " SELECT uuid, ?2, ?3, ?4, ?5 FROM operations WHERE uuid = ?1"
+                    " ON CONFLICT DO UPDATE SET storage_volume_id = ?3, first_snapshot = ?4, last_snapshot = ?5",
+                    "ssiii", operation, device, source.id, source.snapshot, last);
+}
+
+int copied_source_list_volumes(struct sql *sql, const char *operation, struct arena *arena, struct copied_volume **out,
+                               size_t *count, struct error *err)
+{
+    struct sql_stmt *row = sql_query(
+        sql, "SELECT device, storage_volume_id, first_snapshot FROM copied_volumes WHERE operation = ?1 ORDER BY 1",
+        "s", operation);
+    *out = NULL;
+    *count = 0;
+    while (sql_next(row)) {
+        *out = arena_grow(arena, *out, *count, sizeof **out);
+        (*out)[(*count)++] = (struct copied_volume){arena_strdup(arena, sql_text(row, 0)),
+                                                    {JOB_ON_VOLUME, sql_int(row, 1), sql_int(row, 2)}};
+    }
+    return sql_done(row, err);
 }
 
 int copied_source_find(struct sql *sql, const char *operation, struct copied_source *out, struct error *err)
@@ -99,9 +136,11 @@ static int read_reader(struct sql *sql, void *ud, struct error *err)
     const struct copied_source *source = &search->source;
     struct sql_stmt *row = sql_query(
         sql,
-        "SELECT o.uuid, c.action, o.status, coalesce(p.name, '') FROM copied_sources c"
+        "SELECT o.uuid, c.action, o.status, coalesce(p.name, '') FROM (SELECT operation, action, first_snapshot,"
+        " last_snapshot FROM copied_sources WHERE is_volume = ?1 AND object_id = ?2 UNION ALL SELECT operation, 'copy',"
+        " first_snapshot, last_snapshot FROM copied_volumes WHERE ?1 AND storage_volume_id = ?2) c"
         " CROSS JOIN operations o ON o.uuid = c.operation LEFT JOIN projects p ON p.id = o.project_id"
-        " WHERE c.is_volume = ?1 AND c.object_id = ?2 AND (?3 = 0 OR ?3 BETWEEN c.first_snapshot AND c.last_snapshot)"
+        " WHERE (?3 = 0 OR ?3 BETWEEN c.first_snapshot AND c.last_snapshot)"
         " AND (o.status < ?4 OR (o.status = ?5 AND o.updated_at >= CASE o.err_code WHEN ?6 THEN ?7 ELSE ?8 END))"
         " ORDER BY o.status DESC LIMIT 1",
         "iiiiiiii", (int64_t)(source->type == JOB_ON_VOLUME), source->id, source->snapshot, (int64_t)OP_SUCCESS,

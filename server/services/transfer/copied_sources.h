@@ -19,6 +19,15 @@ struct copied_source {
  * object has now. */
 int copied_source_add(struct sql *sql, const char *operation, enum job_kind kind, struct copied_source source,
                       bool with_snapshots, struct error *err);
+/* Records that the operation also reads a custom volume, for the disk `device` of the instance that it fills. */
+int copied_source_add_volume(struct sql *sql, const char *operation, const char *device, struct copied_source source,
+                             bool with_snapshots, struct error *err);
+struct copied_volume {
+    const char *device;
+    struct copied_source source; /* its ID is 0 if it was deleted by force */
+};
+int copied_source_list_volumes(struct sql *sql, const char *operation, struct arena *arena, struct copied_volume **out,
+                               size_t *count, struct error *err);
 /* Finds what the operation reads. The ID is 0 if it has no record. */
 int copied_source_find(struct sql *sql, const char *operation, struct copied_source *out, struct error *err);
 /* Whether a copy that a new leader would resume reads snapshots of the instance, and so needs its rows. */

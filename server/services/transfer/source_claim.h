@@ -17,6 +17,11 @@ struct source_claim {
     enum job_kind kind; /* of the job's claim on the source */
     int64_t id;         /* of the source's instance or volume */
     int64_t pool;       /* that has the source */
+    /* Optional: the transfers of the instance's custom volumes, with their sources. They show the root's instant. */
+    struct transfer **volumes;
+    size_t volume_count;
+    struct job *volume_job;    /* optional: its claims of JOB_VOLUME_COPY end once only snapshots are read */
+    bool accepts_inconsistent; /* if there is no space for snapshots, volumes in use are read one after another */
 
     bool is_recorded; /* the hidden snapshot */
     bool is_kept;     /* the source, by copied_sources.h */
@@ -26,7 +31,8 @@ struct source_claim {
 
 /* The claim stays if a snapshot would cost as much as the copy, or if a pool that cannot clone has no space for one or
  * no writer. It then admits limits and pauses, except on a running machine. A resumed operation reads
- * the snapshot of its earlier run. `err` must also get the transfer's failure, and last until source_claim_end(). */
+ * the snapshot of its earlier run. `err` must also get the transfer's failure, and last until source_claim_end().
+ * With `volumes`, a claim that stays must last until all transfers have ended. */
 int source_claim_shorten(struct source_claim *claim, struct error *err);
 /* Whether the source is a container whose member accepts limits and pauses while it is frozen for the copy. */
 bool source_claim_admits_changes(const struct source_claim *claim);

@@ -224,7 +224,7 @@ static int plan_snapshot_copy(struct sql *sql, struct volume_task *task, struct 
     return volume_task_follow_size(sql, task, &snapshot->config, err);
 }
 
-static int plan_copy(struct sql *sql, struct volume_task *task, struct error *err)
+int volume_task_plan_copy(struct sql *sql, struct volume_task *task, struct error *err)
 {
     const struct volume_snapshot_filter all = {.volume = task->source->id, .operation = ""};
     if (task->request->snapshot != 0) {
@@ -245,7 +245,7 @@ static int plan_copy(struct sql *sql, struct volume_task *task, struct error *er
 static int copy_run(struct op *op, struct error *err)
 {
     static const struct volume_task_steps steps = {
-        .plan = plan_copy, .store = volume_task_store, .store_step = "copied"};
+        .plan = volume_task_plan_copy, .store = volume_task_store, .store_step = "copied"};
     struct volume_task task = {.steps = &steps};
     task.request = (const Task *)op_request(op, &covey__internal__v1__volume_task__descriptor, err);
     return task.request != NULL ? volume_task_run(op, &task, err) : (int)err->code;

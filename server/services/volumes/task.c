@@ -153,6 +153,11 @@ static int set_endpoints(struct sql *sql, struct volume_task *task, struct error
     return pool_spec_of(sql, request->pool, request->member, &target->pool, task->arena, err);
 }
 
+int volume_task_set_endpoints(struct sql *sql, struct volume_task *task, struct error *err)
+{
+    return read_volumes(sql, task, err) == STATUS_OK ? set_endpoints(sql, task, err) : (int)err->code;
+}
+
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct volume_task *task = ud;
@@ -161,8 +166,7 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     if (status != STATUS_OK || task->done) {
         return status;
     }
-    if (read_volumes(sql, task, err) != STATUS_OK || set_endpoints(sql, task, err) != STATUS_OK ||
-        task->steps->plan(sql, task, err) != STATUS_OK) {
+    if (volume_task_set_endpoints(sql, task, err) != STATUS_OK || task->steps->plan(sql, task, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (task->rows_only) {
@@ -192,12 +196,14 @@ static int write_result(struct sql *sql, void *ud, struct buf *result, struct er
 
 /* ---- the run ---- */
 
-/* A disk from outside this cluster may not have the size that its configuration states. */
-static int measure_disk(struct volume_task *task, struct error *err)
+int volume_task_measure_disk(struct volume_task *task, struct error *err)
 {
     const Covey__Internal__V1__VolumeSpec *disk = task->transfer.volume.target;
     const uint64_t member = task->transfer.member;
     Covey__Internal__V1__VolumeUsage *answer = NULL;
+    if (task->source != NULL || !disk->block) {
+        return STATUS_OK;
+    }
     if (agent_get_volume_usage(to_agent_as_leader(member, task->arena, 0), disk, &answer, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -233,7 +239,7 @@ static int transfer_and_store(struct volume_task *task, struct job *job, struct 
     }
     crash_point("volume:offered");
     if ((!task->rows_only && transfer_data(task, job, err) != STATUS_OK) ||
-        (task->source == NULL && task->transfer.volume.target->block && measure_disk(task, err) != STATUS_OK)) {
+        volume_task_measure_disk(task, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (steps->crash_point != NULL) {
@@ -300,7 +306,7 @@ static void forget_id_map(const struct task_result *in)
     }
 }
 
-static void finish_task(const struct volume_task *task)
+void volume_task_finish(const struct volume_task *task)
 {
     struct task_result in = {.task = task};
     if (task->row != 0 &&
@@ -325,7 +331,7 @@ int volume_task_run(struct op *op, struct volume_task *task, struct error *err)
     }
     status = claim_and_run(task, err);
     if (status == STATUS_OK && !task->done) {
-        finish_task(task);
+        volume_task_finish(task);
     } else if (status != STATUS_OK && !transfer_will_resume(err)) {
         volume_op_undo(op, copies_write_give_up, err);
         copies_remove(op_uuid(op));

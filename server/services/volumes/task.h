@@ -43,8 +43,18 @@ struct volume_task_steps {
  * knows. After a failure, everything that the operation has created is removed. */
 int volume_task_run(struct op *op, struct volume_task *task, struct error *err);
 
+/* Steps of that run, for an operation that has several volumes (new_volumes.h). These two block. */
+/* After the transfer: a disk from outside this cluster may not have the size that its configuration states. */
+int volume_task_measure_disk(struct volume_task *task, struct error *err);
+/* After the result is stored: describes and links the volume, and removes what it has replaced. */
+void volume_task_finish(const struct volume_task *task);
+
 /* ---- inside transactions ---- */
 
+/* Loads `source` and `refreshed`, and sets the transfer's destination, and its source in this cluster. */
+int volume_task_set_endpoints(struct sql *sql, struct volume_task *task, struct error *err);
+/* The `plan` step of a copy or refresh within this cluster (copy.c). */
+int volume_task_plan_copy(struct sql *sql, struct volume_task *task, struct error *err);
 /* With the operation's row: records that it is unfinished. */
 int volume_task_mark(struct sql *sql, const char *operation, const Covey__Internal__V1__VolumeTask *request,
                      struct error *err);

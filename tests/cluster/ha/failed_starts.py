@@ -136,7 +136,7 @@ def failed_start_keeps_a_copy_that_was_used():
     for name, change in changes.items():
         change(name)
     assert member.covey("start", "tried", check=False).returncode == 1
-    member.covey("copy", "tried", "safety", "--instance-only")
+    member.covey("copy", "tried", "safety", "--instance-only", "--share-volumes")
     shutil.rmtree(os.path.realpath(f"{lab.home.dir}/storage-pools/default/containers/{root}/rootfs"))
     lab.home.start()
     lab.restore_home()

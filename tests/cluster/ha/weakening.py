@@ -113,7 +113,7 @@ def weakened_failover_is_warned_of() -> None:
     member.covey("profile", "create", "safe", stdin="")
     member.covey("profile", "set", "safe", "replica.members=2", "replica.schedule=@daily")
     warns(member, f"init --empty db -p default -p safe --volume data:/data --target {member.name}")
-    warns(member, "copy db test --no-profiles -s default", 'Instance "db": It can no longer fail over')
+    warns(member, "copy db test --no-profiles -s default --share-volumes", 'Instance "db": It can no longer fail over')
     warns(member, "delete test")
     warns(member, "profile set safe replica.schedule=@weekly", "updated less often: every week instead of every day")
     warns(member, f"cluster set {other.name} scheduler.instance=manual", "It gets 1 replica instead of 2")

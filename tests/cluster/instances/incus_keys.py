@@ -301,7 +301,7 @@ def dependent_disks_follow_their_instance() -> None:
     shell(member, "c1", "echo second | tee /own/file /loose/file")
     member.covey("restore", "c1", "kept", "--disk-volumes=root")
     assert shell(member, "c1", "cat /own/file") == "second"
-    member.covey("copy", "c1", "c2", "--instance-only", "--target", member.name)
+    member.covey("copy", "c1", "c2", "--instance-only", "--share-volumes", "--target", member.name)
     assert "were not restored: own" in member.covey("restore", "c1", "kept").stderr
     assert shell(member, "c1", "cat /own/file") == "second"
     member.covey("delete", "c2")
@@ -324,65 +324,6 @@ def dependent_disks_follow_their_instance() -> None:
           "dependent=true")
     check_dependent_replica(cluster[2], member)
 
-
-@test(300, cost="slow")
-def copy_and_delete_take_own_volumes() -> None:
-    """`data` belongs to c1. `common` has another user, and `manual` is read-only."""
-    cluster = start_cluster(2)
-    member, other = cluster
-
-    def volumes() -> list[str]:
-        return sorted(f"{one['name']}@{one['location']}" for one in member.rest.get(f"{VOLUMES}?recursion=1"))
-
-    def attach(instance: str, device: str, source: str, *options: str) -> None:
-        member.covey("config", "device", "add", instance, device, "disk", "pool=default", f"source={source}",
-                     f"path=/{device}", *options)
-    for name in ("c1", "neighbor"):
-        member.covey("init", "busybox", name, "--target", member.name, *QUICK_STOP)
-    for volume in ("data", "common", "manual"):
-        member.covey("storage", "volume", "create", "default", volume, "--target", member.name)
-        attach("c1", volume, volume, f"readonly={str(volume == 'manual').lower()}")
-    attach("neighbor", "common", "common")
-    member.covey("start", "c1")
-    shell(member, "c1", "mkdir /data/sub; echo first >/data/sub/file")
-    attach("c1", "part", "data/sub")
-    member.covey("snapshot", "c1", "old")
-    before = volumes()
-    fails(member, "--allow-inconsistent", "copy", "c1", "c2", "--volumes")
-    member.covey("stop", "c1", "--force")
-    fails(member, "a snapshot", "copy", "c1/old", "c2", "--volumes")
-    fails(member, "already exists", "copy", "c1", "neighbor", "--volumes")
-    fails(member, "only to instances", "delete", "c1/old", "--volumes")
-    assert volumes() == before
-
-    member.covey("copy", "c1", "c2", "--volumes")
-    assert set(volumes()) - set(before) == {f"c2-data@{member.name}"} and not snapshots_of(member, "/1.0/instances/c2")
-    attach("c1", "added", "data/sub")
-    member.lxc("copy", "c1", "c2", "--refresh")
-    for path, expected in ("c2", {"added": "c2-data/sub"}), ("c2/snapshots/old", {}):
-        disks = member.rest.get(f"/1.0/instances/{path}")["devices"]
-        assert {name: disk["source"] for name, disk in disks.items()} == expected | {
-            "data": "c2-data", "part": "c2-data/sub", "common": "common", "manual": "manual"}, disks
-    member.covey("config", "device", "remove", "c1", "added")
-    member.covey("start", "c1", "c2")
-    assert shell(member, "c2", "echo second >>/data/sub/file; cat /part/file").split() == ["first", "second"]
-    assert shell(member, "c1", "cat /part/file") == "first"
-    member.covey("delete", "c2", "--force", "--volumes")
-    assert volumes() == before
-
-    assert "with the disks data, part." in member.covey("copy", "c1", "sharer").stderr
-    member.covey("delete", "sharer", "--volumes")
-    member.covey("config", "device", "remove", "c1", "common", "manual")
-    member.covey("copy", "c1", "far", "--volumes", "--allow-inconsistent", "--target", other.name)
-    member.covey("start", "far")
-    assert shell(member, "far", "cat /part/file") == "first" and f"far-data@{other.name}" in volumes()
-    member.covey("config", "set", "far", "security.protection.delete=true")
-    fails(member, "protected", "delete", "far", "--force", "--volumes")
-    member.covey("delete", "c1", "--force")
-    assert set(volumes()) == {*before, f"far-data@{other.name}"}
-
-
-# ---- upgrades ----
 
 if __name__ == "__main__":
     main()

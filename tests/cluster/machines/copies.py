@@ -10,6 +10,7 @@ from crashes import allow_crashes, waiting_at
 from disks import MIB
 from harness import PASSWORD, Cluster, main, test, wait_until
 
+SHARE = "--share-volumes"
 ALL = "--disk-volumes=all-exclusive"
 VOLUMES = "/1.0/storage-pools/default/volumes/custom"
 
@@ -37,8 +38,9 @@ def check_shared_snapshots(member):
     covey(member, "storage volume create default ad --type=block size=4MiB")
     covey(member, "config device add a data disk pool=default source=ad")
     content = disks.scribble(disk)
-    for command in (f"snapshot a w {ALL}", "copy a b", "copy a c --target-project sharing", f"export a {backup}",
-                    f"import {backup} imported", "copy a deleted", "delete deleted",
+    for command in (f"snapshot a w {ALL}", f"copy a b {SHARE}", f"copy a c --target-project sharing {SHARE}",
+                    f"export a {backup}", f"import {backup} imported {SHARE}", f"copy a deleted {SHARE}",
+                    "delete deleted",
                     f"delete c/w {ALL} --project sharing", "delete c --project sharing",
                     f"delete imported/w {ALL}", "delete imported", "config device remove b data"):
         covey(member, command)
@@ -51,7 +53,7 @@ def check_shared_snapshots(member):
     disks.scribble(disk)
     covey(member, f"restore a w {ALL}")
     assert disks.digest(disk) == content
-    covey(member, "copy a c --target-project sharing")
+    covey(member, f"copy a c --target-project sharing {SHARE}")
     covey(member, f"delete a/w {ALL}")
     assert len(expiry_years()) == 1
     covey(member, f"delete c/w {ALL} --project sharing")

@@ -200,12 +200,13 @@ def check_copies(cluster):
     assert is_clean(twin, 0) and debugfs(twin, "cat /file", 0) == "alone"
     for number, other in enumerate(cluster):
         write_unsynced(member, f"copy{number}")
-        member.rest.post(f"/1.0/instances?target={other.name}", {
-            "name": "twin", "source": {"type": "copy", "source": "v1", "instance_only": True},
-            "devices": {"data": {"type": "none"}}})
+        shell(member, "v1", f"printf both{number} >/data/file")
+        member.covey("copy", "v1", "twin", "--instance-only", "--target", other.name)
         twin = disk_of(other, "twin")
         assert is_clean(twin) and debugfs(twin, "cat /root/written") == f"copy{number}"
-        member.covey("delete", "twin")
+        twin = disks.volume_disk(other, "twin-data")
+        assert is_clean(twin, 0) and debugfs(twin, "cat /file", 0) == f"both{number}"
+        member.covey("delete", "twin", "--volumes")
     member.covey("config", "set", "v1", "replica.members=1", "replica.schedule=0 0 1 1 *")
     member.covey("replica", "update", "v1")
     assert [one["consistency"] for one in member.rest.get(f"{V1}/replicas")] == ["filesystem"]

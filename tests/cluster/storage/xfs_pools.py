@@ -85,7 +85,7 @@ def xfs_pool_limits_shares_and_grows() -> None:
     for name in "first", "second":
         member.covey("storage", "volume", "snapshot", "fast", "data", name)
     member.covey("storage", "volume", "copy", "fast/data", "fast/twin")
-    member.covey("copy", "db", "other")
+    member.covey("copy", "db", "other", "--share-volumes")
     assert space_mib(member) < before + 10
     users = await_sizes(member, "fast", member.name, {"volume data": (38, 42), "snapshot data/first": (38, 42)})
     assert users["snapshot data/first"]["shared"], users

@@ -77,7 +77,8 @@ class World(Session):
         devices = {"root": {"type": "disk", "path": "/", "pool": one.pool}}
         if one.volume:
             devices["data"] = {"type": "disk", "path": "/data", "pool": one.volume.pool, "source": one.volume.name}
-        source = {"type": "copy", "source": one.copy_of} if one.copy_of else {"type": "image", "alias": "busybox"}
+        source = ({"type": "copy", "source": one.copy_of, "share_volumes": True} if one.copy_of
+                  else {"type": "image", "alias": "busybox"})
         config = {"replica.members": one.replicas, "volumes.follow": one.follows,
                   "security.protection.delete": one.delete_protected}
         self.request("POST", f"/1.0/instances?project={one.project}&target={one.member}", {

@@ -161,7 +161,8 @@ def copy(world, instance):
     twin = Instance(uid, name=uid, project=instance.project, keys=dict(instance.keys))
     was_protected = instance.volumes and can_fail_over(world, instance)
     with world.writing({twin: instance.content}):
-        result = world.attempt(f"copy {instance} {uid} --target {instance.member} --instance-only -c user.model={uid}")
+        result = world.attempt(f"copy {instance} {uid} --target {instance.member} --instance-only --share-volumes "
+                               f"-c user.model={uid}")
     assert result.returncode == 0, result.stderr
     if was_protected:
         expect_warning(result, "the original can no longer fail over")

@@ -4,7 +4,6 @@
 #include "client/cli/commands/instance.h"
 #include "client/cli/commands/instances/launch.h"
 #include "client/cli/commands/instances/logs.h"
-#include "client/cli/commands/instances/own_volumes.h"
 #include "client/cli/commands/instances/transfer.h"
 #include "client/cli/commands/mistakes.h"
 #include "client/cli/commands/noun.h"
@@ -396,7 +395,8 @@ int override_devices(struct cli *cli, struct covey_client *from, const char *sou
     }
     for (size_t i = 0; i < count && !status; i++) {
         char *own = xasprintf("%.*s", (int)strcspn(values[i], ","), values[i]);
-        if (!json_object_get(devices, own) && json_object_get(present, own))
+        const bool hides = str_eq(values[i] + strlen(own), ",type=none"); /* such a device has no other options */
+        if (!hides && !json_object_get(devices, own) && json_object_get(present, own))
             json_object_set(devices, own, json_object_get(present, own));
         status = add_device(devices, values[i], err);
         free(own);
@@ -423,6 +423,21 @@ int add_import_overrides(struct cli *cli, json_t *request, struct error *err)
     return STATUS_OK;
 }
 
+/* --volumes asks for copies even of the volumes that the original keeps per member. The copies belong to the copy. */
+static int include_per_member_volumes(struct cli *cli, struct covey_client *client, const char *source, json_t *request,
+                                      struct error *err)
+{
+    json_auto_t *instance = NULL;
+    bool follows = true;
+    if (cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s%}", "name", source, strcspn(source, "/")),
+                 &instance, err) != STATUS_OK)
+        return (int)err->code;
+    if (parse_bool(json_text(json_object_get(instance, "expanded_config"), "volumes.follow"), &follows) == 0 &&
+        !follows)
+        json_object_set_new(json_object_get(request, "config"), "volumes.follow", json_string("true"));
+    return STATUS_OK;
+}
+
 /* Copies an instance within the server that has it, and waits for the copy. */
 static int copy_within_server(struct cli *cli, struct covey_client *client, const char *source, json_t *request,
                               json_t **operation, struct error *err)
@@ -432,44 +447,24 @@ static int copy_within_server(struct cli *cli, struct covey_client *client, cons
     const char *target = cli_flag(cli, "target");
     json_object_set_new(request, "source",
                         json_pack("{s:s,s:s,s:s,s:b,s:b,s:b,s:b}", "type", "copy", "source", source, "project", project,
-                                  "instance_only", cli_switch(cli, "instance-only") || cli_switch(cli, "volumes"),
-                                  "refresh", cli_switch(cli, "refresh"), "refresh_exclude_older",
+                                  "instance_only", cli_switch(cli, "instance-only"), "refresh",
+                                  cli_switch(cli, "refresh"), "refresh_exclude_older",
                                   cli_switch(cli, "refresh-exclude-older"), "allow_inconsistent",
                                   cli_switch(cli, "allow-inconsistent")));
     cli_add_replace(cli, json_object_get(request, "source"));
+    if (cli_switch(cli, "share-volumes"))
+        json_object_set_new(json_object_get(request, "source"), "share_volumes", json_true());
     json_object_set_new(request, "project", json_string(wanted ? wanted : project));
     json_object_set_new(request, "target", json_string(target ? target : ""));
-    if (client_call(client, "Instances/CreateInstance", json_incref(request), operation, err) != STATUS_OK)
+    json_auto_t *final = NULL;
+    if ((cli_switch(cli, "volumes") && include_per_member_volumes(cli, client, source, request, err) != STATUS_OK) ||
+        client_call(client, "Instances/CreateInstance", json_incref(request), operation, err) != STATUS_OK ||
+        cli_wait(cli, client, *operation, &final, err) != STATUS_OK)
         return (int)err->code;
-    return cli_wait(cli, client, *operation, NULL, err);
-}
-
-/* With --volumes, the copy has no snapshots, because their restore would attach the original's volumes again. */
-static int copy_with_volumes(struct cli *cli, struct covey_client *client, const char *source, json_t *request,
-                             json_t **operation, struct error *err)
-{
-    json_auto_t *copies = NULL;
-    struct error why = ERROR_INIT;
-    if (own_volumes_copy(cli, client, source, request, &copies, err) == STATUS_OK &&
-        copy_within_server(cli, client, source, request, operation, err) == STATUS_OK) {
-        return STATUS_OK;
-    }
-    if (own_volumes_delete(cli, client, copies, &why) != STATUS_OK) {
-        fprintf(stderr, "Error: %s\n", why.text);
-    }
-    return (int)err->code;
-}
-
-static int copy_sharing_volumes(struct cli *cli, struct covey_client *client, const char *source, json_t *request,
-                                json_t **operation, struct error *err)
-{
-    char *note = own_volumes_note(cli, client, source, request);
-    const int status = copy_within_server(cli, client, source, request, operation, err);
-    if (status == STATUS_OK && note != NULL) {
-        fprintf(stderr, "%s\n", note);
-    }
-    free(note);
-    return status;
+    const json_t *notes = json_object_get(json_object_get(final, "metadata"), "notes");
+    for (size_t i = 0; i < json_array_size(notes) && !cli->quiet && !cli_is_stock(cli); i++)
+        fprintf(stderr, "%s\n", json_string_value(json_array_get(notes, i)));
+    return STATUS_OK;
 }
 
 int copy_instance(struct cli *cli, struct covey_client *from, const char *source, struct covey_client *to,
@@ -478,8 +473,8 @@ int copy_instance(struct cli *cli, struct covey_client *from, const char *source
     json_t *request = NULL, *operation = NULL;
     if (transfer_check_mode(cli, err) != STATUS_OK || cli_check_refresh(cli, err) != STATUS_OK)
         return (int)err->code;
-    if (from != to && cli_switch(cli, "volumes")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "--volumes works only within one server or cluster");
+    if (cli_switch(cli, "volumes") && cli_switch(cli, "share-volumes")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--volumes cannot be used with --share-volumes");
     }
     if (from != to && cli_flag(cli, "target-project")) {
         cli->other_project.client = to;
@@ -489,9 +484,8 @@ int copy_instance(struct cli *cli, struct covey_client *from, const char *source
     if (!status)
         status = override_devices(cli, from, source, to, request, err);
     if (!status)
-        status = from != to                   ? transfer_instance(cli, from, source, to, request, &operation, err)
-                 : cli_switch(cli, "volumes") ? copy_with_volumes(cli, to, source, request, &operation, err)
-                                              : copy_sharing_volumes(cli, to, source, request, &operation, err);
+        status = from != to ? transfer_instance(cli, from, source, to, request, &operation, err)
+                            : copy_within_server(cli, to, source, request, &operation, err);
     if (!status && !*name) {
         char *made = created_name(operation, name);
         cli_say(cli, "Instance name is: %s\n", made);

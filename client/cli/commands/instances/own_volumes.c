@@ -4,7 +4,6 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
 #include "proto/core/cleanup.h"
-#include "proto/core/hint.h"
 
 #include <string.h>
 
@@ -25,18 +24,49 @@ static json_t *find_volume(const json_t *volumes, const json_t *device)
     return NULL;
 }
 
+static bool is_set_to(const json_t *settings, const char *key, bool wanted)
+{
+    bool value = false;
+    return !str_empty(json_text(settings, key)) && parse_bool(json_text(settings, key), &value) == 0 && value == wanted;
+}
+
 static bool is_writable_volume(const json_t *device)
 {
-    bool read_only = false;
     return str_eq(json_text(device, "type"), "disk") && !str_empty(json_text(device, "pool")) &&
            !str_empty(json_text(device, "source")) && !str_eq(json_text(device, "path"), "/") &&
-           !(parse_bool(json_text(device, "readonly"), &read_only) == 0 && read_only);
+           (!is_set_to(device, "readonly", true) || is_set_to(device, "dependent", true));
 }
 
 /* "" on a single server, and for a volume in a shared pool. */
 static const char *member_of(const json_t *object)
 {
     return str_eq(json_text(object, "location"), "none") ? "" : json_text(object, "location");
+}
+
+/* The disk's volume may be gone, and its name that of a volume with another user. */
+static bool is_only_user(const json_t *instance, const json_t *volume)
+{
+    const json_t *users = json_object_get(volume, "used_by");
+    AUTO(free_memory) char *path = xasprintf("/1.0/instances/%s", json_text(instance, "name"));
+    const char *user = json_string_value(json_array_get(users, 0));
+    return json_array_size(users) == 1 && str_prefix(user, path) && strcspn(user, "?") == strlen(path);
+}
+
+/* Why the volume of a writable disk is not the instance's own, or NULL. */
+static const char *find_reason_to_keep(const json_t *instance, const json_t *device, const json_t *volume)
+{
+    if (!is_only_user(instance, volume)) {
+        return "another instance or a profile uses it";
+    }
+    if (str_eq(json_text(volume, "content_type"), "iso")) {
+        return "it is read-only";
+    }
+    if (!str_empty(json_text(json_object_get(volume, "config"), "nfs.directory"))) {
+        return "it has an existing directory of an NFS server";
+    }
+    const bool is_per_member = is_set_to(json_object_get(instance, "expanded_config"), "volumes.follow", false) &&
+                               !is_set_to(device, "dependent", true) && !str_empty(member_of(volume));
+    return is_per_member ? "volumes.follow=false keeps it with its member" : NULL;
 }
 
 static int add_if_own(struct cli *cli, struct covey_client *client, const json_t *instance, const json_t *device,
@@ -47,10 +77,20 @@ static int add_if_own(struct cli *cli, struct covey_client *client, const json_t
     json_auto_t *request =
         json_pack("{s:s, s:s, s:s%, s:s, s:s}", "pool", json_text(device, "pool"), "type", "custom", "name", source,
                   strcspn(source, "/"), "project", cli_project(cli, client), "target", member_of(instance));
-    if (client_call(client, "StorageVolumes/GetStorageVolume", json_incref(request), &volume, err) != STATUS_OK) {
+    struct error why = ERROR_INIT;
+    const int status = client_call(client, "StorageVolumes/GetStorageVolume", json_incref(request), &volume, &why);
+    if (status == STATUS_NOT_FOUND) {
+        return STATUS_OK;
+    }
+    if (status != STATUS_OK) {
+        *err = why;
         return error_prefix(err, "Failed to read storage volume \"%s\"", json_text(request, "name"));
     }
-    if (json_array_size(json_object_get(volume, "used_by")) == 1 && !str_eq(json_text(volume, "content_type"), "iso")) {
+    const char *reason = find_reason_to_keep(instance, device, volume);
+    if (reason != NULL) {
+        cli_say(cli, "Storage volume %s/%s stays, because %s\n", json_text(request, "pool"), json_text(request, "name"),
+                reason);
+    } else {
         json_object_set_new(request, "target", json_string(member_of(volume)));
         json_array_append(list, request);
     }
@@ -91,119 +131,4 @@ int own_volumes_delete(struct cli *cli, struct covey_client *client, const json_
         }
     }
     return status;
-}
-
-/* ---- copies ---- */
-
-/* The device as the copy gets it: --device may have changed it. */
-static json_t *device_of_copy(const json_t *request, void *at)
-{
-    json_t *changed = json_object_get(json_object_get(request, "devices"), json_object_iter_key(at));
-    return changed != NULL ? changed : json_object_iter_value(at);
-}
-
-static int read_source(struct cli *cli, struct covey_client *client, const char *source, json_t **instance,
-                       json_t **volumes, struct error *err)
-{
-    json_t *request = json_pack("{s:s%}", "name", source, strcspn(source, "/"));
-    if (cli_call(cli, client, "Instances/GetInstance", request, instance, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return own_volumes_find(cli, client, *instance, volumes, err);
-}
-
-static int copy_volume(struct cli *cli, struct covey_client *client, const json_t *volume, const char *name,
-                       json_t *copies, struct error *err)
-{
-    const char *member = json_text(volume, "target"), *wanted = cli_flag(cli, "target");
-    json_auto_t *answer = NULL;
-    json_auto_t *copy = json_deep_copy(volume);
-    json_object_set_new(copy, "name", json_string(name));
-    if (wanted != NULL && !str_empty(member)) {
-        json_object_set_new(copy, "target", json_string(wanted));
-    }
-    json_t *request = json_deep_copy(copy);
-    json_object_set_new(request, "source",
-                        json_pack("{s:s, s:s, s:s, s:s, s:s, s:b}", "type", "copy", "name", json_text(volume, "name"),
-                                  "pool", json_text(volume, "pool"), "project", json_text(volume, "project"),
-                                  "location", member, "volume_only", true));
-    if (client_call(client, "StorageVolumes/CreateStorageVolume", request, &answer, err) != STATUS_OK ||
-        cli_wait(cli, client, json_object_get(answer, "operation"), NULL, err) != STATUS_OK) {
-        return error_prefix(err, "Failed to copy storage volume \"%s\" to \"%s\"", json_text(volume, "name"), name);
-    }
-    json_array_append(copies, copy);
-    cli_say(cli, "Storage volume %s/%s copied to %s\n", json_text(volume, "pool"), json_text(volume, "name"), name);
-    return STATUS_OK;
-}
-
-static int check_copy(const struct cli *cli, const char *source, const json_t *request, struct error *err)
-{
-    if (strchr(source, '/') != NULL || cli_switch(cli, "refresh") || cli_flag(cli, "target-project") != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "--volumes cannot be used with a snapshot, --refresh or --target-project");
-    }
-    if (str_empty(json_text(request, "name"))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "--volumes needs the name of the copy");
-    }
-    if (cli_flag(cli, "target") != NULL && cli_flag(cli, "target")[0] == '@') {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "--volumes needs a member as --target, and not a group");
-    }
-    return STATUS_OK;
-}
-
-int own_volumes_copy(struct cli *cli, struct covey_client *client, const char *source, json_t *request, json_t **copies,
-                     struct error *err)
-{
-    json_auto_t *instance = NULL, *volumes = NULL;
-    *copies = json_array();
-    if (check_copy(cli, source, request, err) != STATUS_OK ||
-        read_source(cli, client, source, &instance, &volumes, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (json_array_size(volumes) > 0 && !str_eq(json_text(instance, "status"), "Stopped") &&
-        !cli_switch(cli, "allow-inconsistent")) {
-        error_set(err, STATUS_FAILED_PRECONDITION,
-                  "The disks of a running instance would be copied at different times");
-        return error_hint(err, "stop the instance first, or add --allow-inconsistent");
-    }
-    json_t *devices = json_object_get(instance, "devices");
-    for (void *at = json_object_iter(devices); at != NULL; at = json_object_iter_next(devices, at)) {
-        json_t *device = device_of_copy(request, at), *volume = find_volume(volumes, device);
-        if (volume == NULL) {
-            continue;
-        }
-        if (json_object_get(volume, "copy") == NULL) { /* Several disks may attach one volume. */
-            AUTO(free_memory) char *name = xasprintf("%s-%s", json_text(request, "name"), json_object_iter_key(at));
-            if (copy_volume(cli, client, volume, name, *copies, err) != STATUS_OK) {
-                return (int)err->code;
-            }
-            json_object_set_new(volume, "copy", json_string(name));
-        }
-        const char *subdirectory = json_text(device, "source") + strlen(json_text(volume, "name"));
-        json_object_set_new(device, "source", json_sprintf("%s%s", json_text(volume, "copy"), subdirectory));
-        json_object_set(json_object_get(request, "devices"), json_object_iter_key(at), device);
-    }
-    return STATUS_OK;
-}
-
-char *own_volumes_note(struct cli *cli, struct covey_client *client, const char *source, const json_t *request)
-{
-    json_auto_t *instance = NULL, *volumes = NULL;
-    struct buf names = {0};
-    if (cli->quiet || cli_is_stock(cli) || cli_switch(cli, "refresh") || cli_flag(cli, "target-project") != NULL ||
-        read_source(cli, client, source, &instance, &volumes, ERROR_IGNORED) != STATUS_OK) {
-        return NULL;
-    }
-    json_t *devices = json_object_get(instance, "devices");
-    for (void *at = json_object_iter(devices); at != NULL; at = json_object_iter_next(devices, at)) {
-        if (find_volume(volumes, device_of_copy(request, at)) != NULL) {
-            buf_printf(&names, "%s%s", names.len > 0 ? ", " : "", json_object_iter_key(at));
-        }
-    }
-    char *note = names.len > 0 ? xasprintf("The copy attaches the same volumes as its original, with the disks %s. "
-                                           "With --volumes, a copy gets its own.",
-                                           names.data)
-                               : NULL;
-    buf_free(&names);
-    return note;
 }

@@ -2,6 +2,7 @@
  * instance's own, so they name the new volumes from the start. */
 #include "copy_source.h"
 
+#include "copy_volumes.h"
 #include "create.h"
 #include "server/core/base/project.h"
 #include "server/model/machines/machine_hardware.h"
@@ -13,6 +14,7 @@
 #include "server/services/snapshots/references.h"
 #include "server/services/transfer/copied_sources.h"
 #include "server/services/transfer/source_claim.h"
+#include "server/services/volumes/bindings.h"
 #include <string.h>
 
 static int refuse_unfinished(struct error *err)
@@ -194,16 +196,19 @@ static int resolve_copy(struct sql *sql, struct creation *creation, struct error
         return (int)err->code;
     }
     struct spec source = from->instance->own;
-    creation->profiles = from->instance->profiles;
-    creation->profile_count = from->instance->profile_count;
+    from->expanded = from->instance->expanded;
+    from->profiles = from->instance->profiles;
+    from->profile_count = from->instance->profile_count;
     if (from->snapshot != NULL) {
         const Covey__V1__InstanceSnapshot *was = from->snapshot->was;
         source = (struct spec){0};
         settings_from_map(&source.config, was->config, was->n_config, arena);
         devices_from_map(&source.devices, was->devices, was->n_devices, arena);
-        creation->profiles = was->profiles;
-        creation->profile_count = was->n_profiles;
+        from->profiles = was->profiles;
+        from->profile_count = was->n_profiles;
     }
+    creation->profiles = from->profiles;
+    creation->profile_count = from->profile_count;
     creation->base_image = copy_source_settings(&source, &creation->own, arena);
     const char *record = settings_get(&source.config, PROTECTION_RECORD_KEY);
     creation->protection = from->snapshot != NULL ? protection_record_without_cluster(record, arena) : record;
@@ -232,6 +237,9 @@ static int insert_snapshots(struct sql *sql, struct creation *creation, int64_t 
             references_copy_pending(sql, from->others[i].id, sql_last_id(sql), err) != STATUS_OK) {
             return (int)err->code;
         }
+    }
+    if (copy_volumes_insert(sql, creation, id, operation, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return copy_source_volume_settings(sql, from, id, err);
 }
@@ -269,8 +277,17 @@ static int plan_snapshots(struct transfer *transfer, const struct instance *inst
     return STATUS_OK;
 }
 
-static int copy_volumes(struct transfer *transfer, const struct instance *instance,
-                        const Covey__V1__InstanceSource *source, struct error *err)
+static int write_volumes(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct transfer *root = ud;
+    if (transfer_give_up(sql, root, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return new_volumes_record(sql, creation_volumes(root), err);
+}
+
+static int copy_data(struct transfer *transfer, const struct instance *instance,
+                     const Covey__V1__InstanceSource *source, struct error *err)
 {
     struct copy_source from;
     /* Only now, because the creation may first have waited for MAAS. */
@@ -281,13 +298,28 @@ static int copy_volumes(struct transfer *transfer, const struct instance *instan
         copy_source_open(transfer, instance->project, source, job, &from, err) != STATUS_OK) {
         return (int)err->code;
     }
+    struct new_volumes *volumes = creation_volumes(transfer);
+    AUTO(job_end) struct job *volume_job = NULL;
     AUTO(source_claim_end)
-    struct source_claim claim = {transfer, job, JOB_COPY, from.instance->id, from.instance->pool_id};
-    if (plan_snapshots(transfer, instance, &from, err) != STATUS_OK || source_claim_shorten(&claim, err) != STATUS_OK ||
+    struct source_claim claim = {transfer,
+                                 job,
+                                 JOB_COPY,
+                                 from.instance->id,
+                                 from.instance->pool_id,
+                                 .accepts_inconsistent = source->allow_inconsistent};
+    if (plan_snapshots(transfer, instance, &from, err) != STATUS_OK ||
+        copy_volumes_load(transfer->op, instance, source, volumes, err) != STATUS_OK ||
+        copy_volumes_open(volumes, &claim, &volume_job, err) != STATUS_OK ||
+        (volumes->count > 0 && transfer_write(transfer, "volumes", write_volumes, transfer, err) != STATUS_OK) ||
+        source_claim_shorten(&claim, err) != STATUS_OK || new_volumes_run(volumes, err) != STATUS_OK ||
         transfer_run_snapshots(transfer, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (transfer->from == transfer->member) { /* the host keeps the root unchanged, and many copies can run at once */
+    if (volumes->count > 0) {
+        crash_point("copy:volumes");
+    }
+    /* The host keeps the root unchanged, so many copies can run at once. With volumes, it must not start in between. */
+    if (transfer->from == transfer->member && volumes->count == 0) {
         job_end(&job);
         return transfer_run_volume(transfer, err);
     }
@@ -302,6 +334,7 @@ static int copy_volumes(struct transfer *transfer, const struct instance *instan
 struct copy_destination {
     struct creation *creation;
     Covey__Internal__V1__PoolSpec *pool;
+    bool may_clone; /* on the source's member, the copy may share all its data with the source */
 };
 
 static int read_destination(struct sql *sql, void *ud, struct error *err)
@@ -311,10 +344,23 @@ static int read_destination(struct sql *sql, void *ud, struct error *err)
     if (creation_admit(sql, creation, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return pool_spec_of(sql, creation->pool_id, creation->original.instance->member, &in->pool, creation->arena, err);
+    const struct instance *original = creation->original.instance;
+    if (pool_spec_of(sql, creation->pool_id, original->member, &in->pool, creation->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->may_clone = original->pool_id == creation->pool_id && !str_eq(in->pool->driver, "dir");
+    for (size_t i = 0; i < creation->volumes.count && in->may_clone; i++) {
+        const struct new_volume *volume = creation->volumes.items[i];
+        Covey__Internal__V1__PoolSpec *pool = NULL;
+        if (pool_spec_of(sql, volume->request.pool, original->member, &pool, creation->arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        in->may_clone = volume->former.pool_id == volume->request.pool && !str_eq(pool->driver, "dir");
+    }
+    return STATUS_OK;
 }
 
-/* The transaction reports a request that is not valid. The snapshots that travel with a root do not count. */
+/* The transaction reports a request that is not valid. The snapshots that travel with a volume do not count. */
 static void measure_copy(struct creation *creation)
 {
     struct copy_destination in = {.creation = creation};
@@ -323,13 +369,21 @@ static void measure_copy(struct creation *creation)
         return;
     }
     const struct instance *original = creation->original.instance;
-    struct wanted_size size = disk_usage_of_root(original, creation->arena).size;
+    const struct new_volumes *volumes = &creation->volumes;
+    struct wanted_size *sizes = arena_alloc(creation->arena, (volumes->count + 1) * sizeof *sizes);
+    sizes[0] = disk_usage_of_root(original, creation->arena).size;
     if (creation->original.snapshot != NULL) {
-        size.id = creation->original.snapshot->volume;
+        sizes[0].id = creation->original.snapshot->volume;
     }
-    pool_sizes_ask(&size, 1, SIZES_CURRENT, creation->arena);
-    space_demand_add(demand, in.pool->name, size.bytes, creation->arena);
-    if (original->pool_id == creation->pool_id && !str_eq(in.pool->driver, "dir")) { /* it may be a clone there */
+    for (size_t i = 0; i < volumes->count; i++) { /* the present content stands for that of a snapshot */
+        const struct volume *volume = &volumes->items[i]->former;
+        sizes[i + 1] = (struct wanted_size){volume->member, volume->volume, volume->block};
+    }
+    pool_sizes_ask(sizes, volumes->count + 1, SIZES_CURRENT, creation->arena);
+    for (size_t i = 0; i <= volumes->count; i++) {
+        space_demand_add(demand, i == 0 ? in.pool->name : volumes->items[i - 1]->pool, sizes[i].bytes, creation->arena);
+    }
+    if (in.may_clone) {
         space_demand_exempt(demand, original->member, creation->arena);
     }
     space_demand_ask(demand, creation->arena);
@@ -340,5 +394,6 @@ const struct instance_source source_copy = {.has_original = true,
                                             .trigger = "copy",
                                             .measure = measure_copy,
                                             .resolve = resolve_copy,
+                                            .adjust = copy_volumes_plan,
                                             .insert = insert_snapshots,
-                                            .fill = copy_volumes};
+                                            .fill = copy_data};

@@ -12,6 +12,15 @@ struct copy_source {
     struct snapshot *others;   /* the snapshots that are copied with the instance */
     size_t other_count;
     Covey__Internal__V1__InstanceSpec *spec; /* of `instance`; set by copy_source_open() */
+
+    /* Only while a new instance is planned. */
+    struct spec expanded; /* of the instance or the snapshot, with the bindings of its disks */
+    int64_t *contents;    /* for each of a snapshot's devices: the snapshot of its volume, or 0 */
+    char **profiles;
+    size_t profile_count;
+    struct device_set kept_disks; /* the copy's disks that keep their bindings */
+    const char **notes;           /* about the volumes */
+    size_t note_count;
 };
 
 /* Inside a transaction. `project` is used if the source names none. */

@@ -191,6 +191,7 @@ static struct creation creation_of(struct rpc_call *call, const Covey__V1__Creat
                              .source = source_find(request->source),
                              .project = project_or_default(request->project),
                              .clustered = daemon_clustered(the_daemon),
+                             .caller = rpc_caller(call),
                              .admin = !rpc_caller(call)->restricted,
                              .strict = call_is_strict(call),
                              .trial.source = request->scriptlet};

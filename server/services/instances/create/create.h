@@ -6,6 +6,7 @@
 #include "covey/v1/image.pb-c.h"
 #include "server/services/instances/source.h"
 #include "server/services/placement/candidates.h"
+#include "server/services/volumes/new_volumes.h"
 #include "source_table.h"
 
 struct creation {
@@ -19,6 +20,7 @@ struct creation {
     const char *project;
     char name[64];
     bool name_taken;
+    const struct caller *caller; /* NULL in an operation */
     bool clustered, admin, strict;
     const char *default_architecture;
     struct placement_query place;
@@ -43,6 +45,9 @@ struct creation {
     size_t snapshot_count;
     const struct spec *inherited; /* see struct admission */
     struct copy_source original;  /* of a copy */
+    struct new_volumes volumes;   /* that the source brings; it adds them in `adjust` */
+    const struct volume *awaited; /* pools and names of those that the source will add only in `fill` */
+    size_t awaited_count;
     struct spec own, expanded;
 };
 
@@ -68,6 +73,9 @@ int creation_prepare(struct sql *sql, void *ud, const char *uuid, struct error *
 extern const struct op_kind instance_create_kind, instance_restore_kind, instance_pushed_kind;
 /* The run of those operations, for a kind that stores another request. Uses its project, name, source and `start`. */
 int creation_run(struct op *op, const Covey__V1__CreateInstanceRequest *request, struct error *err);
+/* For a source's `fill` and `complete`, whose transfer this must be: the custom volumes that are stored with the
+ * instance. `fill` finds the set empty. */
+struct new_volumes *creation_volumes(const struct transfer *transfer);
 /* Loads the snapshot rows that were inserted with the new instance. Blocks. */
 int creation_load_snapshots(struct op *op, const struct instance *instance, struct snapshot **list, size_t *count,
                             struct error *err);

@@ -20,6 +20,8 @@
 #include "server/services/placement/candidates.h"
 #include "server/services/placement/damage.h"
 #include "server/services/volumes/admission.h"
+#include "server/services/volumes/bindings.h"
+#include "server/services/volumes/devices.h"
 #include <string.h>
 
 void creation_note_members(struct creation *work)
@@ -66,6 +68,15 @@ static int check_target(const struct creation *work, const struct placement_memb
     return placement_check_rules(target, err);
 }
 
+/* The volumes that disks may name although they do not exist yet. */
+static const struct volume *list_coming(const struct creation *work, size_t *count)
+{
+    const bool is_awaited = work->awaited_count > 0;
+    covey_assert(!is_awaited || work->volumes.count == 0);
+    *count = is_awaited ? work->awaited_count : work->volumes.count;
+    return is_awaited ? work->awaited : new_volumes_list(&work->volumes);
+}
+
 /* Sets query->member, to 0 if no member is suitable. */
 static int choose_member(struct sql *sql, struct creation *work, struct error *err)
 {
@@ -79,7 +90,12 @@ static int choose_member(struct sql *sql, struct creation *work, struct error *e
     }
     query->waives_sources = !work->request->start;
     query->config = &work->expanded.config;
-    query->devices = &work->expanded.devices;
+    struct device_set *existing = arena_alloc(work->arena, sizeof *existing);
+    size_t coming_count = 0;
+    const struct volume *coming = list_coming(work, &coming_count);
+    *existing = volumes_other_devices(&work->expanded.devices, coming, coming_count, work->arena);
+    query->devices = existing;
+    query->all_devices = &work->expanded.devices;
     const struct instance who = {
         .project_id = work->project_id, .name = work->name, .expanded.devices = work->expanded.devices};
     if (placement_load(sql, query, work->arena, err) != STATUS_OK ||
@@ -130,6 +146,8 @@ static int resolve_source(struct sql *sql, struct creation *work, struct error *
     work->profiles = default_profiles;
     work->profile_count = 1;
     work->profile_ids = NULL;
+    work->awaited_count = 0;
+    work->volumes = (struct new_volumes){work->arena, work->project, work->name, work->backup != NULL};
     if (work->source->resolve != NULL && work->source->resolve(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -189,6 +207,11 @@ static bool has_foreign_settings(const struct creation *work)
     return work->backup != NULL || work->overrides != NULL || str_eq(work->request->source->type, "migration");
 }
 
+static bool is_strict(const struct creation *work)
+{
+    return work->strict && !(work->admin && has_foreign_settings(work));
+}
+
 static int admit_settings(struct sql *sql, struct creation *work, struct error *err)
 {
     struct instance next = {.project = work->project,
@@ -198,14 +221,18 @@ static int admit_settings(struct sql *sql, struct creation *work, struct error *
                             .profile_ids = work->profile_ids,
                             .profile_count = work->profile_count,
                             .own = work->own};
+    size_t coming_count = 0;
+    const struct volume *coming = list_coming(work, &coming_count);
     const struct admission admission = {.change = "instance creation",
                                         .next = &next,
                                         .admin = work->admin,
                                         .tenant = !work->admin,
-                                        .strict = work->strict && !(work->admin && has_foreign_settings(work)),
+                                        .strict = is_strict(work),
                                         .drops_volatile = work->source->has_original,
                                         .is_copy = is_copy(work),
                                         .snapshots = work->snapshot_count,
+                                        .followers = coming,
+                                        .follower_count = coming_count,
                                         .from_backup = work->backup != NULL,
                                         .inherited = is_unchanged_backup(work) ? &next.expanded : work->inherited};
     if (admission_check(sql, &admission, work->arena, err) != STATUS_OK) {
@@ -213,6 +240,7 @@ static int admit_settings(struct sql *sql, struct creation *work, struct error *
     }
     work->own = next.own;
     work->expanded = next.expanded;
+    disks_keep(&work->expanded.devices, &work->original.kept_disks);
     return STATUS_OK;
 }
 
@@ -360,9 +388,17 @@ int creation_admit(struct sql *sql, struct creation *work, struct error *err)
     return compose_settings(sql, work, err);
 }
 
+static int admit_volumes(struct sql *sql, const struct creation *work, bool is_write, struct error *err)
+{
+    const struct volume_admission how = {.caller = work->caller, .strict = is_strict(work)};
+    return work->place.member == 0 ? STATUS_OK
+                                   : new_volumes_admit(sql, &work->volumes, work->place.member, how, is_write, err);
+}
+
 int creation_plan(struct sql *sql, struct creation *work, struct error *err)
 {
-    if (creation_admit(sql, work, err) != STATUS_OK || choose_member(sql, work, err) != STATUS_OK) {
+    if (creation_admit(sql, work, err) != STATUS_OK || choose_member(sql, work, err) != STATUS_OK ||
+        admit_volumes(sql, work, false, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* The admission did not know the member yet, so it has left out that member's own forwards and proxies. */
@@ -406,7 +442,8 @@ int creation_prepare(struct sql *sql, void *ud, const char *uuid, struct error *
         work->unsuitable = work->place.named != 0;
         return placement_none(&work->place, err);
     }
-    if (creation_check_pool(sql, work, err) != STATUS_OK) {
+    if (creation_check_pool(sql, work, err) != STATUS_OK ||
+        (work->volumes.count > 1 && admit_volumes(sql, work, true, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (work->source->download == NULL && insert_instance(sql, work, uuid, err) != STATUS_OK) {

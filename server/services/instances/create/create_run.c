@@ -11,6 +11,8 @@
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/volumes/admission.h"
+#include "server/services/volumes/bindings.h"
+#include "server/services/volumes/devices.h"
 #include "server/services/volumes/volumes.h"
 #include <string.h>
 
@@ -51,7 +53,37 @@ struct filling {
     const struct instance *instance;
     const struct instance_source *source;
     bool from_image, is_empty, overrides_profiles;
+    struct new_volumes *volumes;
 };
+
+struct new_volumes *creation_volumes(const struct transfer *transfer)
+{
+    static_assert(offsetof(struct filling, transfer) == 0);
+    return ((const struct filling *)transfer)->volumes;
+}
+
+/* The instance's disks have named these volumes since its row was inserted. */
+static int store_volumes(struct sql *sql, const struct filling *in, struct error *err)
+{
+    const struct instance *instance = in->instance;
+    struct arena *arena = in->volumes->arena;
+    struct instance *now = NULL;
+    if (in->volumes->count == 0) {
+        return STATUS_OK;
+    }
+    if (new_volumes_store(sql, in->volumes, NULL, err) != STATUS_OK ||
+        instance_load_id(sql, instance->id, arena, &now, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    new_volumes_bind(in->volumes, &now->expanded.devices);
+    const struct device_set others =
+        volumes_other_devices(&now->expanded.devices, new_volumes_list(in->volumes), in->volumes->count, arena);
+    const struct device_set disks = devices_changed(&others, &now->expanded.devices, arena);
+    if (volumes_check_devices(sql, now->project_id, now->member, &disks, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return disks_store(sql, now->id, &now->expanded.devices, err);
+}
 
 /* The default of oci.streams serves applications of earlier versions and their copies, so a new one gets the key. */
 static int choose_streams(struct sql *sql, const struct filling *in, struct error *err)
@@ -111,7 +143,8 @@ static int write_created(struct sql *sql, void *ud, struct buf *result, struct e
     if (in->overrides_profiles) { /* the snapshots of a copy within the cluster have rows already, with the profiles */
         root_transfer_set_profiles(&in->transfer, instance->profiles, instance->profile_count);
     }
-    if (root_transfer_store(sql, &in->transfer, instance->id, err) != STATUS_OK ||
+    if (store_volumes(sql, in, err) != STATUS_OK ||
+        root_transfer_store(sql, &in->transfer, instance->id, err) != STATUS_OK ||
         data_origin_store(sql, DATA_OF_INSTANCE, instance->id, in->transfer.identity, err) != STATUS_OK ||
         (in->source->complete != NULL && in->source->complete(sql, &in->transfer, instance->id, err) != STATUS_OK) ||
         creation_keep_snapshots(sql, instance, err) != STATUS_OK) {
@@ -143,7 +176,9 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
                        Covey__Internal__V1__InstanceSpec *spec, struct error *err)
 {
     const struct instance_source *source = source_find(from);
+    struct new_volumes volumes = {op_arena(op), instance->project, instance->name, source == &source_backup};
     struct filling in = {.instance = instance,
+                         .volumes = &volumes,
                          .source = source,
                          .from_image = str_eq(from != NULL ? from->type : "", "image"),
                          .is_empty = from == NULL || str_eq(from->type, "none"),
@@ -168,7 +203,8 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
         return (int)err->code;
     }
     volume_describe(instance_url(op_arena(op), "instances", instance->project, instance->name), instance->project);
-    if (source->leaves_files) {
+    new_volumes_finish(&volumes);
+    if (source->leaves_files || volumes.count > 0) {
         copies_remove_later(instance_uuid(instance));
     }
     if (source->links_snapshots) {

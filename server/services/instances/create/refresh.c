@@ -1,7 +1,7 @@
 /* Refreshes an instance from another one, in this cluster or on another server. Its member builds a new root volume
  * beside the present one, so that only differences travel, and fetches the missing snapshots. One transaction switches
  * the instance over. The configuration stays: a client that wants the source's stores it afterwards. Only the size of a
- * machine's root device follows a disk that has grown. The instance must be a copy of the source, and not protected.
+ * machine's root device follows a disk that has grown, and a disk is added for a new volume (refresh_volumes.h). The instance must be a copy of the source, and not protected.
  * Thread: an operation's. */
 #include "refresh.h"
 #include "server/cluster/agents.h"
@@ -10,6 +10,8 @@
 #include "server/services/instances/source.h"
 
 #include "copy_source.h"
+#include "copy_volumes.h"
+#include "refresh_volumes.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/core/operations/interrupt.h"
@@ -25,6 +27,7 @@
 #include <string.h>
 
 #define UUID_KEY "volatile.uuid"
+#define TARGET_KEY "target" /* in the configuration of the stored request: the row ID of the refreshed instance */
 
 typedef Covey__Internal__V1__InstanceSpec InstanceSpec;
 
@@ -37,15 +40,23 @@ struct refresh {
     struct snapshot *present;
     size_t present_count;
     struct copy_source from; /* in this cluster */
-    int64_t disk_bytes;      /* of a machine's new disk, if its root device is smaller; or 0 */
+    struct refresh_volumes volumes;
+    int64_t disk_bytes; /* of a machine's new disk, if its root device is smaller; or 0 */
 };
 
 static int read_target(struct sql *sql, void *ud, struct error *err)
 {
     struct refresh *in = ud;
     InstanceSpec *target = NULL;
+    struct settings stored = {0};
     if (instance_load(sql, in->request->project, in->request->name, in->arena, &in->now, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    /* Another instance may have taken the name while the operation waited for a job or for a leader. */
+    settings_from_map(&stored, in->request->config, in->request->n_config, in->arena);
+    const char *wanted = settings_get(&stored, TARGET_KEY); /* a request of version 0.5 has none */
+    if (wanted != NULL && !str_eq(wanted, arena_printf(in->arena, "%lld", (long long)in->now->id))) {
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     const struct snapshot_filter filter = {.instance = in->now->id, .operation = ""};
     struct instance there = *in->now;
@@ -107,12 +118,51 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
         (in->disk_bytes > 0 &&
          disk_size_follow(sql, in->now->id, in->disk_bytes, false, in->arena, err) != STATUS_OK) ||
         root_transfer_begin(sql, &in->transfer, in->now, err) != STATUS_OK ||
+        new_volumes_record(sql, &in->volumes.set, err) != STATUS_OK ||
+        copy_volumes_keep(sql, &in->volumes.set, op_uuid(in->transfer.op), err) != STATUS_OK ||
         config_put(sql, in->now->id, MACHINE_GENERATION_KEY, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* The trigger is set before the files travel. A pushing client reads the configuration once all files have arrived,
      * and stores its own on condition that nothing has changed since. */
     return instance_defer_template(sql, in->now->id, "copy", err);
+}
+
+/* Otherwise the restore of an arriving snapshot would attach the original's volumes instead of the copy's own. */
+static void keep_volumes_in_snapshot(const struct instance *now, Covey__V1__InstanceSnapshot *was, struct arena *arena)
+{
+    struct spec own = {0}, expanded = {0};
+    devices_from_map(&own.devices, was->devices, was->n_devices, arena);
+    devices_from_map(&expanded.devices, was->expanded_devices, was->n_expanded_devices, arena);
+    spec_overlay(&expanded, &own, arena); /* another server may offer only the snapshot's own devices */
+    const struct spec kept = {.devices = edit_keep_volumes(&now->expanded.devices, &expanded.devices, arena)};
+    if (kept.devices.count == 0) {
+        return;
+    }
+    spec_overlay(&own, &kept, arena);
+    spec_overlay(&expanded, &kept, arena);
+    spec_finish_expansion(&expanded);
+    was->devices =
+        devices_to_map(&own.devices, &covey__v1__instance_snapshot__devices_entry__descriptor, &was->n_devices, arena);
+    was->expanded_devices =
+        devices_to_map(&expanded.devices, &covey__v1__instance_snapshot__expanded_devices_entry__descriptor,
+                       &was->n_expanded_devices, arena);
+}
+
+static int store_volumes(struct sql *sql, const struct refresh *in, struct error *err)
+{
+    const struct transfer *transfer = &in->transfer;
+    struct instance *now = NULL;
+    if (refresh_volumes_store(sql, &in->volumes, in->now->id, err) != STATUS_OK ||
+        instance_load_id(sql, in->now->id, in->arena, &now, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        if (transfer->snapshots[i].recorded) {
+            keep_volumes_in_snapshot(now, transfer->snapshots[i].was, in->arena);
+        }
+    }
+    return STATUS_OK;
 }
 
 static int write_switch(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -129,6 +179,7 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
         return error_set(err, STATUS_ABORTED, "The instance was changed meanwhile");
     }
     if (copy_add(sql, instance_owner(now), VOLUME_ROOT, now->member, in->spec->volume, "", err) != STATUS_OK ||
+        store_volumes(sql, in, err) != STATUS_OK ||
         root_transfer_store(sql, &in->transfer, now->id, err) != STATUS_OK ||
         content_change_mark_instance(sql, now->id, err) != STATUS_OK ||
         saved_state_forget(sql, now, err) != STATUS_OK ||
@@ -159,28 +210,6 @@ static void override_profiles(const struct refresh *in)
     }
 }
 
-/* Otherwise the restore of an arriving snapshot would attach the original's volumes instead of the copy's own. */
-static void keep_volumes_in_snapshot(const struct refresh *in, Covey__V1__InstanceSnapshot *was)
-{
-    struct arena *arena = in->arena;
-    struct spec own = {0}, expanded = {0};
-    devices_from_map(&own.devices, was->devices, was->n_devices, arena);
-    devices_from_map(&expanded.devices, was->expanded_devices, was->n_expanded_devices, arena);
-    spec_overlay(&expanded, &own, arena); /* another server may offer only the snapshot's own devices */
-    const struct spec kept = {.devices = edit_keep_volumes(&in->now->expanded.devices, &expanded.devices, arena)};
-    if (kept.devices.count == 0) {
-        return;
-    }
-    spec_overlay(&own, &kept, arena);
-    spec_overlay(&expanded, &kept, arena);
-    spec_finish_expansion(&expanded);
-    was->devices =
-        devices_to_map(&own.devices, &covey__v1__instance_snapshot__devices_entry__descriptor, &was->n_devices, arena);
-    was->expanded_devices =
-        devices_to_map(&expanded.devices, &covey__v1__instance_snapshot__expanded_devices_entry__descriptor,
-                       &was->n_expanded_devices, arena);
-}
-
 /* The transfer has its source, with all snapshots that are wanted. */
 static int transfer_and_switch(struct refresh *in, struct error *err)
 {
@@ -196,7 +225,8 @@ static int transfer_and_switch(struct refresh *in, struct error *err)
         return (int)err->code;
     }
     crash_point("refresh:begun");
-    if (transfer_run(transfer, err) != STATUS_OK || root_transfer_discard_state(transfer, in->now, err) != STATUS_OK) {
+    if (new_volumes_run(&in->volumes.set, err) != STATUS_OK || transfer_run(transfer, err) != STATUS_OK ||
+        root_transfer_discard_state(transfer, in->now, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("refresh:copied");
@@ -210,11 +240,6 @@ static int transfer_and_switch(struct refresh *in, struct error *err)
     }
     if (in->request->source->override_snapshot_profiles) {
         override_profiles(in);
-    }
-    for (size_t i = 0; i < transfer->snapshot_count; i++) {
-        if (transfer->snapshots[i].recorded) {
-            keep_volumes_in_snapshot(in, transfer->snapshots[i].was);
-        }
     }
     return transfer_write(transfer, "refresh-over", write_switch, in, err);
 }
@@ -241,6 +266,12 @@ static int refresh_from_server(struct refresh *in, struct error *err)
     return status;
 }
 
+static int read_volumes(struct sql *sql, void *ud, struct error *err)
+{
+    struct refresh *in = ud;
+    return refresh_volumes_plan(sql, &in->volumes, in->from.instance, in->now, err);
+}
+
 static int refresh_from_cluster(struct refresh *in, struct job *job, struct error *err)
 {
     if (copy_source_open(&in->transfer, in->request->project, in->request->source, job, &in->from, err) != STATUS_OK) {
@@ -253,7 +284,19 @@ static int refresh_from_cluster(struct refresh *in, struct job *job, struct erro
         return (int)err->code;
     }
     in->disk_bytes = disk_size_if_larger(in->now, in->transfer.from, in->transfer.volume.source, in->arena);
-    struct source_claim claim = {&in->transfer, job, JOB_COPY, in->from.instance->id, in->from.instance->pool_id};
+    AUTO(job_end) struct job *targets = NULL;
+    AUTO(job_end) struct job *sources = NULL;
+    struct source_claim claim = {&in->transfer,
+                                 job,
+                                 JOB_COPY,
+                                 in->from.instance->id,
+                                 in->from.instance->pool_id,
+                                 .accepts_inconsistent = in->request->source->allow_inconsistent};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_volumes, in, NULL, err) != STATUS_OK ||
+        refresh_volumes_hold(&in->volumes, in->now->member, &targets, err) != STATUS_OK ||
+        copy_volumes_open(&in->volumes.set, &claim, &sources, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const int status = source_claim_shorten(&claim, err) == STATUS_OK ? transfer_and_switch(in, err) : (int)err->code;
     source_claim_end(&claim);
     job_release(job, JOB_COPY);
@@ -287,6 +330,7 @@ static int refresh_locked(struct refresh *in, int64_t id, struct job *job, struc
     const int status =
         source_is_migration(in->request->source) ? refresh_from_server(in, err) : refresh_from_cluster(in, job, err);
     if (status == STATUS_OK) {
+        refresh_volumes_finish(&in->volumes, in->transfer.op);
         instance_event("instance-updated", in->now, op_requestor(in->transfer.op), NULL);
     } else if (transfer_will_resume(err) ||
                transfer_write(&in->transfer, "refresh-not", write_give_up, in->now, ERROR_IGNORED) != STATUS_OK) {
@@ -306,6 +350,7 @@ static int refresh_run(struct op *op, struct error *err)
     if (in.request == NULL || daemon_read(the_daemon, DB_LINEARIZABLE, read_target, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
+    in.volumes = (struct refresh_volumes){in.arena, in.request, op_requestor(op)};
     const int64_t id = in.now->id;
     struct job_request claims = {.wait = JOB_WAIT_USER};
     AUTO(job_end) struct job *job = NULL;
@@ -337,6 +382,7 @@ struct refresh_request {
     struct arena *arena;
     const Covey__V1__CreateInstanceRequest *request;
     const char *project;
+    const struct caller *caller;
     struct instance *target;
     InstanceSpec *spec;
 };
@@ -398,10 +444,12 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
     if (from.instance->id == in->target->id) {
         return error_invalid(err, "source.refresh", "refresh: source and target are the same instance");
     }
-    if (source_check_type("source", from.instance->type, in->target->type, err) != STATUS_OK) {
+    if (source_check_type("source", from.instance->type, in->target->type, err) != STATUS_OK ||
+        guard_request(sql, in, from.instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return guard_request(sql, in, from.instance, err);
+    struct refresh_volumes volumes = {in->arena, in->request, in->caller};
+    return refresh_volumes_plan(sql, &volumes, from.instance, in->target, err);
 }
 
 static int keep_source(struct sql *sql, void *ud, const char *uuid, struct error *err)
@@ -420,8 +468,10 @@ static int keep_source(struct sql *sql, void *ud, const char *uuid, struct error
 int instance_refresh(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request, bool *done,
                      Covey__V1__Operation **out, struct error *err)
 {
-    struct refresh_request in = {
-        .arena = rpc_arena(call), .request = request, .project = project_or_default(request->project)};
+    struct refresh_request in = {.arena = rpc_arena(call),
+                                 .request = request,
+                                 .project = project_or_default(request->project),
+                                 .caller = rpc_caller(call)};
     int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_request, &in, NULL, err);
     *done = checks != STATUS_NOT_FOUND || in.target != NULL;
     if (!*done) {
@@ -442,8 +492,13 @@ int instance_refresh(struct rpc_call *call, const Covey__V1__CreateInstanceReque
                          .ud = &in};
     struct settings identity = {0};
     settings_set(&identity, UUID_KEY, sent_uuid(request, in.arena), in.arena);
+    if (in.target != NULL) {
+        settings_set(&identity, TARGET_KEY, arena_printf(in.arena, "%lld", (long long)in.target->id), in.arena);
+    }
     stored.config = settings_to_map(&identity, &covey__v1__create_instance_request__config_entry__descriptor,
                                     &stored.n_config, in.arena);
+    stored.devices = request->devices;
+    stored.n_devices = request->n_devices;
     stored.name = request->name;
     stored.project = (char *)in.project;
     stored.profiles = snapshot_profiles(request);

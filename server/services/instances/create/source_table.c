@@ -63,6 +63,9 @@ Covey__V1__InstanceSource *source_stored(const Covey__V1__InstanceSource *source
     out->override_snapshot_profiles = source->override_snapshot_profiles;
     out->refresh_exclude_older = source->refresh_exclude_older;
     out->replace = source->replace;
+    out->keep_identity = source->keep_identity;
+    out->share_volumes = source->share_volumes;
+    out->allow_inconsistent = source->allow_inconsistent;
     out->operation = source->operation;
     out->certificate = source->certificate;
     out->snapshots = source->snapshots;

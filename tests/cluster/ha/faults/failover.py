@@ -21,7 +21,7 @@ def copy_keeps_a_volume_from_following(cluster):
     run_fix(first, (yield Finding("failover-off", "cluster.healing_threshold")), ends="failover-off")
     yield
     expect_usable(cluster, 1)
-    first.covey("copy", "shop", "trial", "--target", first.name, "-c", "replica.members=0")
+    first.covey("copy", "shop", "trial", "--share-volumes", "--target", first.name, "-c", "replica.members=0")
     unusable = yield Finding("replica-unusable", 'instance "trial" attaches it too', url="/1.0/instances/shop")
     assert "0 of 1 usable replicas" in settle(first)
     expect_usable(cluster, 0)
