@@ -11,9 +11,9 @@ import signal
 import threading
 import time
 
-import failover_packages
 import leftovers
 import machines
+import step_programs
 from client_packages import token_naming_only
 from crashes import allow_crashes, crash_during
 from frozen_guests import freeze_problems, take_snapshot
@@ -134,9 +134,9 @@ def upgraded_member_can_go_back():
 
 @test(900, real_network=True)
 def client_packages_refuse_another_result():
-    _, steps = failover_packages.install()
+    _, steps = step_programs.install()
     cluster = Hosts(1)
-    programs = [failover_packages.Program(name, [*command, name], token_naming_only(cluster[1], name))
+    programs = [step_programs.Program(name, [*command, name], token_naming_only(cluster[1], name))
                 for name, command in steps.items()]
 
     def refusals():
