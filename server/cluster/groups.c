@@ -9,6 +9,7 @@
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
+#include "server/core/base/stored_names.h"
 #include "server/core/events/events.h"
 #include "server/model/keys/cluster_group_keys.h"
 #include <stdlib.h>
@@ -245,17 +246,8 @@ static int rename_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (status == STATUS_OK && taken > 0) {
         return error_set(err, STATUS_ALREADY_EXISTS, "Name \"%s\" already in use", in->new_name);
     }
-    static const char *const steps[] = {
-        "UPDATE cluster_groups SET name = ?2 WHERE name = ?1",
-        /* Who stays inside of the group, and who may use no other. */
-        "UPDATE instances_config SET value = ?2 WHERE key = 'volatile.cluster.group' AND value = ?1",
-        "UPDATE projects_config SET value = trim(replace(',' || replace(value, ' ', '') || ',', ',' || ?1 || ',', ',' || ?2 || ','), ',')"
-        " WHERE key = 'restricted.cluster.groups' AND instr(',' || replace(value, ' ', '') || ',', ',' || ?1 || ',') > 0",
-    };
-    for (size_t i = 0; i < sizeof steps / sizeof *steps && status == STATUS_OK; i++) {
-        status = sql_exec(sql, err, steps[i], "ss", in->name, in->new_name);
-    }
-    return status;
+    status = status == STATUS_OK ? stored_names_follow(sql, "cluster_groups", id, in->new_name, err) : status;
+    return status == STATUS_OK ? sql_exec(sql, err, "UPDATE cluster_groups SET name = ?2 WHERE id = ?1", "is", id, in->new_name) : status;
 }
 
 static int delete_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -267,10 +259,8 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (status == STATUS_OK && members > 0) {
         return error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "Only empty cluster groups can be removed; take its members out first with \"covey cluster group remove\"");
     }
-    status = status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM cluster_groups WHERE id = ?1", "i", id) : status;
-    return status == STATUS_OK /* else its instances could go nowhere any more */
-               ? sql_exec(sql, err, "DELETE FROM instances_config WHERE key = 'volatile.cluster.group' AND value = ?1", "s", in->name)
-               : status;
+    status = status == STATUS_OK ? stored_names_follow(sql, "cluster_groups", id, NULL, err) : status;
+    return status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM cluster_groups WHERE id = ?1", "i", id) : status;
 }
 
 static void lifecycle(struct rpc_call *call, const char *action, const char *name, json_t *context)

@@ -13,6 +13,7 @@
 #include "removal_report.h"
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
+#include "server/core/base/stored_names.h"
 #include "server/model/storage/storage_keys.h"
 #include "covey/v1/cluster.rpc.h"
 
@@ -440,8 +441,6 @@ static int remove_write(struct sql *sql, void *ud, struct buf *result, struct er
          " CASE p.name WHEN 'default' THEN '' ELSE '?project=' || url_value(p.name) END"
          " FROM instances i JOIN projects p ON p.id = i.project_id WHERE i.node_id = ?1)", "i"},
         {"DELETE FROM instances WHERE node_id = ?1", "i"},
-        /* The instances that have left it are at home where they are. */
-        {"DELETE FROM instances_config WHERE key = 'volatile.evacuate.origin' AND value = (SELECT name FROM nodes WHERE id = ?1)", "i"},
     };
     for (size_t i = 0; i < sizeof member_steps / sizeof *member_steps && status == STATUS_OK; i++) {
         status = sql_exec(sql, err, member_steps[i].text, member_steps[i].types, id, (int64_t)daemon_id(the_daemon));
@@ -453,6 +452,8 @@ static int remove_write(struct sql *sql, void *ud, struct buf *result, struct er
         status = sql_exec(sql, err, "DELETE FROM certificates WHERE type = 2 AND fingerprint = ?1", "s", in->fingerprint);
     }
     status = status == STATUS_OK ? warnings_forget_member(sql, in->name, in->arena, err) : status;
+    status = status == STATUS_OK ? stored_names_follow(sql, "nodes", id, NULL, err) : status;
+    status = status == STATUS_OK ? stored_names_sweep(sql, err) : status;
     status = status == STATUS_OK ? hand_on_copies(sql, id, err) : status;
     status = status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM nodes WHERE id = ?1", "i", id) : status;
     if (status == STATUS_OK) {

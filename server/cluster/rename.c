@@ -4,6 +4,7 @@
 #include "covey/v1/cluster.rpc.h"
 
 #include "server/core/base/change.h"
+#include "server/core/base/stored_names.h"
 #include "server/core/events/events.h"
 #include <jansson.h>
 #include <stdlib.h>
@@ -22,14 +23,14 @@ static int rename_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (status == STATUS_OK && taken > 0) {
         return error_set(err, STATUS_ALREADY_EXISTS, "Conflict");
     }
+    status = status == STATUS_OK ? stored_names_follow(sql, "nodes", id, request->server_name, err) : status;
     status = status == STATUS_OK ? sql_exec(sql, err, "UPDATE nodes SET name = ?2 WHERE id = ?1", "is", id, request->server_name) : status;
     status = status == STATUS_OK ? sql_get_text(sql, &fingerprint, err, "SELECT fingerprint FROM nodes WHERE id = ?1", "i", id) : status;
     if (status == STATUS_OK) {
         status = sql_exec(sql, err, "UPDATE certificates SET name = ?2 WHERE type = 2 AND fingerprint = ?1", "ss", fingerprint, request->server_name);
     }
     free(fingerprint);
-    return status != STATUS_OK ? status : sql_exec(sql, err, "UPDATE instances_config SET value = ?2 WHERE key = 'volatile.evacuate.origin' AND value = ?1", "ss", request->name,
-                                              request->server_name);
+    return status;
 }
 
 static void renamed(struct rpc_call *call, const void *work, const struct buf *result)

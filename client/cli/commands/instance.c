@@ -281,7 +281,10 @@ int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct err
         status = cli_check_deletable(arg, instance, err);
     if (!status && cli_switch(cli, "volumes"))
         status = own_volumes_find(cli, client, instance, &volumes, err);
-    if (!status && running)
+    const bool keep_ports = cli_switch(cli, "keep-ports");
+    if (!status && running && ephemeral && keep_ports) /* a stop would withdraw them */
+        status = cli_call(cli, client, "Instances/DestroyInstance", json_pack("{s:s,s:b}", "name", name, "keep_ports", true), NULL, err);
+    else if (!status && running)
         status = cli_change_and_wait(cli, client, name, "stop", -1, true, err);
     /* A move may have stopped it, and would start it again. The deletion reports whatever is still in its way. */
     if (force && code == 102 && !is_protected(instance) && str_eq(json_text(json_object_get(instance, "config"), "volatile.last_state.power"), "RUNNING"))
@@ -292,7 +295,7 @@ int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct err
         return own_volumes_delete(cli, client, volumes, err);
     }
     if (!status)
-        status = cli_call_wait(cli, client, "Instances/DeleteInstance", json_pack("{s:s}", "name", name), NULL, err);
+        status = cli_call_wait(cli, client, "Instances/DeleteInstance", json_pack("{s:s,s:b}", "name", name, "keep_ports", keep_ports), NULL, err);
     if (status)
         error_prefix(err, "Failed deleting instance \"%s\"", name ? name : arg);
     else if ((status = own_volumes_delete(cli, client, volumes, err)) != STATUS_OK)
@@ -307,8 +310,6 @@ int run_delete(struct cli *cli, struct error *err)
     int status = STATUS_OK;
     for (int i = 0; i < cli->argc && !status; i++) {
         status = cli_delete_instance(cli, cli->argv[i], cli_switch(cli, "force"), err);
-        if (!status)
-            cli_warn_of_exposures(cli, cli->argv[i]);
     }
     return status;
 }

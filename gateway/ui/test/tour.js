@@ -104,14 +104,10 @@ async function expose(page) {
   await showInstance(page, "scratch", "Summary");
   acceptFailedRequests(/\/instances\/scratch[/?]/);
   await act(page, page, "Delete");
-  await sees(page, `Still exposed: ${ADDRESS}:53/udp`);
-  await button(page.locator(".toasts .warn"), "Dismiss").click();
+  await until(async () => (await api("/exposures")).every(({ instance }) => instance !== "scratch"));
   await follow(page, "Networks");
   await follow(page, "net0");
-  await sees(row(exposed, "scratch"), "Deleted");
-  for (const name of ["scratch", "web2"]) {
-    await act(page, row(exposed, name), "Unexpose");
-  }
+  await act(page, row(exposed, "web2"), "Unexpose");
   assert.deepEqual(
     (await api("/exposures")).map(({ instance }) => instance),
     ["web1"],

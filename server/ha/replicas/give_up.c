@@ -10,6 +10,7 @@
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/change/delete_rows.h"
 #include "server/services/instances/machines/saved_state.h"
+#include "server/services/networks/addresses/targets.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/handlers.h"
 
@@ -167,6 +168,9 @@ static int replace_instance(struct sql *sql, struct lost_objects *lost, const st
                             const struct changed_volumes *volumes, struct error *err)
 {
     struct instance *left = NULL;
+    if (lost->backup_ns != 0 && targets_keep(sql, now->id, err) != STATUS_OK) { /* for its restored self */
+        return (int)err->code;
+    }
     if (lost_copy_configure(sql, now, volumes, lost->arena, err) != STATUS_OK ||
         change_volumes_attach_in_snapshots(sql, volumes, err) != STATUS_OK ||
         saved_state_fail_over(sql, now, err) != STATUS_OK || instance_delete_rows(sql, now, err) != STATUS_OK ||

@@ -75,15 +75,12 @@ static bool keeps_a_target(const json_t *port, const json_t *kept)
     return json_array_size(names) > 0 || !str_empty(target_of(port));
 }
 
-void targets_resolve(json_t *content)
+/* Removes the backends with an empty target, and the ports that have no target then. */
+static void remove_empty_targets(json_t *content)
 {
-    if (json_object_get(content, "targets") == NULL) {
-        return;
-    }
     json_t *backends = json_object_get(content, "backends");
     json_t *ports = json_object_get(content, "ports");
     json_t *kept = json_object();
-    targets_substitute(content);
     for (size_t i = json_array_size(backends); i-- > 0;) {
         const json_t *backend = json_array_get(backends, i);
         if (str_empty(target_of(backend))) {
@@ -98,4 +95,22 @@ void targets_resolve(json_t *content)
         }
     }
     json_decref(kept);
+}
+
+void targets_resolve(json_t *content)
+{
+    if (json_object_get(content, "targets") != NULL) {
+        targets_substitute(content);
+        remove_empty_targets(content);
+    }
+}
+
+void targets_withdraw(json_t *content, const json_t *ended)
+{
+    for (size_t i = 0; i < json_array_size(ended); i++) {
+        json_object_del(json_array_get(ended, i), "target_address");
+    }
+    if (json_array_size(ended) > 0) {
+        remove_empty_targets(content);
+    }
 }

@@ -1,7 +1,7 @@
 /* Targets of forwards and backends of load balancers that name an instance instead of an address. Pure.
  *
  * The functions take the stored JSON of a forward or a load balancer. Each `target_address` in it is what clients see.
- * If any is a name, the content also has what the names stand for:
+ * If any is a name, the content also has what the names stand for, as the table networks_targets has it:
  *
  *     "targets": {"web1": {"id": 12, "address": "10.0.0.5"}, "shop/web2": {"id": 0, "address": ""}}
  */
@@ -18,5 +18,7 @@ json_t *targets_find_named(const json_t *content);
 void targets_substitute(json_t *content);
 /* Does that, and removes the targets without an address and the ports that are left without a target. */
 void targets_resolve(json_t *content);
+/* Removes the targets in `ended`, which are from targets_find_named(), and the ports that are left without a target. */
+void targets_withdraw(json_t *content, const json_t *ended);
 
 #endif

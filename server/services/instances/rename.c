@@ -23,6 +23,7 @@
 #include "server/core/base/project.h"
 #include "server/services/instances/read/unfinished.h"
 #include "server/cluster/members.h"
+#include "server/services/networks/addresses/former_names.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -235,6 +236,13 @@ static int check_present_target(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
+/* `ud` is a tenant's instance with its new name. */
+static int check_dns_name(struct sql *sql, void *ud, struct error *err)
+{
+    const struct instance *renamed = ud;
+    return former_names_check(sql, renamed->project_id, renamed->name, NULL, &renamed->expanded.devices, err);
+}
+
 static int prepare_rename(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     return rename__check_name(sql, ud, err);
@@ -254,6 +262,11 @@ int rename__create(struct rpc_call *call, const Covey__V1__RenameInstanceRequest
     }
     if (checks == STATUS_OK) {
         checks = instance_reachable(instance, err);
+    }
+    if (checks == STATUS_OK && rpc_caller(call)->restricted && !str_eq(stored.name, instance->name)) {
+        struct instance renamed = *instance;
+        renamed.name = stored.name;
+        checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_dns_name, &renamed, NULL, err);
     }
     stored.instance = checks == STATUS_OK ? instance->id : 0;
     struct op_spec op = {.kind = &rename_kind,

@@ -2,6 +2,7 @@
  * back. Repeating is harmless: members take the same configuration twice. On the leader, one thread per network name. */
 #include "networks.h"
 #include "proto/core/hint.h"
+#include "server/core/base/stored_names.h"
 #include "server/services/networks/delivery/catch_up.h"
 #include "server/services/networks/manage/names.h"
 #include "server/services/networks/delivery/overlay.h"
@@ -467,6 +468,7 @@ static int rename_write(struct sql *sql, void *ud, struct buf *result, struct er
     const struct reference_rename rename = {.kind = REFERENCE_NETWORK, .name = in->network.row.name, .new_name = in->request->name,
                                             .resolves = resolves_to_network, .ud = &in->network.row};
     if (network_unused_check(sql, &in->network, err) != STATUS_OK || references_rename(sql, &rename, err) != STATUS_OK ||
+        stored_names_follow(sql, "networks", id, in->request->name, err) != STATUS_OK ||
         sql_exec(sql, err, "UPDATE networks SET name = ?2 WHERE id = ?1", "is", id, in->request->name) != STATUS_OK) {
         return err->code;
     }

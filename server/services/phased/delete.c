@@ -2,6 +2,7 @@
 #include "phased_private.h"
 
 #include "server/cluster/members.h"
+#include "server/core/base/stored_names.h"
 #include <stdio.h>
 
 static int record_removed(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -75,6 +76,9 @@ static int delete_row(struct sql *sql, void *ud, struct buf *result, struct erro
 {
     const struct removal *in = ud;
     struct phased_object object = {.kind = in->request->kind, .id = in->row.id};
+    if (stored_names_follow(sql, object.kind->table, object.id, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return phased__forget(sql, &object, result, err);
 }
 

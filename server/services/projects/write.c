@@ -9,14 +9,15 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
+#include "server/core/base/stored_names.h"
 #include "server/core/base/strictness.h"
 #include "server/core/events/events.h"
 #include "server/core/operations/operations.h"
 #include "server/model/keys/key_table.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/admission/admission.h"
+#include "server/services/networks/addresses/targets.h"
 #include "server/services/networks/read/ovn_networks.h"
-#include "tokens.h"
 
 #include <stdcountof.h>
 #include <stdlib.h>
@@ -343,37 +344,18 @@ static int rename_now(struct sql *sql, void *ud, const char *uuid, struct error 
     if (!is_empty(project)) {
         return refuse_not_empty(project, "renamed", err);
     }
-    if (project_tokens_release_name(sql, in->name, in->new_name, err) != STATUS_OK) {
+    if (stored_names_follow(sql, "projects", id, in->new_name, err) != STATUS_OK ||
+        sql_exec(sql, err, "UPDATE projects SET name = ?2, named_at = ?3 WHERE id = ?1", "isi", id, in->new_name,
+                 time_unix_ns()) != STATUS_OK) {
         return (int)err->code;
     }
-    return sql_exec(sql, err, "UPDATE projects SET name = ?2, named_at = ?3 WHERE id = ?1", "isi", id, in->new_name,
-                    time_unix_ns());
-}
-
-/* An operation that an older version created has not renamed the project yet. */
-static int rename_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    const struct project_change *in = ud;
-    int64_t done = 0;
-    if (sql_get_int(sql, &done, err, "SELECT count(*) FROM projects WHERE name = ?1", "s", in->new_name) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return done > 0 ? STATUS_OK : rename_now(sql, ud, NULL, err);
+    return targets_follow_project(sql, id, err);
 }
 
 static int rename_run(struct op *op, struct error *err)
 {
-    const Covey__V1__RenameProjectRequest *request =
-        (const Covey__V1__RenameProjectRequest *)op_request(op, &covey__v1__rename_project_request__descriptor, err);
-    if (request == NULL) {
-        return (int)err->code;
-    }
-    struct project_change in = {.arena = op_arena(op), .name = request->old_name, .new_name = request->name};
-    int status = op_write(op, "rename", rename_write, &in, NULL, err);
-    if (status == STATUS_OK) {
-        view_propagate(the_daemon); /* restricted clients keep access under the new name only */
-    }
-    return status;
+    view_propagate(the_daemon); /* restricted clients keep access under the new name only */
+    return STATUS_OK;
 }
 
 static const struct op_kind rename_kind = {
@@ -406,10 +388,11 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (!is_empty(project)) {
         return refuse_not_empty(project, "removed", err);
     }
-    if (project_tokens_release_name(sql, in->name, NULL, err) != STATUS_OK) {
+    if (stored_names_follow(sql, "projects", id, NULL, err) != STATUS_OK ||
+        sql_exec(sql, err, "DELETE FROM projects WHERE id = ?1", "i", id) != STATUS_OK) {
         return (int)err->code;
     }
-    return sql_exec(sql, err, "DELETE FROM projects WHERE id = ?1", "i", id);
+    return stored_names_sweep(sql, err);
 }
 
 static void emit_deleted(struct rpc_call *call, const void *ud, const struct buf *result)

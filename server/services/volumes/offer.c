@@ -166,9 +166,10 @@ static int prepare_offer(struct sql *sql, void *ud, const char *uuid, struct err
     if (in->secret == NULL) {
         return STATUS_OK;
     }
-    json_t *what = json_pack("{s:s, s:s, s:s, s:s, s:b}", "pool", volume->pool, "project", volume->project, "name",
-                             in->filter.name, "location", daemon_clustered(the_daemon) ? volume->member_name : "",
-                             "volume_only", in->volume_only);
+    json_t *what =
+        json_pack("{s:I, s:I, s:s, s:s, s:s, s:s, s:b}", "id", (json_int_t)volume->id, "member",
+                  (json_int_t)volume->member, "pool", volume->pool, "project", volume->project, "name", in->filter.name,
+                  "location", daemon_clustered(the_daemon) ? volume->member_name : "", "volume_only", in->volume_only);
     char *text = json_dumps(what, JSON_COMPACT);
     int status = token_insert(sql, uuid, TOKEN_VOLUME, volume->name, in->secret, until_ns, text, NULL, err);
     free(text);
@@ -253,15 +254,24 @@ bool volume_offer_known(const Covey__V1__StorageVolumeSource *source)
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_known, &in, NULL, ERROR_IGNORED) == STATUS_OK && in.count > 0;
 }
 
+/* The volume of the offer `t`, unless the names in that offer have ceased to mean it. */
+#define SELECT_OFFERED                                                                                                 \
+    "SELECT 1 FROM storage_volumes AS v JOIN storage_pools AS s ON s.id = v.storage_pool_id"                           \
+    " JOIN projects AS p ON p.id = v.project_id WHERE v.id = t.request ->> 'id' AND v.name = t.name"                   \
+    " AND s.name = t.request ->> 'pool' AND p.name = t.request ->> 'project'"                                          \
+    " AND (v.node_id IS NULL OR v.node_id = t.request ->> 'member')"
+
 int volume_offered(struct sql *sql, const Covey__V1__StorageVolumeSource *source, struct arena *arena,
                    Covey__V1__StorageVolumeSource **out, struct error *err)
 {
     char hash[65], *text = NULL;
     const char *secret = secret_of(source);
     sha256_hex(secret, strlen(secret), hash);
-    int status = sql_get_text(sql, &text, err,
-                              "SELECT request FROM tokens WHERE kind = ?1 AND secret_sha256 = ?2 AND expires_at > ?3",
-                              "isi", (int64_t)TOKEN_VOLUME, hash, time_unix_ns());
+    int status =
+        sql_get_text(sql, &text, err,
+                     "SELECT request FROM tokens AS t WHERE kind = ?1 AND secret_sha256 = ?2 AND expires_at > ?3"
+                     " AND EXISTS (" SELECT_OFFERED ")",
+                     "isi", (int64_t)TOKEN_VOLUME, hash, time_unix_ns());
     if (status == STATUS_NOT_FOUND) {
         return error_set(err, STATUS_ABORTED, "The offer of the volume was used already, or has expired");
     }

@@ -96,8 +96,7 @@ def check_partial_undo(member: Member) -> None:
     member.covey("unexpose", "web", "--port", "81")
     assert before - exposed(member) == {f"{ADDRESS}:81 web"}
 
-    warning = member.covey("delete", "idle").stderr
-    assert f"{ADDRESS}:81, {SECOND}:81" in warning and '"covey unexpose idle"' in warning, warning
+    member.covey("delete", "idle", "--keep-ports")
     assert "instance deleted" in member.covey("expose", "list", "idle").stdout
     said = member.covey("unexpose", "idle").stdout
     assert f"{SECOND} is free" in said and f"{ADDRESS} is free" not in said, said

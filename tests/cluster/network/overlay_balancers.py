@@ -455,7 +455,7 @@ def overlay_targets_follow_instances():
     with inside(member):
         assert member.tls(certificate).get(f"{forward}?project=tenant")["ports"][0]["target_address"] == "10.99.0.77"
 
-    member.covey("delete", "shop", "--project", "p")
+    member.covey("delete", "shop", "--project", "p", "--keep-ports")
     cluster.create("heir", member, devices={"eth0": {"type": "nic", "network": NAME, "ipv4.address": "10.99.0.77"}})
     wait_for_rule(None)
     member.lxc("network", "forward", "set", NAME, FORWARD, "user.note=a name without an instance can stay")

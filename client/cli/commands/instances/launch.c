@@ -365,8 +365,9 @@ static int complete_instance(struct launch *launch, const char *name, struct err
 
 static int delete_instance(const struct launch *launch, const char *name, struct error *err)
 {
+    /* It can only have ports that were kept for its name, and the next attempt needs them. */
     const int status = cli_call_wait(launch->cli, launch->client, "Instances/DeleteInstance",
-                                     json_pack("{s:s}", "name", name), NULL, err);
+                                     json_pack("{s:s,s:b}", "name", name, "keep_ports", true), NULL, err);
     return status == STATUS_NOT_FOUND ? STATUS_OK : status;
 }
 

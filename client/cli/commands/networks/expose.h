@@ -17,8 +17,6 @@ char *exposure_endpoint(const json_t *exposure);
 const char *exposure_health(const json_t *exposure, const json_t *state);
 /* Prints the section of `info`, if any port leads to the instance. */
 void cli_show_exposures(struct cli *cli, struct covey_client *client, const char *instance);
-/* Warns of the ports that still lead to the name of a deleted instance. `arg` is [REMOTE:]NAME. */
-void cli_warn_of_exposures(struct cli *cli, const char *arg);
 /* Gives each exposed instance of the array the key "exposed", with one endpoint on each line. */
 int cli_mark_exposed(struct cli *cli, struct covey_client *client, json_t *instances, bool *any, struct error *err);
 

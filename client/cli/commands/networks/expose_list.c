@@ -195,34 +195,6 @@ void cli_show_exposures(struct cli *cli, struct covey_client *client, const char
     json_decref(ports);
 }
 
-void cli_warn_of_exposures(struct cli *cli, const char *arg)
-{
-    struct covey_client *client = NULL;
-    struct buf endpoints = {0};
-    json_t *exposures = NULL;
-    char *name = NULL;
-    if (!cli_is_stock(cli) && strchr(arg, '/') == NULL &&
-        cli_resolve(cli, arg, &client, &name, ERROR_IGNORED) == STATUS_OK) {
-        read_exposures(cli, client, name, &exposures, ERROR_IGNORED); /* the deletion has succeeded anyway */
-    }
-    for (size_t i = 0; i < json_array_size(exposures); i++) {
-        char *endpoint = exposure_endpoint(json_array_get(exposures, i));
-        buf_printf(&endpoints, "%s%s", i > 0 ? ", " : "", endpoint);
-        free(endpoint);
-    }
-    if (endpoints.len > 0) {
-        const char *project = cli_flag(cli, "project");
-        fprintf(stderr,
-                "Warning: The next instance named %s will be exposed at %s. To prevent that, run "
-                "\"%s unexpose %s%s%s\".\n",
-                name, endpoints.data, cli->program, arg, project != NULL ? " --project " : "",
-                project != NULL ? project : "");
-    }
-    buf_free(&endpoints);
-    json_decref(exposures);
-    free(name);
-}
-
 int cli_mark_exposed(struct cli *cli, struct covey_client *client, json_t *instances, bool *any, struct error *err)
 {
     json_t *exposures = NULL, *texts = json_object();

@@ -13,6 +13,7 @@
 #include "server/model/keys/spelling.h"
 #include "server/services/instances/policy/restricted.h"
 #include "server/services/networks/addresses/devices.h"
+#include "server/services/networks/addresses/former_names.h"
 #include "server/services/networks/addresses/proxy_ports.h"
 #include "server/services/networks/addresses/proxy_tenants.h"
 #include "server/services/snapshots/names.h"
@@ -234,6 +235,12 @@ static int check_validity(struct sql *sql, const struct check *check, struct err
         without_quorum_admit(sql, admission, check->arena, err) != STATUS_OK ||
         check_references(sql, check, err) != STATUS_OK ||
         effects_check(sql, admission, check->accepted, check->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool has_name = admission->now != NULL && str_eq(admission->now->name, next->name);
+    if (admission->tenant &&
+        former_names_check(sql, next->project_id, next->name, has_name ? &check->expanded->devices : NULL,
+                           &next->expanded.devices, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (admission->is_copy || (admission->now != NULL && spec_same(check->expanded, &next->expanded))) {

@@ -8,6 +8,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
+#include "server/core/base/stored_names.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/instances/oci_rules.h"
@@ -85,7 +86,7 @@ static int check_project(struct sql *sql, int64_t project, struct error *err)
         }
     }
     const int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
-    if (status != STATUS_OK || done != STATUS_OK) {
+    if (status != STATUS_OK || done != STATUS_OK || stored_names_audit(sql, project, err) != STATUS_OK) {
         return (int)err->code;
     }
     int64_t limit = 0, used = 0;

@@ -3,6 +3,7 @@
 #include "proto/core/hint.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/data_guard.h"
+#include "server/core/base/stored_names.h"
 #include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/nics.h"
@@ -16,6 +17,8 @@
 #include "server/core/operations/job_interrupts.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/read/unfinished.h"
+#include "server/services/networks/addresses/former_names.h"
+#include "server/services/networks/addresses/targets.h"
 #include "server/services/transfer/copied_sources.h"
 #include "server/services/volumes/backup_rows.h"
 #include "server/services/volumes/replica_rows.h"
@@ -37,10 +40,13 @@ int instance_delete_rows(struct sql *sql, const struct instance *instance, struc
     arena_init(&arena);
     const int status = warnings_drop(sql, instance_url(&arena, "instances", instance->project, instance->name), err);
     arena_clear(&arena);
-    if (status != STATUS_OK || instance_nics_hook(sql, NIC_DELETE, instance->id, err) != STATUS_OK) {
+    if (status != STATUS_OK || instance_nics_hook(sql, NIC_DELETE, instance->id, err) != STATUS_OK ||
+        former_names_reserve(sql, instance->project_id, instance->name, &instance->expanded.devices, err) !=
+            STATUS_OK ||
+        sql_exec(sql, err, "DELETE FROM instances WHERE id = ?1", "i", instance->id) != STATUS_OK) {
         return (int)err->code;
     }
-    return sql_exec(sql, err, "DELETE FROM instances WHERE id = ?1", "i", instance->id);
+    return stored_names_sweep(sql, err);
 }
 
 static int write_removed(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -224,6 +230,7 @@ struct deletion {
     int64_t id;
     const char *uuid;
     const struct caller *caller;
+    bool keeps_ports;
 };
 
 static struct copied_source as_source(int64_t instance)
@@ -246,7 +253,8 @@ static int delete_prepare(struct sql *sql, void *ud, const char *uuid, struct er
         return status;
     }
     if (data_guard_instance(sql, in->id, LOSS_DELETION, err) != STATUS_OK ||
-        copied_source_check_unread(sql, as_source(in->id), in->caller, err) != STATUS_OK) {
+        copied_source_check_unread(sql, as_source(in->id), in->caller, err) != STATUS_OK ||
+        (in->keeps_ports && targets_keep(sql, in->id, err) != STATUS_OK)) {
         return (int)err->code;
     }
     return sql_exec(sql, err, "UPDATE instances SET phase = " SQL_PHASE_DELETING ", operation = ?2 WHERE id = ?1", "is",
@@ -333,7 +341,7 @@ int delete_instance(struct rpc_call *call, const Covey__V1__DeleteInstanceReques
     struct arena *arena = rpc_arena(call);
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    struct deletion in = {.caller = rpc_caller(call)};
+    struct deletion in = {.caller = rpc_caller(call), .keeps_ports = request->keep_ports};
     const char *project = project_or_default(request->project);
     int checks = instance_find(project, request->name, arena, &instance, &spec, err);
     if (checks == STATUS_OK && instance_reachable(instance, err) != STATUS_OK) {

@@ -20,10 +20,12 @@
 
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
+#include <stdlib.h>
 #include <string.h>
 
-/* Of the stored request. The image "" is an empty root, or one to download. The options may be missing. */
-enum { ARG_PROJECT, ARG_NAME, ARG_IMAGE, ARG_VOLUME, ARG_OPTIONS, ARG_COUNT };
+/* Of the stored request. The image "" is an empty root, or one to download. The options may be empty. Requests
+ * of version 0.5 end before the options or before the instance's ID. */
+enum { ARG_PROJECT, ARG_NAME, ARG_IMAGE, ARG_VOLUME, ARG_OPTIONS, ARG_INSTANCE, ARG_COUNT };
 
 struct rebuild {
     struct arena *arena;
@@ -210,6 +212,20 @@ static int prepare_only(struct rebuild *in, struct error *err)
     return in->discards_data ? STATUS_OK : rebuild_check_data(in->op, in->instance, in->spec, err);
 }
 
+/* Fails if another instance has the name now. An ID of 0 is set to that of the instance. */
+static int find_same(const char *project, const char *name, int64_t *id, struct arena *arena,
+                     struct instance **instance, Covey__Internal__V1__InstanceSpec **spec, struct error *err)
+{
+    if (instance_find(project, name, arena, instance, spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (*id != 0 && (*instance)->id != *id) {
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
+    }
+    *id = (*instance)->id;
+    return STATUS_OK;
+}
+
 static int rebuild_run(struct op *op, struct error *err)
 {
     const Covey__V1__StringList *list =
@@ -223,15 +239,17 @@ static int rebuild_run(struct op *op, struct error *err)
         return error_set(err, STATUS_INTERNAL, "The stored request of a rebuild is invalid");
     }
     const char *project = list->values[ARG_PROJECT], *name = list->values[ARG_NAME];
+    const bool has_options = list->n_values > ARG_OPTIONS && !str_empty(list->values[ARG_OPTIONS]);
     const Covey__V1__RebuildInstanceRequest *options =
-        rebuild_options_read(list->n_values > ARG_OPTIONS ? list->values[ARG_OPTIONS] : NULL, op_arena(op), err);
+        rebuild_options_read(has_options ? list->values[ARG_OPTIONS] : NULL, op_arena(op), err);
+    int64_t id = list->n_values > ARG_INSTANCE ? strtoll(list->values[ARG_INSTANCE], NULL, 10) : 0;
     struct rebuild in = {.arena = op_arena(op),
                          .op = op,
                          .image = list->values[ARG_IMAGE],
                          .volume = list->values[ARG_VOLUME],
                          .source = options != NULL ? options->source : NULL,
                          .discards_data = options != NULL && options->discard_data};
-    if (options == NULL || instance_find(project, name, op_arena(op), &instance, &spec, err) != STATUS_OK ||
+    if (options == NULL || find_same(project, name, &id, op_arena(op), &instance, &spec, err) != STATUS_OK ||
         rebuild_download(op, instance, options->source, &in.image, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -244,13 +262,8 @@ static int rebuild_run(struct op *op, struct error *err)
     if (job_begin_one(JOB_REBUILD, instance->id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int64_t id = instance->id;
-    int status =
-        /* the job before may have changed it */
-        instance_find(project, name, op_arena(op), &instance, &spec, err);
-    if (status == STATUS_OK && instance->id != id) { /* another instance has the name now */
-        status = error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
-    }
+    /* The job before may have changed it. */
+    int status = find_same(project, name, &id, op_arena(op), &instance, &spec, err);
     if (status == STATUS_OK && (status = instance_settle_stop(instance, spec, op_arena(op), err)) == STATUS_OK) {
         in.instance = instance;
         in.spec = spec;
@@ -323,10 +336,12 @@ int rebuild_instance(struct rpc_call *call, const Covey__V1__RebuildInstanceRequ
     }
     uuid_new(volume);
     Covey__V1__StringList stored = COVEY__V1__STRING_LIST__INIT;
-    char *values[ARG_COUNT] = {(char *)project, request->name, (char *)in.image, volume,
-                               rebuild_options_write(request, arena)};
+    char *options = rebuild_options_write(request, arena);
+    char *id = arena_printf(arena, "%lld", instance != NULL ? (long long)instance->id : 0);
+    char *values[ARG_COUNT] = {
+        (char *)project, request->name, (char *)in.image, volume, options != NULL ? options : "", id};
     stored.values = values;
-    stored.n_values = values[ARG_OPTIONS] != NULL ? ARG_COUNT : ARG_OPTIONS;
+    stored.n_values = ARG_COUNT;
     struct op_spec op = {.kind = &rebuild_kind,
                          .project = project,
                          .member = instance != NULL ? instance->member : 0,

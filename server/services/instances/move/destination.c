@@ -10,6 +10,7 @@
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/read/snapshots.h"
+#include "server/services/networks/addresses/former_names.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/own.h"
 #include "server/services/volumes/volumes.h"
@@ -319,6 +320,9 @@ int destination_store(struct sql *sql, const struct instance *now, const struct 
     }
     if (strcmp(there->name, now->name) == 0) {
         return STATUS_OK;
+    }
+    if (former_names_reserve(sql, now->project_id, now->name, &now->expanded.devices, err) != STATUS_OK) {
+        return (int)err->code;
     }
     struct settings renewed = {0};
     guest_renew_id(&renewed, arena);

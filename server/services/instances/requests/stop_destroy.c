@@ -143,6 +143,11 @@ struct destruction {
 
 static void on_deleted(struct sequence *sequence, const struct error *failure);
 
+static bool keeps_ports(const struct sequence *sequence)
+{
+    return ((const Covey__V1__DestroyInstanceRequest *)sequence->client_request)->keep_ports;
+}
+
 /* NULL stands for the client's ID. A retry follows the same chain of failed operations. */
 static const char *choose_deletion_id(struct sequence *sequence)
 {
@@ -158,6 +163,7 @@ static void request_deletion(struct sequence *sequence)
     Covey__V1__DeleteInstanceRequest deletion = COVEY__V1__DELETE_INSTANCE_REQUEST__INIT;
     deletion.name = sequence->instance.name;
     deletion.project = sequence->instance.project;
+    deletion.keep_ports = keeps_ports(sequence);
     sequence->operation.wait.id = NULL; /* until the deletion is accepted */
     sequence_run(sequence, "/covey.v1.Instances/DeleteInstance", &deletion.base, choose_deletion_id(sequence),
                  on_deleted);
@@ -217,6 +223,34 @@ static const char *find_key(const Covey__V1__Instance *instance, const char *key
     return "";
 }
 
+static void begin_destruction(struct sequence *sequence);
+
+static void on_persistent(int status, const ProtobufCMessage *response, const struct error *err, void *ud)
+{
+    if (status != STATUS_OK) {
+        sequence_answer(ud, err);
+    } else {
+        begin_destruction(ud);
+    }
+}
+
+/* The kill would delete an ephemeral instance, and withdraw its ports. */
+static void make_persistent(struct sequence *sequence)
+{
+    struct arena *arena = rpc_arena(sequence->call);
+    char *paths[] = {"ephemeral"};
+    Google__Protobuf__FieldMask mask = GOOGLE__PROTOBUF__FIELD_MASK__INIT;
+    Covey__V1__UpdateInstanceRequest update = COVEY__V1__UPDATE_INSTANCE_REQUEST__INIT;
+    mask.paths = paths;
+    mask.n_paths = 1;
+    update.name = sequence->instance.name;
+    update.project = sequence->instance.project;
+    update.update_mask = &mask;
+    const char *purpose = arena_printf(arena, "persist %s", rpc_request_id(sequence->call));
+    own_call_write(sequence->call, "/covey.v1.Instances/UpdateInstance", &update.base, self_request_id(purpose, arena),
+                   on_persistent, sequence);
+}
+
 static void on_inspected(int status, const ProtobufCMessage *response, const struct error *err, void *ud)
 {
     struct destruction *destruction = ud;
@@ -233,6 +267,12 @@ static void on_inspected(int status, const ProtobufCMessage *response, const str
     bool is_protected = false;
     destruction->is_protected =
         parse_bool(find_key(instance, DELETE_PROTECTION_KEY), &is_protected) == 0 && is_protected;
+    if (instance->ephemeral && !destruction->is_ephemeral && !destruction->is_protected &&
+        keeps_ports(&destruction->wait.sequence)) {
+        destruction->is_ephemeral = true; /* a retry that meets a new instance changes nothing, and must not loop */
+        make_persistent(&destruction->wait.sequence);
+        return;
+    }
     destruction->is_ephemeral = instance->ephemeral;
     /* A move or a restart may have stopped the instance, and would start it again. */
     const bool will_start =

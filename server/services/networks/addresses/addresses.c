@@ -494,27 +494,6 @@ static int read_options(struct sql *sql, struct address_row *row, struct arena *
     return sql_done(query, err);
 }
 
-/* Updates the targets that name the instance, in the networks that it is in or was in with the rows `before`. */
-static int follow_in_networks(struct sql *sql, const struct instance_nics *instance, const struct address_rows *before,
-                              struct error *err)
-{
-    for (size_t i = 0; i < instance->nic_count; i++) {
-        if (targets_follow(sql, instance->nics[i].network.row.id, instance->id, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    for (size_t i = 0; i < before->count; i++) {
-        bool stays = false;
-        for (size_t k = 0; k < instance->nic_count; k++) {
-            stays = stays || before->items[i].network == instance->nics[k].network.row.id;
-        }
-        if (!stays && targets_follow(sql, before->items[i].network, instance->id, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    return STATUS_OK;
-}
-
 int addresses_store_nics(struct sql *sql, const struct instance_nics *instance, enum nic_conflicts conflicts,
                          struct arena *arena, struct error *err)
 {
@@ -536,7 +515,7 @@ int addresses_store_nics(struct sql *sql, const struct instance_nics *instance, 
             return error_field(err, "devices.%s", nic->device->name);
         }
     }
-    return follow_in_networks(sql, instance, &rows, err);
+    return targets_follow_instance(sql, instance->id, err);
 }
 
 int addresses_are_used(struct sql *sql, struct arena *arena, bool *used, struct error *err)
@@ -633,7 +612,7 @@ int addresses_renumber(struct sql *sql, int64_t network, struct arena *arena, st
     if (renumber(sql, &space, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return targets_follow(sql, network, 0, err);
+    return targets_follow_network(sql, network, err);
 }
 
 /* ---- leases ---- */

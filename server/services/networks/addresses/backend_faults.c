@@ -95,8 +95,8 @@ static void add_missing_targets(struct check *check, struct sql_stmt *row)
                 .cause = arena_printf(arena, "The %s %s leads to the instance %s, which has no address in this network",
                                       sql_text(row, 0), sql_text(row, 4), name),
                 .fix = arena_printf(arena,
-                                    "Give an instance of that name a NIC in the network, or remove the target with "
-                                    "\"covey %s%s\".",
+                                    "Remove the target with \"covey %s%s\", unless its instance is about to get a NIC "
+                                    "in the network.",
                                     removal_command(row, name, arena), project_option(sql_text(row, 3), arena))});
     }
     json_decref(content);

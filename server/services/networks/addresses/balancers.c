@@ -17,6 +17,7 @@
 #include "server/core/base/list_window.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
+#include "server/core/base/stored_names.h"
 #include "server/core/events/events.h"
 #include "server/model/networks/exposure_rules.h"
 #include "server/model/networks/named_targets.h"
@@ -277,17 +278,18 @@ static int apply_deletion(struct rpc_call *call, void *ud, const struct db_writt
                                                        : apply_change(call, ud, written, response, err);
 }
 
-/* Returns the content of the row for a valid load balancer, or NULL after an error. */
-static const char *complete_content(struct sql *sql, const struct balancer_work *work, const Balancer *balancer,
-                                    struct error *err)
+/* Inserts or updates the row of a valid load balancer. */
+static int store_row(struct sql *sql, const struct balancer_work *work, const Balancer *balancer, struct error *err)
 {
-    char *content = content_of(balancer, work->arena);
     const struct failover_listener listener = {work->address, balancer->config, balancer->n_config, 0};
     if (failover_address_check(sql, &work->network, &listener, work->arena, err) != STATUS_OK ||
-        targets_bind(sql, &work->network, work->address, &content, work->arena, err) != STATUS_OK) {
-        return NULL;
+        sql_exec(sql, err,
+                 "INSERT INTO networks_load_balancers (network_id, listen_address, content) VALUES (?1, ?2, ?3)"
+                 " ON CONFLICT (network_id, listen_address) DO UPDATE SET content = excluded.content",
+                 "iss", work->network.row.id, work->address, content_of(balancer, work->arena)) != STATUS_OK) {
+        return (int)err->code;
     }
-    return content;
+    return targets_bind(sql, &work->network, work->address, err);
 }
 
 /* The checks of a request's keys that precede the transaction. */
@@ -365,13 +367,7 @@ static int insert_row(struct sql *sql, const struct balancer_work *work, Balance
         proxy_ports_check_balancer(sql, NULL, balancer, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *content = complete_content(sql, work, balancer, err);
-    if (content == NULL) {
-        return (int)err->code;
-    }
-    return sql_exec(sql, err,
-                    "INSERT INTO networks_load_balancers (network_id, listen_address, content) VALUES (?1, ?2, ?3)",
-                    "iss", work->network.row.id, work->address, content);
+    return store_row(sql, work, balancer, err);
 }
 
 static int create_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -441,13 +437,7 @@ static int update_row(struct sql *sql, const struct balancer_work *work, const B
         proxy_ports_check_balancer(sql, before, balancer, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *content = complete_content(sql, work, balancer, err);
-    if (content == NULL) {
-        return (int)err->code;
-    }
-    return sql_exec(sql, err,
-                    "UPDATE networks_load_balancers SET content = ?3 WHERE network_id = ?1 AND listen_address = ?2",
-                    "iss", work->network.row.id, work->address, content);
+    return store_row(sql, work, balancer, err);
 }
 
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -595,6 +585,7 @@ void balancers_bind(void)
     };
     rpc_bind("covey.v1.NetworkLoadBalancers", bindings, countof(bindings), NULL);
     network_check_register(check_network);
+    stored_names_swept_by(targets_withdraw_ended);
     backend_faults_bind();
     ovn_drain_bind();
     exposures_bind();

@@ -292,15 +292,15 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The cluster already has the maximum of %d forwards",
                          FORWARDS_MAX);
     }
-    char *content = forward_content(work->forward, work->arena);
-    if (targets_bind(sql, network, work->address, &content, work->arena, err) != STATUS_OK) {
+    note_change(work, result);
+    if (sql_exec(sql, err,
+                 "INSERT INTO networks_forwards (network_id, node_id, listen_address, content)"
+                 " VALUES (?1, nullif(?2, 0), ?3, ?4)",
+                 "iiss", network->row.id, (int64_t)member, work->address,
+                 forward_content(work->forward, work->arena)) != STATUS_OK) {
         return (int)err->code;
     }
-    note_change(work, result);
-    return sql_exec(sql, err,
-                    "INSERT INTO networks_forwards (network_id, node_id, listen_address, content)"
-                    " VALUES (?1, nullif(?2, 0), ?3, ?4)",
-                    "iiss", network->row.id, (int64_t)member, work->address, content);
+    return targets_bind(sql, network, work->address, err);
 }
 
 static void emit_created(struct rpc_call *call, const void *work, const struct buf *result)
@@ -380,12 +380,11 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
         proxy_ports_check_forward(sql, (uint64_t)member, &before, now, err) != STATUS_OK) {
         return (int)err->code;
     }
-    char *content = forward_content(now, work->arena);
-    if (targets_bind(sql, &work->stored, work->address, &content, work->arena, err) != STATUS_OK) {
+    if (sql_exec(sql, err, "UPDATE networks_forwards SET content = ?3 WHERE network_id = ?1 AND listen_address = ?2",
+                 "iss", work->stored.row.id, work->address, forward_content(now, work->arena)) != STATUS_OK) {
         return (int)err->code;
     }
-    return sql_exec(sql, err, "UPDATE networks_forwards SET content = ?3 WHERE network_id = ?1 AND listen_address = ?2",
-                    "iss", work->stored.row.id, work->address, content);
+    return targets_bind(sql, &work->stored, work->address, err);
 }
 
 static void emit_updated(struct rpc_call *call, const void *work, const struct buf *result)

@@ -1,8 +1,14 @@
 /* See targets.h. */
 #include "targets.h"
 
+#include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
+#include "proto/core/json_text.h"
+#include "proto/core/url.h"
+#include "server/core/base/project.h"
+#include "server/core/events/events.h"
 #include "server/model/networks/named_targets.h"
+#include "server/model/sql_values.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/ovn/ovn.h"
 
@@ -11,223 +17,335 @@
 
 /* A forward or a load balancer. */
 struct listener {
-    int64_t network;
-    const char *address;
-    json_t *content;
-};
-
-struct target {
-    int64_t id;
-    const char *name, *address;
-};
-
-/* ?1 is the network, and ?2 whether the address is for IPv6. The project is left out if it is the network's. */
-#define SELECT_TARGET                                                                                                  \
-    "SELECT i.id, iif(p.id = (SELECT project_id FROM networks WHERE id = ?1), '', p.name || '/') || i.name,"           \
-    " (SELECT iif(?2, a.ipv6, " SQL_NIC_IPV4 ") FROM networks_addresses AS a WHERE a.instance_id = i.id"               \
-    " AND +a.network_id = ?1 AND iif(?2, a.ipv6, a.ipv4) IS NOT NULL ORDER BY a.device LIMIT 1)"                       \
-    " FROM projects AS p JOIN instances AS i ON i.project_id = p.id WHERE "
-
-static int read_target(struct sql_stmt *row, struct target *out, struct arena *arena, struct error *err)
-{
-    if (sql_next(row)) {
-        *out = (struct target){.id = sql_int(row, 0),
-                               .name = arena_strdup(arena, sql_text(row, 1)),
-                               .address = arena_strdup(arena, sql_text(row, 2))};
-    }
-    return sql_done(row, err);
-}
-
-/* Finds the instance `id`, or else the one that has the name now. */
-static int find_target(struct sql *sql, const struct listener *listener, const char *name, int64_t id,
-                       struct target *out, struct arena *arena, struct error *err)
-{
-    const int64_t ipv6 = strchr(listener->address, ':') != NULL;
-    const char *slash = strchr(name, '/');
-    *out = (struct target){.name = arena_strdup(arena, name), .address = ""};
-    const int status =
-        read_target(sql_query(sql, SELECT_TARGET "i.id = ?3", "iii", listener->network, ipv6, id), out, arena, err);
-    if (status != STATUS_OK || out->id != 0) {
-        return status;
-    }
-    return read_target(sql_query(sql,
-                                 SELECT_TARGET "i.name = ?4 AND p.name = coalesce(?3, (SELECT o.name FROM networks AS n"
-                                               " JOIN projects AS o ON o.id = n.project_id WHERE n.id = ?1))",
-                                 "iiss", listener->network, ipv6,
-                                 slash != NULL ? arena_strndup(arena, name, (size_t)(slash - name)) : NULL,
-                                 slash != NULL ? slash + 1 : name),
-                       out, arena, err);
-}
-
-/* Brings the names in the content, and its "targets", up to date. */
-static int refresh(struct sql *sql, const struct listener *listener, struct arena *arena, struct error *err)
-{
-    const json_t *before = json_object_get(listener->content, "targets");
-    json_t *named = targets_find_named(listener->content);
-    json_t *targets = json_object();
-    int status = STATUS_OK;
-    for (size_t i = 0; i < json_array_size(named) && status == STATUS_OK; i++) {
-        json_t *object = json_array_get(named, i);
-        const char *name = json_string_value(json_object_get(object, "target_address"));
-        const int64_t id = json_integer_value(json_object_get(json_object_get(before, name), "id"));
-        struct target target;
-        status = find_target(sql, listener, name, id, &target, arena, err);
-        json_object_set_new(object, "target_address", json_string(target.name));
-        json_object_set_new(targets, target.name,
-                            json_pack("{s:I,s:s}", "id", (json_int_t)target.id, "address", target.address));
-    }
-    json_object_set_new(listener->content, "targets", targets);
-    json_decref(named);
-    return status;
-}
-
-static char *dump_content(const json_t *content, struct arena *arena)
-{
-    char *text = json_dumps(content, JSON_COMPACT);
-    if (text == NULL) {
-        core_oom();
-    }
-    char *copy = arena_strdup(arena, text);
-    free(text);
-    return copy;
-}
-
-/* ---- a change of a forward or load balancer ---- */
-
-/* Does not tell whether the instance exists, which a restricted client may not know. */
-static int refuse_name(const struct stored_network *network, const struct listener *listener, const char *name,
-                       struct error *err)
-{
-    const char *family = strchr(listener->address, ':') != NULL ? "IPv6" : "IPv4";
-    error_set(err, STATUS_INVALID_ARGUMENT,
-              "Invalid target address \"%.130s\": no instance of that name has an %s address in network \"%s\"", name,
-              family, network->row.name);
-    return error_hint(err, "write PROJECT/NAME for an instance outside the project \"%s\"", network->project);
-}
-
-static int check_new_names(struct sql *sql, const struct stored_network *network, const struct listener *listener,
-                           struct error *err)
-{
-    const char *name = NULL;
-    const json_t *target = NULL;
-    struct sql_stmt *row =
-        sql_query(sql,
-                  "SELECT content FROM networks_forwards WHERE network_id = ?1 AND listen_address = ?2 UNION ALL"
-                  " SELECT content FROM networks_load_balancers WHERE network_id = ?1 AND listen_address = ?2",
-                  "is", listener->network, listener->address);
-    json_t *stored = sql_next(row) ? json_loads(sql_text(row, 0), 0, NULL) : NULL;
-    int status = sql_done(row, err);
-    json_object_foreach(json_object_get(listener->content, "targets"), name, target)
-    {
-        if (status == STATUS_OK && str_empty(json_string_value(json_object_get(target, "address"))) &&
-            json_object_get(json_object_get(stored, "targets"), name) == NULL) {
-            status = refuse_name(network, listener, name, err);
-        }
-    }
-    json_decref(stored);
-    return status;
-}
-
-static int bind_names(struct sql *sql, const struct stored_network *network, const struct listener *listener,
-                      const char *first_name, struct arena *arena, struct error *err)
-{
-    if (!network->driver->spans_cluster) {
-        error_set(err, STATUS_INVALID_ARGUMENT,
-                  "Invalid target address \"%.130s\": only an overlay or an OVN network can name an instance",
-                  first_name);
-        return error_hint(err, "use its address, which \"covey list\" shows");
-    }
-    if (refresh(sql, listener, arena, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return check_new_names(sql, network, listener, err);
-}
-
-int targets_bind(struct sql *sql, const struct stored_network *network, const char *listen, char **content,
-                 struct arena *arena, struct error *err)
-{
-    const struct listener listener = {network->row.id, listen, json_loads(*content, 0, NULL)};
-    json_t *named = targets_find_named(listener.content);
-    const char *first = json_string_value(json_object_get(json_array_get(named, 0), "target_address"));
-    int status = STATUS_OK;
-    if (first != NULL) {
-        status = bind_names(sql, network, &listener, first, arena, err);
-        *content = dump_content(listener.content, arena);
-    }
-    json_decref(named);
-    json_decref(listener.content);
-    return status;
-}
-
-/* ---- a change of an instance ---- */
-
-struct stored_listener {
-    const char *update; /* the statement for its table */
-    const char *address, *content, *network_name;
+    int64_t forward, balancer; /* the ID of its row; the other is 0 */
+    int64_t network, project_id;
+    const char *address, *stored_content, *network_name, *project;
     bool is_ovn;
 };
 
-/* The listeners of the network ?1 that may concern the instance ?2: by its ID, by its name, or by an address that it
- * has taken over from an instance which was removed with its member. */
-#define SELECT_AFFECTED(table, number)                                                                                 \
-    "SELECT " number ", listen_address, content, n.name, n.type FROM " table " JOIN networks AS n"                     \
-    " ON n.id = network_id WHERE network_id = ?1 AND instr(content, '\"targets\":{') AND (?2 = 0"                      \
-    " OR instr(content, '\"id\":' || ?2 || ',')"                                                                       \
-    " OR instr(content, (SELECT name FROM instances WHERE id = ?2) || '\":{\"id\"')"                                   \
-    " OR EXISTS (SELECT 1 FROM networks_addresses AS a WHERE instance_id = ?2"                                         \
-    " AND (instr(content, " SQL_NIC_IPV4 " || '\"}') OR instr(content, a.ipv6 || '\"}'))))"
+struct listeners {
+    struct listener *items;
+    size_t count;
+};
 
-static int load_affected(struct sql *sql, int64_t network, int64_t instance, struct stored_listener **out,
-                         size_t *count, struct arena *arena, struct error *err)
+#define SELECT_FROM(table, ids, condition)                                                                             \
+    "SELECT " ids ", n.id, p.id, l.listen_address, l.content, n.name, p.name, n.type FROM " table " AS l"              \
+    " CROSS JOIN networks AS n ON n.id = l.network_id CROSS JOIN projects AS p ON p.id = n.project_id"                 \
+    " WHERE " condition
+#define SELECT_LISTENERS(of_forwards, of_balancers)                                                                    \
+    SELECT_FROM("networks_forwards", "l.id, 0", of_forwards)                                                           \
+    " UNION ALL " SELECT_FROM("networks_load_balancers", "0, l.id", of_balancers)
+/* The listeners that have a target which meets the condition. */
+#define SELECT_BY_TARGET(condition)                                                                                    \
+    SELECT_LISTENERS("l.id IN (SELECT forward_id FROM networks_targets WHERE " condition ")",                          \
+                     "l.id IN (SELECT balancer_id FROM networks_targets WHERE " condition ")")
+#define HAS_ENDED "(instance_id IS NULL AND kept_project_id IS NULL)"
+
+static int read_listeners(struct sql_stmt *rows, struct listeners *out, struct arena *arena, struct error *err)
 {
-    static const char *const updates[] = {
-        "UPDATE networks_forwards SET content = ?3 WHERE network_id = ?1 AND listen_address = ?2",
-        "UPDATE networks_load_balancers SET content = ?3 WHERE network_id = ?1 AND listen_address = ?2"};
-    struct sql_stmt *rows = sql_query(
-        sql, SELECT_AFFECTED("networks_forwards", "0") " UNION ALL " SELECT_AFFECTED("networks_load_balancers", "1"),
-        "ii", network, instance);
     while (sql_next(rows)) {
-        *out = arena_grow(arena, *out, *count, sizeof **out);
-        (*out)[(*count)++] = (struct stored_listener){.update = updates[sql_int(rows, 0) != 0],
-                                                      .address = arena_strdup(arena, sql_text(rows, 1)),
-                                                      .content = arena_strdup(arena, sql_text(rows, 2)),
-                                                      .network_name = arena_strdup(arena, sql_text(rows, 3)),
-                                                      .is_ovn = sql_int(rows, 4) == NETWORK_OVN};
+        out->items = arena_grow(arena, out->items, out->count, sizeof *out->items);
+        out->items[out->count++] = (struct listener){.forward = sql_int(rows, 0),
+                                                     .balancer = sql_int(rows, 1),
+                                                     .network = sql_int(rows, 2),
+                                                     .project_id = sql_int(rows, 3),
+                                                     .address = arena_strdup(arena, sql_text(rows, 4)),
+                                                     .stored_content = arena_strdup(arena, sql_text(rows, 5)),
+                                                     .network_name = arena_strdup(arena, sql_text(rows, 6)),
+                                                     .project = arena_strdup(arena, sql_text(rows, 7)),
+                                                     .is_ovn = sql_int(rows, 8) == NETWORK_OVN};
     }
     return sql_done(rows, err);
 }
 
-static int follow_listener(struct sql *sql, int64_t network, const struct stored_listener *stored, struct arena *arena,
-                           struct error *err)
+static bool is_ipv6(const struct listener *listener)
 {
-    const struct listener listener = {network, stored->address, json_loads(stored->content, 0, NULL)};
-    if (listener.content == NULL) {
-        return STATUS_OK; /* Whoever reads the listener reports that; it must not block the instance. */
-    }
-    const int status = refresh(sql, &listener, arena, err);
-    const char *content = dump_content(listener.content, arena);
-    json_decref(listener.content);
-    if (status != STATUS_OK || str_eq(content, stored->content)) {
-        return status;
-    }
-    if (stored->is_ovn) {
-        ovn_network_changed(network);
-    } else {
-        rules_forward_changed(stored->network_name, stored->address);
-    }
-    return sql_exec(sql, err, stored->update, "iss", network, stored->address, content);
+    return strchr(listener->address, ':') != NULL;
 }
 
-int targets_follow(struct sql *sql, int64_t network, int64_t instance, struct error *err)
+/* ---- deriving the content from the rows ---- */
+
+/* The address of the instance `i` in the network ?1; ?2 says whether it is for IPv6. */
+#define INSTANCE_ADDRESS                                                                                               \
+    "(SELECT iif(?2, a.ipv6, " SQL_NIC_IPV4 ") FROM networks_addresses AS a WHERE a.instance_id = i.id"                \
+    " AND +a.network_id = ?1 AND iif(?2, a.ipv6, a.ipv4) IS NOT NULL ORDER BY a.device LIMIT 1)"
+
+/* Returns a new object that has, for the label of each row, its "row", its instance's "id" and "address", and the
+ * "label" that it should have now, which is empty if it has ended. */
+static json_t *load_targets(struct sql *sql, const struct listener *listener, struct error *err)
 {
-    struct stored_listener *affected = NULL;
-    size_t count = 0;
-    struct arena arena;
-    arena_init(&arena);
-    int status = load_affected(sql, network, instance, &affected, &count, &arena, err);
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        status = follow_listener(sql, network, &affected[i], &arena, err);
+    json_t *targets = json_object();
+    struct sql_stmt *rows = sql_query(
+        sql,
+        "SELECT t.label, t.id, i.id, " INSTANCE_ADDRESS ","
+        " iif(p.id = ?3, '', p.name || '/') || coalesce(i.name, t.kept_name) FROM networks_targets AS t"
+        " LEFT JOIN instances AS i ON i.id = t.instance_id"
+        " LEFT JOIN projects AS p ON p.id = coalesce(i.project_id, t.kept_project_id)"
+        " WHERE t.forward_id = ?4 OR t.balancer_id = ?5",
+        "ioiii", listener->network, is_ipv6(listener), listener->project_id, listener->forward, listener->balancer);
+    while (sql_next(rows)) {
+        json_object_set_new(targets, sql_text(rows, 0),
+                            json_pack("{s:I,s:I,s:s,s:s}", "row", (json_int_t)sql_int(rows, 1), "id",
+                                      (json_int_t)sql_int(rows, 2), "address", sql_text(rows, 3), "label",
+                                      sql_text(rows, 4)));
     }
-    arena_clear(&arena);
+    if (sql_done(rows, err) != STATUS_OK) {
+        json_decref(targets);
+        return NULL;
+    }
+    return targets;
+}
+
+/* Gives the names in the content their present form, and withdraws those that have ended. Of the rows that the content
+ * needs, one for each name gets the key "needed". Returns whether a target was withdrawn. */
+static bool derive_content(json_t *content, const json_t *targets)
+{
+    json_auto_t *named = targets_find_named(content);
+    json_auto_t *ended = json_array();
+    json_t *derived = json_object();
+    for (size_t i = 0; i < json_array_size(named); i++) {
+        json_t *object = json_array_get(named, i);
+        json_t *target = json_object_get(targets, json_text(object, "target_address"));
+        const char *label = json_text(target, "label");
+        if (*label == '\0') {
+            json_array_append(ended, object);
+            continue;
+        }
+        json_object_set_new(object, "target_address", json_string(label));
+        if (json_object_get(derived, label) == NULL) {
+            json_object_set_new(target, "needed", json_true());
+            json_object_set_new(derived, label,
+                                json_pack("{s:O,s:O}", "id", json_object_get(target, "id"), "address",
+                                          json_object_get(target, "address")));
+        }
+    }
+    targets_withdraw(content, ended);
+    if (json_object_size(derived) > 0) {
+        json_object_set(content, "targets", derived);
+    } else {
+        json_object_del(content, "targets");
+    }
+    json_decref(derived);
+    return json_array_size(ended) > 0;
+}
+
+static int store_labels(struct sql *sql, json_t *targets, struct error *err)
+{
+    const char *former = NULL;
+    const json_t *target = NULL;
+    json_object_foreach(targets, former, target)
+    {
+        const int64_t row = json_integer_value(json_object_get(target, "row"));
+        const char *label = json_text(target, "label");
+        int status = STATUS_OK;
+        if (json_object_get(target, "needed") == NULL) {
+            status = sql_exec(sql, err, "DELETE FROM networks_targets WHERE id = ?1", "i", row);
+        } else if (!str_eq(label, former)) {
+            status = sql_exec(sql, err, "UPDATE networks_targets SET label = ?2 WHERE id = ?1", "is", row, label);
+        }
+        if (status != STATUS_OK) {
+            return status;
+        }
+    }
+    return STATUS_OK;
+}
+
+struct refresh {
+    bool has_changed, has_withdrawn, is_deleted;
+};
+
+static int store_content(struct sql *sql, const struct listener *listener, const json_t *content, struct refresh *done,
+                         struct error *err)
+{
+    done->is_deleted = done->has_withdrawn && listener->balancer != 0 &&
+                       json_array_size(json_object_get(content, "ports")) == 0 &&
+                       json_array_size(json_object_get(content, "backends")) == 0;
+    if (done->is_deleted) {
+        done->has_changed = true;
+        return sql_exec(sql, err, "DELETE FROM networks_load_balancers WHERE id = ?1", "i", listener->balancer);
+    }
+    char *text = json_dumps(content, JSON_COMPACT);
+    if (text == NULL) {
+        core_oom();
+    }
+    const char *update = listener->forward != 0 ? "UPDATE networks_forwards SET content = ?2 WHERE id = ?1"
+                                                : "UPDATE networks_load_balancers SET content = ?2 WHERE id = ?1";
+    done->has_changed = !str_eq(text, listener->stored_content);
+    const int status =
+        done->has_changed ? sql_exec(sql, err, update, "is", listener->forward + listener->balancer, text) : STATUS_OK;
+    free(text);
     return status;
+}
+
+static int refresh(struct sql *sql, const struct listener *listener, json_t *content, struct refresh *done,
+                   struct error *err)
+{
+    json_auto_t *targets = load_targets(sql, listener, err);
+    if (targets == NULL) {
+        return (int)err->code;
+    }
+    done->has_withdrawn = derive_content(content, targets);
+    if (!done->has_withdrawn && json_object_size(targets) == 0) {
+        return STATUS_OK;
+    }
+    if (store_labels(sql, targets, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return store_content(sql, listener, content, done, err);
+}
+
+/* ---- a change of a forward or load balancer ---- */
+
+/* The error does not tell whether the instance exists, which a restricted client may not know. */
+static int bind_name(struct sql *sql, const struct listener *listener, const char *label, struct arena *arena,
+                     struct error *err)
+{
+    const char *slash = strchr(label, '/');
+    const char *project = slash != NULL ? arena_strndup(arena, label, (size_t)(slash - label)) : listener->project;
+    if (sql_exec(sql, err,
+                 "INSERT INTO networks_targets (forward_id, balancer_id, label, instance_id)"
+                 " SELECT nullif(?3, 0), nullif(?4, 0), ?5, i.id FROM projects AS p"
+                 " JOIN instances AS i ON i.project_id = p.id WHERE p.name = ?6 AND i.name = ?7"
+                 " AND " INSTANCE_ADDRESS " IS NOT NULL",
+                 "ioiisss", listener->network, is_ipv6(listener), listener->forward, listener->balancer, label, project,
+                 slash != NULL ? slash + 1 : label) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (sql_changes(sql) > 0) {
+        return STATUS_OK;
+    }
+    error_set(err, STATUS_INVALID_ARGUMENT,
+              "Invalid target address \"%.130s\": no instance of that name has an %s address in network \"%s\"", label,
+              is_ipv6(listener) ? "IPv6" : "IPv4", listener->network_name);
+    return error_hint(err, "write PROJECT/NAME for an instance outside the project \"%s\"", listener->project);
+}
+
+static int bind_new_names(struct sql *sql, const struct listener *listener, const json_t *named, struct arena *arena,
+                          struct error *err)
+{
+    json_auto_t *known = load_targets(sql, listener, err);
+    if (known == NULL) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < json_array_size(named); i++) {
+        const char *label = json_text(json_array_get(named, i), "target_address");
+        if (json_object_get(known, label) == NULL && bind_name(sql, listener, label, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        json_object_set_new(known, label, json_true());
+    }
+    return STATUS_OK;
+}
+
+#define AT_ADDRESS "l.network_id = ?1 AND l.listen_address = ?2"
+
+int targets_bind(struct sql *sql, const struct stored_network *network, const char *listen, struct error *err)
+{
+    struct listeners found = {0};
+    struct refresh done = {0};
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    struct sql_stmt *rows = sql_query(sql, SELECT_LISTENERS(AT_ADDRESS, AT_ADDRESS), "is", network->row.id, listen);
+    if (read_listeners(rows, &found, &arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    covey_assert(found.count > 0);
+    json_auto_t *content = json_loads(found.items[0].stored_content, 0, NULL);
+    json_auto_t *named = targets_find_named(content);
+    if (json_array_size(named) > 0 && !network->driver->spans_cluster) {
+        error_set(err, STATUS_INVALID_ARGUMENT,
+                  "Invalid target address \"%.130s\": only an overlay or an OVN network can name an instance",
+                  json_text(json_array_get(named, 0), "target_address"));
+        return error_hint(err, "use its address, which \"covey list\" shows");
+    }
+    if (bind_new_names(sql, &found.items[0], named, &arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return refresh(sql, &found.items[0], content, &done, err);
+}
+
+/* ---- a change of an instance, a network or a project ---- */
+
+static void emit_withdrawal(const struct listener *listener, bool is_deleted, struct arena *arena)
+{
+    const bool is_forward = listener->forward != 0;
+    const char *path = url_format(arena, "/1.0/networks/%s/%s/%s", listener->network_name,
+                                  is_forward ? "forwards" : "load-balancers", listener->address);
+    const char *action = is_deleted ? "network-load-balancer-deleted" : "network-load-balancer-updated";
+    events_lifecycle(is_forward ? "network-forward-updated" : action, project_url(arena, path, listener->project),
+                     listener->project, NULL, NULL, NULL);
+}
+
+static int follow_listener(struct sql *sql, const struct listener *listener, struct arena *arena, struct error *err)
+{
+    struct refresh done = {0};
+    json_auto_t *content = json_loads(listener->stored_content, 0, NULL);
+    if (content == NULL) {
+        return STATUS_OK; /* Whoever reads the listener reports that; it must not block the instance. */
+    }
+    const int status = refresh(sql, listener, content, &done, err);
+    if (status != STATUS_OK || !done.has_changed) {
+        return status;
+    }
+    if (listener->is_ovn) {
+        ovn_network_changed(listener->network);
+    } else {
+        rules_forward_changed(listener->network_name, listener->address);
+    }
+    if (done.has_withdrawn) {
+        emit_withdrawal(listener, done.is_deleted, arena);
+    }
+    return STATUS_OK;
+}
+
+static int follow_listeners(struct sql *sql, struct sql_stmt *rows, struct error *err)
+{
+    struct listeners affected = {0};
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    int status = read_listeners(rows, &affected, &arena, err);
+    for (size_t i = 0; i < affected.count && status == STATUS_OK; i++) {
+        status = follow_listener(sql, &affected.items[i], &arena, err);
+    }
+    return status;
+}
+
+int targets_follow_instance(struct sql *sql, int64_t instance, struct error *err)
+{
+    if (sql_exec(sql, err,
+                 "UPDATE networks_targets SET instance_id = iif(passes_on, ?1, NULL), kept_project_id = iif(passes_on"
+                 " AND (SELECT phase FROM instances WHERE id = ?1) = " SQL_PHASE_CREATING ", kept_project_id, NULL)"
+                 " WHERE instance_id IS NULL"
+                 " AND (kept_project_id, kept_name) = (SELECT project_id, name FROM instances WHERE id = ?1)",
+                 "i", instance) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return follow_listeners(sql, sql_query(sql, SELECT_BY_TARGET("instance_id = ?1 OR " HAS_ENDED), "i", instance),
+                            err);
+}
+
+#define NAMES_IN_NETWORK "l.network_id = ?1 AND instr(l.content, '\"targets\":{')"
+
+int targets_follow_network(struct sql *sql, int64_t network, struct error *err)
+{
+    return follow_listeners(sql, sql_query(sql, SELECT_LISTENERS(NAMES_IN_NETWORK, NAMES_IN_NETWORK), "i", network),
+                            err);
+}
+
+int targets_follow_project(struct sql *sql, int64_t project, struct error *err)
+{
+    return follow_listeners(sql, sql_query(sql, SELECT_BY_TARGET("kept_project_id = ?1"), "i", project), err);
+}
+
+int targets_keep(struct sql *sql, int64_t instance, struct error *err)
+{
+    return sql_exec(sql, err,
+                    "UPDATE networks_targets SET (kept_project_id, kept_name) ="
+                    " (SELECT project_id, name FROM instances WHERE id = ?1) WHERE instance_id = ?1",
+                    "i", instance);
+}
+
+int targets_withdraw_ended(struct sql *sql, struct error *err)
+{
+    return follow_listeners(sql, sql_query(sql, SELECT_BY_TARGET(HAS_ENDED), ""), err);
 }

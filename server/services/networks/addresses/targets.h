@@ -1,6 +1,9 @@
-/* Keeps the targets that name an instance (named_targets.h) in line with the instances. A name follows its
- * instance through a rename. After a deletion it has no address, until an instance of that name has one again. All
- * functions run inside a transaction. */
+/* The targets of forwards and load balancers that name an instance. The table networks_targets binds each to the
+ * instance's ID. The names and addresses in a listener's content (named_targets.h) are derived from those rows, so that
+ * nothing else needs the table. All functions run inside a transaction, and have changes applied after the commit.
+ *
+ * A target is withdrawn with its instance, unless it is kept for the next instance of a name in a project. It then ends
+ * with that project. */
 #ifndef COVEY_SERVER_SERVICES_NETWORKS_ADDRESSES_TARGETS_H
 #define COVEY_SERVER_SERVICES_NETWORKS_ADDRESSES_TARGETS_H
 
@@ -9,12 +12,20 @@
 /* An SQL expression for the IPv4 address in the row `a` of networks_addresses. */
 #define SQL_NIC_IPV4 "printf('%d.%d.%d.%d', a.ipv4 >> 24, a.ipv4 >> 16 & 255, a.ipv4 >> 8 & 255, a.ipv4 & 255)"
 
-/* Completes the valid `content` of a forward or load balancer before it is stored. A name that its stored content lacks
- * must have an address in the network. The result is in `arena`. */
-int targets_bind(struct sql *sql, const struct stored_network *network, const char *listen, char **content,
-                 struct arena *arena, struct error *err);
-/* Call after the NICs, the name or the project of an instance have changed; 0 stands for all instances. Rewrites the
- * forwards and load balancers of the network that this affects, and has them applied after the commit. */
-int targets_follow(struct sql *sql, int64_t network, int64_t instance, struct error *err);
+/* Call after storing a request's forward or load balancer, which the caller has applied. A name that it did not have
+ * before must be that of an instance with an address in the network. */
+int targets_bind(struct sql *sql, const struct stored_network *network, const char *listen, struct error *err);
+
+/* Call after an instance was created, or its NICs, its name or its project have changed. It receives the targets that
+ * were kept for its name. */
+int targets_follow_instance(struct sql *sql, int64_t instance, struct error *err);
+int targets_follow_network(struct sql *sql, int64_t network, struct error *err); /* after its addresses have changed */
+int targets_follow_project(struct sql *sql, int64_t project, struct error *err); /* after its rename */
+
+/* Keeps the targets of an instance that is about to be deleted. They are its own again if it stays. */
+int targets_keep(struct sql *sql, int64_t instance, struct error *err);
+/* Removes the targets that have lost their instance or project, with the ports that have no other target. A load
+ * balancer that is left with nothing is deleted. */
+int targets_withdraw_ended(struct sql *sql, struct error *err);
 
 #endif

@@ -1,8 +1,9 @@
-/* What uses a network: the NICs of profiles and instances, the OVN networks that have it as their uplink, and its
- * established peers. Runs inside a transaction. */
+/* What uses a network: the NICs of profiles and instances, the networks that have it as their uplink or parent, and
+ * its established peers. Runs inside a transaction. */
 #include "proto/core/hint.h"
 #include "server/core/base/project.h"
 #include "server/services/networks/networks.h"
+#include "server/services/networks/ovn/peers.h"
 #include "server/services/networks/read/nic_networks.h"
 
 struct users {
@@ -85,10 +86,10 @@ static int add_networks(struct sql *sql, struct users *users, struct error *err)
     struct sql_stmt *rows = NULL;
     if (row->type_id != NETWORK_OVN) {
         rows = sql_query(sql,
-                         SELECT_NETWORKS " WHERE n.type = ?2 AND EXISTS (SELECT 1 FROM networks_config"
-                                         " WHERE network_id = n.id AND node_id IS NULL AND key = 'network'"
+                         SELECT_NETWORKS " WHERE n.id <> ?3 AND EXISTS (SELECT 1 FROM networks_config"
+                                         " WHERE network_id = n.id AND key = iif(n.type = ?2, 'network', 'parent')"
                                          " AND value = ?1) ORDER BY 2, 1",
-                         "si", row->name, (int64_t)NETWORK_OVN);
+                         "sii", row->name, (int64_t)NETWORK_OVN, row->id);
     } else {
         rows = sql_query(sql,
                          SELECT_NETWORKS " WHERE n.id IN (SELECT target_network_id FROM networks_peers"
@@ -145,7 +146,7 @@ int network_unused_check(struct sql *sql, const struct stored_network *network, 
         return (int)err->code;
     }
     if (users.count == 0) {
-        return STATUS_OK;
+        return network->row.type_id == NETWORK_OVN ? peers_check_unused(sql, network, err) : STATUS_OK;
     }
     error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "The network is currently in use");
     return hint_users(sql, network, users.count, err);

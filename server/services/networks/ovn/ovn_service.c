@@ -1,6 +1,7 @@
 /* Creates and deletes OVN networks, and reports their state. They have no part on the members, so each change is one
  * write, after which the handler waits for server/services/ovn. Runs on the leader, on worker threads. */
 #include "proto/core/hint.h"
+#include "server/core/base/stored_names.h"
 #include "server/services/networks/read/ovn_networks.h"
 #include "server/services/networks/read/ovn_wait.h"
 
@@ -115,7 +116,8 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
 
 static int delete_unused(struct sql *sql, const struct stored_network *network, struct error *err)
 {
-    if (network_unused_check(sql, network, err) != STATUS_OK) {
+    if (network_unused_check(sql, network, err) != STATUS_OK ||
+        stored_names_follow(sql, "networks", network->row.id, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     ovn_network_changed(network->row.id);

@@ -3,6 +3,8 @@
 #include "peers.h"
 
 #include "covey/v1/network_peer.rpc.h"
+#include "proto/core/cleanup.h"
+#include "proto/core/hint.h"
 #include "proto/core/url.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
@@ -95,7 +97,8 @@ static int add_peer(struct sql_stmt *row, struct peer_work *work, struct error *
     peer->name = arena_strdup(work->arena, sql_text(row, 0));
     peer->target_project = arena_strdup(work->arena, sql_text(row, 2));
     peer->target_network = arena_strdup(work->arena, sql_text(row, 3));
-    peer->status = arena_strdup(work->arena, sql_null(row, 4) ? "Pending" : "Created");
+    const char *unlinked = sql_int(row, 5) != 0 ? "Errored" : "Pending";
+    peer->status = arena_strdup(work->arena, sql_null(row, 4) ? unlinked : "Created");
     peer->type = arena_strdup(work->arena, "local");
     peer->etag = etag_make(work->arena, &peer->base, "config,description,name");
     work->found = arena_grow(work->arena, work->found, work->count, sizeof(Peer *));
@@ -103,13 +106,18 @@ static int add_peer(struct sql_stmt *row, struct peer_work *work, struct error *
     return STATUS_OK;
 }
 
+/* A void peer shows that only if it can tell a tenant nothing new about another project. */
 static int load_rows(struct sql *sql, struct peer_work *work, struct error *err)
 {
     struct sql_stmt *rows =
         sql_query(sql,
-                  "SELECT name, content, target_network_project, target_network_name, target_network_id"
-                  " FROM networks_peers WHERE network_id = ?1 AND (?2 IS NULL OR name = ?2) ORDER BY name",
-                  "is", work->network.row.id, work->name);
+                  "SELECT name, content, target_network_project, target_network_name, target_network_id,"
+                  " is_void AND (target_network_project = ?3 OR EXISTS (SELECT 1 FROM projects AS p"
+                  "  JOIN networks AS n ON n.project_id = p.id JOIN networks_peers AS r ON r.network_id = n.id"
+                  "  WHERE p.name = own.target_network_project AND n.name = own.target_network_name"
+                  "  AND r.target_network_project = ?3 AND r.target_network_name = ?4 AND NOT r.is_void))"
+                  " FROM networks_peers AS own WHERE network_id = ?1 AND (?2 IS NULL OR name = ?2) ORDER BY name",
+                  "isss", work->network.row.id, work->name, work->network.project, work->network.row.name);
     while (sql_next(rows)) {
         if (add_peer(rows, work, err) != STATUS_OK) {
             sql_done(rows, ERROR_IGNORED);
@@ -176,6 +184,26 @@ static int find_peers(struct sql *sql, struct peer_work *work, struct error *err
         return (int)err->code;
     }
     return work->count > 0 ? fill_used_by(sql, work, err) : STATUS_OK;
+}
+
+int peers_check_unused(struct sql *sql, const struct stored_network *network, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    struct peer_work work = {.arena = &arena, .network_name = network->row.name};
+    if (network_load_id(sql, network->row.id, &work.network, &arena, err) != STATUS_OK ||
+        find_peers(sql, &work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < work.count; i++) {
+        const Peer *peer = work.found[i];
+        if (peer->n_used_by > 0) {
+            error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
+                          "The network is currently in use: an ACL names its peer \"%s\"", peer->name);
+            return error_hint_users(err, peer->used_by, peer->n_used_by, peer->n_used_by);
+        }
+    }
+    return STATUS_OK;
 }
 
 /* The peer that the request names, or NULL with NOT_FOUND. */
@@ -362,7 +390,7 @@ static int link_if_mutual(struct sql *sql, const struct peer_work *work, const c
     if (sql_get_int(sql, &target, err,
                     "SELECT coalesce(max(n.id), 0) FROM projects AS p JOIN networks AS n ON n.project_id = p.id"
                     " JOIN networks_peers AS r ON r.network_id = n.id WHERE p.name = ?1 AND n.name = ?2"
-                    " AND r.target_network_project = ?3 AND r.target_network_name = ?4",
+                    " AND r.target_network_project = ?3 AND r.target_network_name = ?4 AND NOT r.is_void",
                     "ssss", target_project, target_name, own->project, work->network_name) != STATUS_OK) {
         return (int)err->code;
     }

@@ -23,7 +23,7 @@ def backend_does_not_answer(cluster):
         create(name)
     rest.post(f"{URL}/load-balancers", {"listen_address": "198.51.100.7"} | content(idle="idle", lost="10.95.0.9"))
     rest.post(f"{URL}/forwards", {"listen_address": "198.51.100.8", "config": {"target_address": "gone"}})
-    rest.delete("/1.0/instances/gone")
+    cluster[1].covey("delete", "gone", "--keep-ports")
     yield (Finding("backend", "198.51.100.7 gets no answer from lost (tcp/80)", url=URL),
            Finding("backend", "forward 198.51.100.8", "instance gone", url=URL))
     rest.put(f"{URL}/load-balancers/198.51.100.7", content(idle="idle"))

@@ -3,14 +3,13 @@ import type { JSX } from "preact";
 
 import { Notice } from "../../components/basics";
 import { AskButton } from "../../components/dialog";
-import { Action, notify } from "../../components/feedback";
-import { apiUrl, change, get } from "../../data/api";
+import { Action } from "../../components/feedback";
+import { change, get } from "../../data/api";
 import { runBatch } from "../../data/batch";
-import { endpointOf } from "../../data/exposures";
 import { MACHINE, plural } from "../../data/format";
-import { type InstanceName, instanceKey, instanceUrl, isActive } from "../../data/instances";
+import { type InstanceName, instanceUrl, isActive } from "../../data/instances";
 import { isTrue } from "../../data/keys";
-import type { Exposure, Instance, UpdateInstanceStateRequest } from "../../data/types";
+import type { Instance, UpdateInstanceStateRequest } from "../../data/types";
 
 const STOP_TIMEOUT_S = 60;
 const STATEFUL_STOP: [string, string] = ["stateful", "Save the memory, to continue at the next start"];
@@ -72,21 +71,6 @@ async function stopAndDelete(listed: Instance): Promise<void> {
   await change("DELETE", instanceUrl(instance));
 }
 
-/** An exposed port outlives its instance. */
-async function warnOfExposures(deleted: Instance[]): Promise<void> {
-  const keys = new Set(deleted.map(instanceKey));
-  // The deletion has succeeded, so a failure here is no error. The network's page lists such ports too.
-  const all = await get<Exposure[]>(apiUrl("/exposures", { "all-projects": "true" })).catch(() => []);
-  const left = all.filter(({ project, instance }) => keys.has(instanceKey({ project, name: instance })));
-  if (left.length > 0) {
-    notify(
-      `Still exposed: ${[...new Set(left.map(endpointOf))].join(", ")}. A new instance with the same name would be ` +
-        "reachable there. Choose Unexpose on the network's page.",
-      "warn",
-    );
-  }
-}
-
 /** An application that has exited, and that boot.autorestart will start again. */
 export function isBetweenRuns({ status, expanded_config: config }: Instance): boolean {
   return (
@@ -144,12 +128,8 @@ export function PowerActions({ targets, shouldRun, deleted }: Props): JSX.Elemen
         title={`Delete ${describeTargets(targets)}?`}
         disabled={targets.length === 0}
         danger
-        text="Running instances are stopped first. Their files and snapshots are deleted. This cannot be undone."
-        submit={() =>
-          forAll(targets, stopAndDelete)
-            .then(() => warnOfExposures(targets))
-            .then(deleted)
-        }
+        text="Running instances are stopped first. Their files, snapshots and exposed ports are deleted. This cannot be undone."
+        submit={() => forAll(targets, stopAndDelete).then(deleted)}
       />
     </>
   );
