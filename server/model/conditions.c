@@ -413,8 +413,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_REPLICAS_IMPOSSIBLE] = {.check = "replica-impossible",
                                      .name = "Instance lacks replicas",
                                      .fix =
-                                         "Remove the reported obstacle. If that is an attached volume, \"covey protect "
-                                         "{object} --no-backups\" replicates the volume too. " CONDITION_LAST_RESORT
+                                         "Remove the reported obstacle. " CONDITION_LAST_RESORT
                                          "To do without replicas, run \"covey config set {object} replica.members=0\". "
                                          "The instance then cannot fail over.",
                                      .severity = WARNING_MODERATE},

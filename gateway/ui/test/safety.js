@@ -136,10 +136,9 @@ async function remedies(page) {
   await act(page, health, "Return to service");
   assert.equal((await api("/cluster/members/node3")).status, "Online");
 
-  // The volume does not follow, which prevents replicas.
-  await covey("config", "set", "db", "replica.members=1");
-  await button(health, "Set replicas").click();
-  await sees(page.locator("dialog"), "volumes.follow=true");
+  await showInstance(page, "db", "Replicas");
+  await button(page, "Set replicas").click();
+  await sees(page.locator("dialog"), "default/data");
   await screenshot(page, "set-replicas");
   await fillDialog(page);
   await sees(page.locator("dialog"), "It would fail over");

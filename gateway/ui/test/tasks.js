@@ -50,7 +50,6 @@ async function launch(page) {
 
 async function attachVolumes(page) {
   await act(page, row(page, "source=logs"), "Detach");
-  await covey("config", "unset", "db", "volumes.follow"); // the dialog sets it again, which the move needs
   await button(page, "Attach volume").click();
   await fill(page, { Name: "data", Size: "2 g", "Path in the instance": "/" });
   await expectingFailedRequests(async () => {

@@ -2,6 +2,7 @@
 #include "touched.h"
 
 #include "server/model/keys/protection_defaults.h"
+#include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
 #include "server/services/instances/instance.h"
 #include "server/services/pools/rules.h"
@@ -122,6 +123,7 @@ static const struct row_rule {
     {"instances", changes_instance, TOUCH_INSTANCE, 0},
     {"instances_config", has_relevant_key, TOUCH_INSTANCE, 1},
     {"instances_devices", any_row, TOUCH_INSTANCE, 1},
+    {"instances_disks", any_row, TOUCH_INSTANCE, 0},
     {"instances_profiles", any_row, TOUCH_INSTANCE, 1},
     {"profiles_config", has_relevant_key, TOUCH_PROFILE, 1},
     {"profiles_devices", any_row, TOUCH_PROFILE, 1},
@@ -242,15 +244,12 @@ static int add_users_of_profile(struct search *in, int64_t profile, struct error
     return add_rows(same_devices ? &in->instances : &in->attaching, users, in->arena, err);
 }
 
-/* Lists the instances that attach the volume, or with `anywhere` a volume of its name on any member. */
-static int list_users(struct sql *sql, const struct volume *volume, bool anywhere, struct arena *arena,
-                      struct id_list *out, struct error *err)
+static int list_users(struct sql *sql, const struct volume *volume, struct arena *arena, struct id_list *out,
+                      struct error *err)
 {
-    struct volume named = *volume;
     struct volume_user *users = NULL;
     size_t count = 0;
-    named.remote = named.remote || anywhere;
-    if (volume_users(sql, &named, arena, &users, &count, err) != STATUS_OK) {
+    if (volume_users(sql, volume, arena, &users, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
@@ -285,7 +284,16 @@ static int add_users_of_name(struct search *in, struct sql *sql, int64_t id, str
     if (status != STATUS_OK || volume == NULL) {
         return status;
     }
-    return list_users(sql, volume, true, in->arena, &in->instances, err);
+    if (list_users(sql, volume, in->arena, &in->instances, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *users =
+        sql_query(sql,
+                  "SELECT b.instance_id FROM storage_volumes v JOIN instances_disks b ON b.storage_volume_id = v.id"
+                  " WHERE v.storage_pool_id = ?1 AND v.project_id = ?2 AND v.type = " SQL_VOLUME_CUSTOM
+                  " AND v.name = ?3 AND v.name <> ''", /* for the index storage_volumes_name */
+                  "iis", volume->pool_id, volume->project_id, volume->name);
+    return add_rows(&in->instances, users, in->arena, err);
 }
 
 /* A volume follows only its sole user, so one user more or less matters to no instance that shared it all along. */
@@ -294,7 +302,7 @@ static int add_sole_user(struct search *in, struct sql *sql, int64_t id, struct 
     struct volume *volume = NULL;
     struct id_list users = {0};
     if (find_volume(sql, id, in->arena, &volume, err) != STATUS_OK ||
-        (volume != NULL && list_users(sql, volume, false, in->arena, &users, err) != STATUS_OK)) {
+        (volume != NULL && list_users(sql, volume, in->arena, &users, err) != STATUS_OK)) {
         return (int)err->code;
     }
     make_unique(&users);

@@ -36,11 +36,12 @@ static void rank_for_group(struct placement_query *query, size_t own, size_t kep
     }
 }
 
-static int load_as(struct sql *sql, const struct followers *followers, struct placement_assumptions assumed,
-                   struct placement_query *query, struct arena *arena, struct error *err)
+static int load_as(struct sql *sql, const struct instance *instance, const struct followers *followers,
+                   struct placement_assumptions assumed, struct placement_query *query, struct arena *arena,
+                   struct error *err)
 {
     query->assumed = &assumed;
-    const int status = followers_placement_load(sql, followers, query, arena, err);
+    const int status = followers_placement_load(sql, instance, followers, query, arena, err);
     query->assumed = NULL;
     return status;
 }
@@ -53,14 +54,14 @@ static int load_facts(struct sql *sql, const struct instance *instance, const st
     bool bound = false;
     assumed.member = instance->member;
     assumed.state = MEMBER_CREATED;
-    if (load_as(sql, followers, assumed, query, arena, err) != STATUS_OK) {
+    if (load_as(sql, instance, followers, assumed, query, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < query->count; i++) {
         bound = bound || query->members[i].together_forbids;
     }
     assumed.state = MEMBER_EVACUATED;
-    if (bound && load_as(sql, followers, assumed, query, arena, err) != STATUS_OK) {
+    if (bound && load_as(sql, instance, followers, assumed, query, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct placement_member *own = placement_member_of(query, instance->member);

@@ -12,6 +12,7 @@
 #include "server/services/pools/pools.h"
 #include "server/services/snapshots/references.h"
 #include "server/services/volumes/admission.h"
+#include "server/services/volumes/bindings.h"
 #include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
@@ -73,10 +74,14 @@ int change_volumes_redirect(struct sql *sql, const struct instance *user, struct
                             struct arena *arena, struct error *err)
 {
     const struct changed_volumes changed = {{&was, 1}, &left, user->id};
-    struct spec own = {0};
+    struct volume_map map = {};
+    struct spec own = {}, expanded = {};
     spec_overlay(&own, &user->own, arena);
-    change_volumes_attach_left(&changed, user, &own, arena);
-    if (spec_replace(sql, "instance", user->id, &user->own, &own, err) != STATUS_OK) {
+    spec_overlay(&expanded, &user->expanded, arena);
+    volume_map_add(&map, volume_ref_of(&was), volume_ref_of(&left), arena);
+    volume_map_apply_expanded(&map, &own.devices, &expanded.devices, arena);
+    if (spec_replace(sql, "instance", user->id, &user->own, &own, err) != STATUS_OK ||
+        disks_store(sql, user->id, &expanded.devices, err) != STATUS_OK) {
         return (int)err->code;
     }
     return change_volumes_attach_in_snapshots(sql, &changed, err);
@@ -93,13 +98,13 @@ static int redirect_lost_users(struct sql *sql, struct volume was, struct volume
     }
     for (size_t i = 0; i < count; i++) {
         struct instance *user = NULL;
-        if (users[i].instance != 0 && instance_load_id(sql, users[i].instance, arena, &user, err) != STATUS_OK) {
+        if (users[i].instance != 0 && users[i].member == was.member &&
+            instance_load_id(sql, users[i].instance, arena, &user, err) != STATUS_OK) {
             return (int)err->code;
         }
         const bool is_lost_copy = user != NULL && settings_get(&user->own.config, QUOTA_LEFT) != NULL;
         /* Any other user that still runs there would write to the lost copy. */
-        if (user != NULL && !is_lost_copy && user->member == was.member &&
-            stale_run_record(sql, user, err) != STATUS_OK) {
+        if (user != NULL && !is_lost_copy && stale_run_record(sql, user, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (is_lost_copy && change_volumes_redirect(sql, user, was, *left, arena, err) != STATUS_OK) {

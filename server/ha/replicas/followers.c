@@ -1,7 +1,7 @@
 /* See followers.h. */
 #include "followers.h"
 
-#include "server/model/devices/volume_source.h"
+#include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/own.h"
 #include "server/services/volumes/reserved.h"
@@ -21,8 +21,7 @@ const struct volume *followers_attached_by(const struct followers *followers, co
 {
     for (size_t i = 0; i < followers->count; i++) {
         const struct volume *volume = &followers->volumes[i];
-        if (str_eq(settings_get(&device->options, "pool"), volume->pool) &&
-            volume_source_names(settings_get(&device->options, "source"), volume->name)) {
+        if (disk_attaches(device, volume_ref_of(volume))) {
             return volume;
         }
     }
@@ -40,11 +39,22 @@ const struct volume *followers_missing(const struct followers *followers, const 
     return NULL;
 }
 
-int followers_placement_load(struct sql *sql, const struct followers *followers, struct placement_query *query,
-                             struct arena *arena, struct error *err)
+int followers_other_devices(struct sql *sql, const struct instance *instance, const struct followers *followers,
+                            struct arena *arena, struct device_set *out, struct error *err)
 {
-    const struct device_set others = volumes_other_devices(query->devices, followers->volumes, followers->count, arena);
-    query->all_devices = query->all_devices != NULL ? query->all_devices : query->devices;
+    const struct device_set others =
+        volumes_other_devices(&instance->expanded.devices, followers->volumes, followers->count, arena);
+    return disks_for_move(sql, instance, &others, arena, out, err);
+}
+
+int followers_placement_load(struct sql *sql, const struct instance *instance, const struct followers *followers,
+                             struct placement_query *query, struct arena *arena, struct error *err)
+{
+    struct device_set others;
+    if (followers_other_devices(sql, instance, followers, arena, &others, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    query->all_devices = &instance->expanded.devices;
     query->devices = arena_memdup(arena, &others, sizeof others);
     int status = placement_load(sql, query, arena, err);
     for (size_t i = 0; i < query->count && status == STATUS_OK; i++) {

@@ -8,7 +8,9 @@
 #include "server/services/instances/create/copy_source.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/run/power.h"
+#include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 #include <stdcountof.h>
 #include <string.h>
 
@@ -42,12 +44,27 @@ int instance_detach_missing(struct sql *sql, struct instance *instance, const st
     return STATUS_OK;
 }
 
-/* A volume that has left with another instance may come back, and the copy must not write to it then. */
+/* A volume that has left with another instance may come back, and the copy must not write to it then. An own volume in
+ * a shared pool stays the instance's alone. */
 static int detach_departed(struct sql *sql, const struct instance *now, const struct changed_volumes *volumes,
                            struct spec *own, struct arena *arena, struct error *err)
 {
+    struct spec expanded = {};
+    struct followers kept = {};
+    spec_overlay(&expanded, &now->expanded, arena);
+    if (volumes_own(sql, now->project_id, now->id, now->member, &expanded, arena, &kept.volumes, &kept.count, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < expanded.devices.count; i++) {
+        const struct volume *volume = followers_attached_by(&kept, &expanded.devices.items[i]);
+        if (volume != NULL && volume->remote) {
+            disk_set_volume(&expanded.devices.items[i], DISK_GONE, arena);
+        }
+    }
+
     const struct device_set others =
-        volumes_other_devices(&now->expanded.devices, volumes->followers.volumes, volumes->followers.count, arena);
+        volumes_other_devices(&expanded.devices, volumes->followers.volumes, volumes->followers.count, arena);
     struct instance copy = *now;
     copy.own = *own;
     const int status = instance_detach_missing(sql, &copy, &others, now->member, &(struct sentences){0}, arena, err);

@@ -85,15 +85,17 @@ static int check_volumes(struct sql *sql, struct reclaim *in, struct error *err)
             return (int)err->code;
         }
     }
-    const struct device_set others =
-        volumes_other_devices(&pair->instance->expanded.devices, pair->volumes.volumes, pair->volumes.count, in->arena);
+    struct device_set others;
     const char *lacking = NULL;
-    const int status =
-        volumes_lacking(sql, pair->instance->project_id, in->record.member, &others, in->arena, &lacking, err);
+    if (followers_other_devices(sql, pair->instance, &pair->volumes, in->arena, &others, err) != STATUS_OK ||
+        volumes_lacking(sql, pair->instance->project_id, in->record.member, &others, in->arena, &lacking, err) !=
+            STATUS_OK) {
+        return (int)err->code;
+    }
     if (in->obstacle == NULL && lacking != NULL) {
         in->obstacle = "the instance attaches a volume that its host does not have";
     }
-    return status;
+    return STATUS_OK;
 }
 
 static const char *find_obstacle(const struct reclaim *in)

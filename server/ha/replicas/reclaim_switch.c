@@ -69,7 +69,7 @@ static int redirect_other_users(struct sql *sql, const struct reclaim_pair *pair
     }
     for (size_t i = 0; i < count; i++) {
         struct instance *user = NULL;
-        if (users[i].instance != 0 && users[i].instance != pair->instance->id &&
+        if (users[i].instance != 0 && users[i].instance != pair->instance->id && users[i].member == own->member &&
             (instance_load_id(sql, users[i].instance, arena, &user, err) != STATUS_OK ||
              change_volumes_redirect(sql, user, *own, pair->lost_volumes.volumes[index], arena, err) != STATUS_OK)) {
             return (int)err->code;

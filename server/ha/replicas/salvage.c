@@ -3,6 +3,7 @@
 
 #include "lost_copy.h"
 #include "server/services/instances/policy/rest_mark.h"
+#include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
 
 static void add_volume(struct followers *list, const struct volume *volume, struct arena *arena)
@@ -60,19 +61,24 @@ static int accept_flaws(struct sql *sql, const struct instance *instance, const 
                         struct replica_choice *choice, struct arena *arena, struct error *err)
 {
     struct instance *next = &choice->next;
-    const struct device_set others =
-        volumes_other_devices(&instance->expanded.devices, choice->volumes.volumes, choice->volumes.count, arena);
+    struct device_set others;
     next->own = (struct spec){0};
     spec_overlay(&next->own, &instance->own, arena);
     if (replica->state == REPLICA_DAMAGED) {
         sentences_add(&choice->flaws, "The replica differs from its source, so some of its files are damaged", arena);
     }
     if (return_to_pool(sql, replica->pool_id, choice, arena, err) != STATUS_OK ||
+        followers_other_devices(sql, instance, &choice->volumes, arena, &others, err) != STATUS_OK ||
         instance_detach_missing(sql, next, &others, replica->member, &choice->flaws, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     next->expanded = (struct spec){0};
-    return instance_expand(sql, next->profile_ids, next->profile_count, &next->own, &next->expanded, arena, err);
+    if (instance_expand(sql, next->profile_ids, next->profile_count, &next->own, &next->expanded, arena, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    disks_keep(&next->expanded.devices, &instance->expanded.devices);
+    return STATUS_OK;
 }
 
 /* Replaces the choice if the replica qualifies at this level. */

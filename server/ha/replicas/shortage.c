@@ -7,6 +7,7 @@
 #include "server/model/devices/volume_source.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 
 enum { MEMBERS_NAMED_MAX = 5 }; /* the others are counted */
 
@@ -49,9 +50,13 @@ int replicas_refusal(struct sql *sql, const struct instance *instance, const str
         return STATUS_OK;
     }
     const int status = find_sharer(sql, instance, refused->lacks, &sharer, arena, err);
-    *out = arena_printf(arena, "%s: does not have the attached volume \"%s\"%s", refused->name, refused->lacks,
-                        sharer != NULL ? arena_printf(arena, ", which cannot follow because %s attaches it too", sharer)
-                                       : "");
+    const char *reason = "";
+    if (sharer != NULL) {
+        reason = arena_printf(arena, ", which cannot follow because %s attaches it too", sharer);
+    } else if (!config_flag(&instance->expanded.config, VOLUMES_FOLLOW, true)) {
+        reason = ", which does not follow because " VOLUMES_FOLLOW " is false";
+    }
+    *out = arena_printf(arena, "%s: does not have the attached volume \"%s\"%s", refused->name, refused->lacks, reason);
     return status;
 }
 

@@ -11,7 +11,9 @@
 #include "server/services/instances/apply/check.h"
 #include "server/services/instances/apply/own_change.h"
 #include "server/services/instances/apply/pass.h"
+#include "server/services/instances/move/cargo.h"
 #include "server/services/instances/move/live_rows.h"
+#include "server/services/instances/move/project_volumes.h"
 #include "server/services/instances/move/destination.h"
 #include "server/services/instances/export/migration.h"
 #include "server/services/instances/requests/move_operation.h"
@@ -24,6 +26,7 @@
 #include "server/services/instances/read/unfinished.h"
 #include "server/cluster/members.h"
 #include "server/services/networks/addresses/former_names.h"
+#include "server/services/volumes/devices.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -54,8 +57,10 @@ int rename__read_there(struct sql *sql, void *ud, struct error *err)
     to.leaves = status == STATUS_OK && to.member != 0 && to.member != run->instance->member; /* before a fence */
     to.member = 0; /* otherwise it is there */
     to.began = run->began;
-    return status == STATUS_OK ? destination_compose(sql, run->instance, &to, op_arena(run->op), &run->there, err)
-                               : status;
+    if (status != STATUS_OK || destination_compose(sql, run->instance, &to, op_arena(run->op), &run->there, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return project_volumes_list(sql, run->instance, &run->there, op_arena(run->op), &run->volumes, &run->volume_count, err);
 }
 
 /* Whoever has taken the name meanwhile keeps it. */
@@ -123,9 +128,16 @@ int rename__apply(struct rename_run *run, struct error *err)
     if (!leaves && rename__has_settings(run)) {
         return STATUS_OK;
     }
+    AUTO(job_end) struct job *volume_job = NULL;
+    if (run->volume_count > 0 &&
+        cargo_claim_volumes(run->op, run->instance, run->volumes, run->volume_count, &volume_job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct instance asked = *run->instance;
     asked.project_id = run->there.project_id; /* whose volumes its devices name */
-    if (change_check_instance(&asked, &run->there.expanded, op_arena(run->op), err) != STATUS_OK) {
+    const struct spec checked = {run->there.expanded.config, /* without the volumes that are not there yet */
+                                 volumes_other_devices(&run->there.expanded.devices, run->volumes, run->volume_count, op_arena(run->op))};
+    if (change_check_instance(&asked, &checked, op_arena(run->op), err) != STATUS_OK) {
         return err->code;
     }
     /* A move does not depend on outside systems; they follow it later. */
@@ -142,6 +154,8 @@ int rename__apply(struct rename_run *run, struct error *err)
         return err->code;
     }
     crash_point("rename:written");
+    cargo_announce_volumes(run->op, run->volumes, run->volume_count);
+    job_end(&volume_job);
     if (run->namesakes != NULL) {
         op_warn(run->op, "%s", run->namesakes);
     }

@@ -15,10 +15,13 @@
 #include "server/core/base/quota.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/operations/operations.h"
+#include "server/services/instances/instance.h"
 #include "server/services/networks/addresses/proxy_ports.h"
 #include "server/services/networks/addresses/proxy_tenants.h"
+#include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/own.h"
+#include "server/services/volumes/volumes.h"
 #include "turn.h"
 #include <stdlib.h>
 #include <string.h>
@@ -318,20 +321,41 @@ static bool has_volume_or_proxy(const struct device_set *devices)
     return false;
 }
 
+/* The volumes of an instance, as the members see them. */
+struct needed_volumes {
+    struct volume *following; /* with the project that they get */
+    size_t count;
+    struct device_set others; /* the devices whose volumes a member must have */
+};
+
+static int find_moving_volumes(struct sql *sql, const struct placement_query *query, struct arena *arena,
+                               struct needed_volumes *out, struct error *err)
+{
+    const struct instance instance = {.id = query->instance, .expanded = {*query->config, *query->devices}};
+    int64_t project = 0; /* the query has the one after the move */
+    if (sql_get_int(sql, &project, err, "SELECT project_id FROM instances WHERE id = ?1", "i", instance.id) !=
+            STATUS_OK ||
+        (has_id(query->online.ids, query->online.count, query->moves_from) &&
+         volumes_that_move(sql, project, instance.id, query->moves_from, &instance.expanded, query->project, arena,
+                           &out->following, &out->count, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    const struct device_set others = volumes_other_devices(query->devices, out->following, out->count, arena);
+    for (size_t i = 0; i < out->count; i++) {
+        out->following[i].project_id = volumes_project(sql, query->project);
+    }
+    return disks_for_move(sql, &instance, &others, arena, &out->others, err);
+}
+
 static int load_volumes(struct sql *sql, struct placement_query *query, struct arena *arena, struct error *err)
 {
-    struct volume *following = NULL;
-    size_t count = 0;
     if (query->devices == NULL || !has_volume_or_proxy(query->devices)) {
         return STATUS_OK;
     }
-    if (query->moves_from != 0 && has_id(query->online.ids, query->online.count, query->moves_from) &&
-        volumes_that_follow(sql, query->project, query->instance, query->moves_from,
-                            &(const struct spec){.config = *query->config, .devices = *query->devices}, arena,
-                            &following, &count, err) != STATUS_OK) {
+    struct needed_volumes needed = {.others = *query->devices};
+    if (query->moves_from != 0 && find_moving_volumes(sql, query, arena, &needed, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct device_set others = volumes_other_devices(query->devices, following, count, arena);
     for (size_t i = 0; i < query->count; i++) {
         struct placement_member *member = &query->members[i];
         struct error conflict;
@@ -342,8 +366,8 @@ static int load_volumes(struct sql *sql, struct placement_query *query, struct a
             return (int)err->code;
         }
         member->port_taken = conflict.code != STATUS_OK;
-        if (volumes_lacking(sql, query->project, member->id, &others, arena, &member->lacks, err) != STATUS_OK ||
-            volumes_taken(sql, following, count, member->id, &member->volume_taken, err) != STATUS_OK) {
+        if (volumes_lacking(sql, query->project, member->id, &needed.others, arena, &member->lacks, err) != STATUS_OK ||
+            volumes_taken(sql, needed.following, needed.count, member->id, &member->volume_taken, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -217,7 +217,9 @@ static int check_member(struct sql *sql, const struct check *check, const struct
     const struct volume_admission *in = check->in;
     const bool stays = in->current != NULL && in->current->member == in->next->member &&
                        in->current->project_id == in->next->project_id;
-    if (!is_tenant(in) || stays || pool_driver_remote(check->driver)) {
+    /* It follows an instance, whose placement will choose an allowed member. */
+    const bool awaits_placement = in->current != NULL && in->next->member == 0;
+    if (!is_tenant(in) || stays || awaits_placement || pool_driver_remote(check->driver)) {
         return STATUS_OK;
     }
     if (in->targeted && restriction_blocks(restrictions, "restricted.cluster.target")) {

@@ -1,9 +1,11 @@
 /* See own.h. */
 #include "own.h"
 
+#include "bindings.h"
 #include "devices.h"
 #include "nfs.h"
 #include "proto/core/hint.h"
+#include "server/core/base/project.h"
 #include "volumes.h"
 
 /* What the instance's disks of one volume have in common. */
@@ -11,14 +13,12 @@ struct volume_disks {
     bool any_dependent, any_writable;
 };
 
-static struct volume_disks examine_disks(const struct volume *volume, const struct device_set *devices,
-                                         struct arena *arena)
+static struct volume_disks examine_disks(const struct volume *volume, const struct device_set *devices)
 {
     struct volume_disks disks = {};
     for (size_t i = 0; i < devices->count; i++) {
         const struct device_settings *device = &devices->items[i];
-        if (str_eq(volume_of_device(device, arena), volume->name) &&
-            str_eq(settings_get(&device->options, "pool"), volume->pool)) {
+        if (disk_attaches(device, volume_ref_of(volume))) {
             disks.any_dependent |= volume_is_dependent(device);
             disks.any_writable |= !volume_flag(&device->options, "readonly");
         }
@@ -34,7 +34,7 @@ static bool keeps_volumes_per_member(const struct settings *config)
 int volume_relation_find(struct sql *sql, const struct volume *volume, int64_t instance, const struct spec *expanded,
                          struct arena *arena, enum volume_relation *out, struct error *err)
 {
-    const struct volume_disks disks = examine_disks(volume, &expanded->devices, arena);
+    const struct volume_disks disks = examine_disks(volume, &expanded->devices);
     bool is_exclusive = false;
     *out = VOLUME_SHARED;
     if (volume_attached_only_by(sql, volume, instance, arena, &is_exclusive, err) != STATUS_OK) {
@@ -128,9 +128,14 @@ static bool is_own(const struct other_volume *attached)
     return attached->relation == VOLUME_OWN;
 }
 
-static bool follows(const struct other_volume *attached)
+static bool follows_to_project(const struct other_volume *attached)
 {
-    return !attached->volume->remote && volume_relation_follows(attached->relation);
+    return volume_relation_follows(attached->relation);
+}
+
+static bool follows_to_member(const struct other_volume *attached)
+{
+    return !attached->volume->remote && follows_to_project(attached);
 }
 
 int volumes_own(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,
@@ -143,7 +148,28 @@ int volumes_that_follow(struct sql *sql, int64_t project, int64_t instance, uint
                         const struct spec *expanded, struct arena *arena, struct volume **out, size_t *count,
                         struct error *err)
 {
-    return list_selected(sql, project, instance, member, expanded, follows, arena, out, count, err);
+    return list_selected(sql, project, instance, member, expanded, follows_to_member, arena, out, count, err);
+}
+
+int64_t volumes_project(struct sql *sql, int64_t project)
+{
+    return project_of_feature(sql, project, "features.storage.volumes");
+}
+
+int volumes_that_move(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,
+                      int64_t destination, struct arena *arena, struct volume **out, size_t *count, struct error *err)
+{
+    const bool changes_project =
+        destination != project && volumes_project(sql, destination) != volumes_project(sql, project);
+    struct spec bound = {.config = expanded->config};
+    for (size_t i = 0; i < expanded->devices.count; i++) {
+        const struct device_settings *device = &expanded->devices.items[i];
+        if (disk_volume(device) != DISK_UNBOUND) {
+            *devices_add(&bound.devices, device->name, arena) = *device;
+        }
+    }
+    return list_selected(sql, project, instance, member, &bound,
+                         changes_project ? follows_to_project : follows_to_member, arena, out, count, err);
 }
 
 int volumes_refuse_namesake(const char *member, const char *name, struct error *err)

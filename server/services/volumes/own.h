@@ -48,6 +48,13 @@ bool volume_relation_follows(enum volume_relation relation);
 int volumes_that_follow(struct sql *sql, int64_t project, int64_t instance, uint64_t member,
                         const struct spec *expanded, struct arena *arena, struct volume **out, size_t *count,
                         struct error *err);
+/* Lists the volumes that go along in a move to the project `destination`, which may be the same: those that follow,
+ * and if that project has other volumes, their like in shared pools. `expanded` may have the settings after the move;
+ * a disk that the move attaches means a volume of the destination. */
+int volumes_that_move(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,
+                      int64_t destination, struct arena *arena, struct volume **out, size_t *count, struct error *err);
+/* The project whose volumes the instances of this one attach. */
+int64_t volumes_project(struct sql *sql, int64_t project);
 /* FAILED_PRECONDITION, because the member has another volume with the name of one that follows the instance. */
 int volumes_refuse_namesake(const char *member, const char *name, struct error *err);
 /* Whether a disk attaches a custom volume. Without one, all these lists are empty. Pure. */

@@ -77,8 +77,9 @@ def planned_target_is_refused_with_its_reason():
     member.covey("project", "create", "p1", "--config", "features.profiles=false")
     member.covey("storage", "volume", "create", "default", "data", "--target", "node1")
     member.covey("storage", "volume", "attach", "default", "data", "c1", "/data")
+    member.covey("config", "set", "c1", "volumes.follow=false")
     refusal = member.covey("move", "c1", "--target-project", "p1", check=False).stderr
-    assert "volumes do not follow to another project" in refusal, refusal
+    assert "own volumes follow it to another project" in refusal, refusal
     member.covey("storage", "volume", "copy", "default/data", "default/data", "--target-project", "p1")
     member.covey("move", "c1", "--target-project", "p1")
 

@@ -81,7 +81,7 @@ def protect_and_lose_hosts() -> None:
     for text in ("2 other members keep a replica, with the volume default/data", "freezes it", "every day",
                  "The whole cluster:", "cluster.healing_threshold=60", "Fencing: "):
         assert text in plan, plan
-    assert keys(asked, "db") == {"volumes.follow": "true"} and not healing(asked)
+    assert not keys(asked, "db") and not healing(asked)
 
     said = protect(asked, "db", "--failover-after", "8s")
     power_off(lost)
@@ -121,7 +121,7 @@ def check_undo_restores_values(member: Member) -> None:
     assert member.covey("backup", "list", "off", "a", "--format", "csv").stdout == backups
 
     protect(member, "b")
-    assert set(keys(member, "b")) == {"backups.target", "replica.schedule", "volumes.follow", "volatile.protection"}
+    assert set(keys(member, "b")) == {"backups.target", "replica.schedule", "volatile.protection"}
     assert len(replicas(member, "b")) == 1
     assert "stays as it is, for 1 other instance" in protect(member, "a", verb="unprotect")
     assert keys(member, "a") == before and not replicas(member, "a") and healing(member) == HEALING

@@ -270,6 +270,7 @@ def failover_avoids_a_replica_without_files():
         first.covey("storage", "volume", "create", "default", "local", "--target", member.name)
     for name in names:
         launch_marked(home, name)
+    first.covey("config", "set", "x1", "volumes.follow=false")
     first.covey("storage", "volume", "attach", "default", "local", "x1", "/local")
     settle(first)
     assert '"local" is not replicated' in forecast(first, home)["x1"]["reason"]

@@ -1,4 +1,4 @@
-"""Replicas with volumes.follow, mostly on btrfs: one instant, updates as differences, and a failover that keeps the old
+"""Replicas with volumes, mostly on btrfs: one instant, updates as differences, and a failover that keeps the old
 volumes."""
 import concurrent.futures
 import json
@@ -86,11 +86,11 @@ def needs_follow_and_a_free_name(member, other):
 
     fails("replica.members is not set")
     assert listed(member) == []
-    member.rest.patch("/1.0/instances/db", {"config": {"replica.members": "2"}})
+    member.rest.patch("/1.0/instances/db", {"config": {"replica.members": "2", "volumes.follow": "false"}})
     fails("Only 0 of 2 replicas")
     assert [(one["instance"], one["location"]) for one in listed(member)] == [("db", "")]
     member.rest.post(f"{FAST}?target={other.name}", {"name": "data", "config": {"size": "1MiB"}})
-    member.rest.patch("/1.0/instances/db", {"config": {"volumes.follow": "true"}})
+    member.rest.patch("/1.0/instances/db", {"config": {"volumes.follow": ""}})
     fails("Only 1 of 2 replicas")
     warned(f"{other.name}: has a storage volume with the name")
     member.rest.delete(f"{FAST}/data?target={other.name}")

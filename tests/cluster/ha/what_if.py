@@ -102,7 +102,7 @@ def what_if_on_shared_storage():
                  "proxied": {"devices": {"http": proxy}}}
     create_pool(cluster, "local", "dir")
     first.rest.post("/1.0/storage-pools/local/volumes/custom?target=node3", {"name": "data"})
-    instances["with-volume"] = {"config": {"volumes.follow": "true", "cluster.evacuate": "migrate"},
+    instances["with-volume"] = {"config": {"cluster.evacuate": "migrate"},
                                 "devices": {"data": {"type": "disk", "pool": "local", "source": "data", "path": "/d"}}}
     for name, fields in instances.items():
         first.rest.post("/1.0/instances?target=node3", {"name": name, "source": {"type": "none"}, **fields})
@@ -122,9 +122,11 @@ def what_if_on_shared_storage():
         first.rest.delete("/1.0/instances/passing")
         assert forecast(first, "members=node3")[1]["a"]["target"] == fates["a"]["target"]
 
-    # A local volume cannot follow from a lost member. Only a member with a volume of that name can take the instance.
+    # A local volume cannot follow from a lost member. Another of that name counts only with volumes.follow=false.
     assert not fates["with-volume"]["fails_over"], fates
     first.rest.post("/1.0/storage-pools/local/volumes/custom?target=node2", {"name": "data"})
+    assert not forecast(first, "members=node3")[1]["with-volume"]["fails_over"]
+    first.covey("config", "set", "with-volume", "volumes.follow=false")
     assert forecast(first, "members=node3")[1]["with-volume"]["target"] == "node2"
 
     scriptlet = "def instance_placement(request, candidate_members):\n    pass\n"

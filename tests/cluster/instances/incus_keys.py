@@ -285,7 +285,7 @@ def check_dependent_replica(home: Member, other: Member) -> None:
 def dependent_disks_follow_their_instance() -> None:
     cluster = start_cluster(2)
     member = cluster[1]
-    member.covey("init", "busybox", "c1", "--target", member.name, *QUICK_STOP)
+    member.covey("init", "busybox", "c1", "--target", member.name, "-c", "volumes.follow=false", *QUICK_STOP)
     for volume, dependent in (("own", "true"), ("loose", "false")):
         member.covey("storage", "volume", "create", "default", volume, "--target", member.name)
         member.covey("config", "device", "add", "c1", volume, "disk", "pool=default", f"source={volume}",

@@ -154,7 +154,7 @@ def import_proxmox_container():
     assert_has(one["config"], {
         "limits.cpu": "1", "limits.cpu.allowance": "50ms/100ms", "limits.memory": "128MiB",
         "limits.memory.swap": "false", "security.nesting": "true", "security.privileged": None,
-        "volumes.follow": "true", "boot.autostart": "true", "boot.autostart.delay": "5", "user.tags": "mail;prod",
+        "volumes.follow": None, "boot.autostart": "true", "boot.autostart.delay": "5", "user.tags": "mail;prod",
         "volatile.eth0.hwaddr": "bc:24:11:00:00:01", "volatile.eth1.hwaddr": "bc:24:11:00:00:02"})
     assert_has(one["devices"]["eth0"], {"network": "vmbr0", "ipv4.address": "10.88.7.20", "limits.max": "100000kbit"})
     assert_has(one["devices"]["mp2"], {"source": "mail-mp2", "path": "/srv/data/old", "readonly": "true"})

@@ -308,7 +308,7 @@ def check_plans(cluster, mover):
     first.rest.patch(mover.url, {"config": {"volumes.follow": "false"}})
     assert "attaches a volume of this member" in planned()["why"]
     refused(400, "volumes.follow", first.rest.patch, mover.url, {"config": {"volumes.follow": "perhaps"}})
-    first.rest.patch(mover.url, {"config": {"volumes.follow": "true"}})
+    first.rest.patch(mover.url, {"config": {"volumes.follow": ""}})
 
     for action, member in (("evacuate", third), ("restore", first)):
         passes = len(logged(cluster, LAST_PASS_BYTES))

@@ -2,6 +2,7 @@
  * together with its new root. */
 #include "cargo.h"
 
+#include "project_volumes.h"
 #include "server/services/transfer/passes.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/own.h"
@@ -45,6 +46,13 @@ static int read_followers(struct sql *sql, void *ud, struct error *err)
         list_followers(sql, cargo, now, &there, &volumes, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
+    cargo->moved = volumes;
+    cargo->moved_count = count;
+    if (project_volumes_differ(sql, now, &there) &&
+        project_volumes_list(sql, now, &there, arena, &cargo->moved, &cargo->moved_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+
     cargo->followers = arena_alloc(arena, (count + 1) * sizeof *cargo->followers);
     cargo->count = count;
     for (size_t i = 0; i < count; i++) {
@@ -53,6 +61,16 @@ static int read_followers(struct sql *sql, void *ud, struct error *err)
         cargo->followers[i].transfer.moves = !cargo->to->live;
     }
     return STATUS_OK;
+}
+
+int cargo_claim_volumes(struct op *op, const struct instance *instance, const struct volume *volumes, size_t count,
+                        struct job **out, struct error *err)
+{
+    const struct volume **list = arena_alloc(op_arena(op), (count + 1) * sizeof(void *));
+    for (size_t i = 0; i < count; i++) {
+        list[i] = &volumes[i];
+    }
+    return volumes_hold_for_move(list, count, instance_uuid(instance), out, err);
 }
 
 int cargo_lock(struct cargo *cargo, struct op *op, const struct instance *instance, const struct destination *to,
@@ -66,11 +84,7 @@ int cargo_lock(struct cargo *cargo, struct op *op, const struct instance *instan
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_followers, &search, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct volume **volumes = arena_alloc(op_arena(op), (cargo->count + 1) * sizeof(void *));
-    for (size_t i = 0; i < cargo->count; i++) {
-        volumes[i] = &cargo->followers[i].volume;
-    }
-    return volumes_hold_for_move(volumes, cargo->count, instance_uuid(instance), &cargo->job, err);
+    return cargo_claim_volumes(op, instance, cargo->moved, cargo->moved_count, &cargo->job, err);
 }
 
 void cargo_unlock(struct cargo *cargo)
@@ -207,12 +221,14 @@ int cargo_switch(struct sql *sql, const struct cargo *cargo, const struct instan
     if (reload_followers(sql, cargo, now, there, &volumes, err) != STATUS_OK) {
         return (int)err->code;
     }
+    /* Project and member change together, because a name may be taken in between. */
+    const bool changes_project = project_volumes_differ(sql, now, there);
     for (size_t i = 0; i < cargo->count; i++) {
         const struct transfer *transfer = &cargo->followers[i].transfer;
         if (transfer_claim(sql, transfer, err) != STATUS_OK ||
             volume_switch_content(sql, &volumes[i], transfer, err) != STATUS_OK ||
-            sql_exec(sql, err, "UPDATE storage_volumes SET node_id = ?2 WHERE id = ?1", "ii", volumes[i].id,
-                     (int64_t)there->member) != STATUS_OK) {
+            (!changes_project && sql_exec(sql, err, "UPDATE storage_volumes SET node_id = ?2 WHERE id = ?1", "ii",
+                                          volumes[i].id, (int64_t)there->member) != STATUS_OK)) {
             return (int)err->code;
         }
     }
@@ -299,15 +315,20 @@ static int read_arrival(struct sql *sql, void *ud, struct error *err)
     return volume_load(sql, in->id, in->arena, &in->volume, err);
 }
 
-void cargo_finish(const struct cargo *cargo)
+void cargo_announce_volumes(struct op *op, const struct volume *volumes, size_t count)
 {
-    for (size_t i = 0; i < cargo->count; i++) {
-        struct arrival in = {op_arena(cargo->op), cargo->followers[i].volume.id, NULL};
+    for (size_t i = 0; i < count; i++) {
+        struct arrival in = {op_arena(op), volumes[i].id, NULL};
         /* This fails if the leader has changed, and a new leader describes every volume. */
         if (daemon_read(the_daemon, DB_LINEARIZABLE, read_arrival, &in, NULL, ERROR_IGNORED) == STATUS_OK) {
             volume_describe(volume_url(in.volume, "custom", in.arena), in.volume->project);
             volume_name_follow(in.volume);
-            volume_lifecycle(op_requestor(cargo->op), "storage-volume-updated", in.volume, NULL, NULL);
+            volume_lifecycle(op_requestor(op), "storage-volume-updated", in.volume, NULL, NULL);
         }
     }
+}
+
+void cargo_finish(const struct cargo *cargo)
+{
+    cargo_announce_volumes(cargo->op, cargo->moved, cargo->moved_count);
 }

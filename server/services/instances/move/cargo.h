@@ -12,7 +12,9 @@ struct cargo {
     const struct destination *to;
     struct follower *followers;
     size_t count;
-    struct job *job; /* has claimed the followers */
+    struct volume *moved; /* the followers, and the volumes that only change their project */
+    size_t moved_count;
+    struct job *job; /* has claimed those */
     bool in_passes;  /* cargo_copy_in_use() has run */
     struct replica_swap swap;
 };
@@ -43,7 +45,12 @@ int cargo_copy_in_use(struct cargo *cargo, struct transfer *root, struct error *
 int cargo_copy(struct cargo *cargo, struct transfer *root, struct error *err);
 /* For a live move: copies everything but the content of the disks that the machine can write. */
 int cargo_copy_without_disks(struct cargo *cargo, struct transfer *root, struct error *err);
-/* After the switch, and before the former volumes are removed: describes and announces the followers. */
+/* After the switch, and before the former volumes are removed: describes and announces the volumes. */
 void cargo_finish(const struct cargo *cargo);
+
+/* These parts of cargo_lock() and cargo_finish() also serve a move that changes only the project. */
+int cargo_claim_volumes(struct op *op, const struct instance *instance, const struct volume *volumes, size_t count,
+                        struct job **out, struct error *err);
+void cargo_announce_volumes(struct op *op, const struct volume *volumes, size_t count);
 
 #endif

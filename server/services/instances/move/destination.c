@@ -2,6 +2,8 @@
  * older version created can therefore be evacuated whatever today's rules are. */
 #include "destination.h"
 
+#include "project_volumes.h"
+#include "proto/core/hint.h"
 #include "server/core/base/project.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/admission/admission.h"
@@ -11,6 +13,7 @@
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/networks/addresses/former_names.h"
+#include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/own.h"
 #include "server/services/volumes/volumes.h"
@@ -26,10 +29,16 @@ static int choose_profiles(struct sql *sql, const struct instance *now, const Co
     return profiles_resolve(sql, there->project_id, there->profiles, there->profile_count, there->profile_ids, err);
 }
 
-static int expand_settings(struct sql *sql, struct instance *there, struct arena *arena, struct error *err)
+static int expand_settings(struct sql *sql, const struct instance *now, struct instance *there, struct arena *arena,
+                           struct error *err)
 {
     there->expanded = (struct spec){0};
-    return instance_expand(sql, there->profile_ids, there->profile_count, &there->own, &there->expanded, arena, err);
+    if (instance_expand(sql, there->profile_ids, there->profile_count, &there->own, &there->expanded, arena, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    disks_keep(&there->expanded.devices, &now->expanded.devices);
+    return STATUS_OK;
 }
 
 static bool names_pool(const Covey__Internal__V1__MoveRequest *more, const char *device)
@@ -48,7 +57,7 @@ static bool names_pool(const Covey__Internal__V1__MoveRequest *more, const char 
 int destination_keep_pool(struct sql *sql, const struct instance *now, const char *pool, struct instance *there,
                           struct arena *arena, struct error *err)
 {
-    if (expand_settings(sql, there, arena, err) != STATUS_OK) {
+    if (expand_settings(sql, now, there, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct device_settings *root = root_device(&there->expanded.devices);
@@ -64,7 +73,7 @@ int destination_keep_pool(struct sql *sql, const struct instance *now, const cha
         settings_set(&own->options, from->options.items[i].key, from->options.items[i].value, arena);
     }
     settings_set(&own->options, "pool", pool, arena);
-    return expand_settings(sql, there, arena, err);
+    return expand_settings(sql, now, there, arena, err);
 }
 
 static const char *pool_of(const struct spec *expanded)
@@ -139,28 +148,43 @@ static int apply_request(struct sql *sql, const struct instance *now, const Cove
         keep_later_changes(began, &now->expanded, more, &there->own, arena);
     }
     if (choose_profiles(sql, now, more->profiles, arena, there, err) != STATUS_OK ||
-        expand_settings(sql, there, arena, err) != STATUS_OK) {
+        expand_settings(sql, now, there, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (there->project_id != now->project_id && more->profiles == NULL &&
+        project_volumes_keep_disks(sql, now, there, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     return choose_pool(sql, now, more, arena, there, err);
 }
 
-/* Volumes do not change their project. In a project with its own volumes, the devices name those. */
+static int refuse_offline_volume(const struct instance *now, const struct volume *volume, struct error *err)
+{
+    error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_FAILED_PRECONDITION,
+                  "The storage volume \"%s\" follows the instance, but is on the offline cluster member \"%s\"",
+                  volume->name, now->member_name);
+    return error_hint(err, "wait for that member, or detach the volume");
+}
+
 int destination_followers(struct sql *sql, const struct instance *now, const struct destination *to,
                           const struct instance *there, struct arena *arena, struct volume **out, size_t *count,
                           struct error *err)
 {
-    static const char feature[] = "features.storage.volumes";
     const char *taken = NULL;
     *out = NULL;
     *count = 0;
-    if (there->member == now->member || to->abandoned ||
-        (there->project_id != now->project_id &&
-         project_of_feature(sql, there->project_id, feature) != project_of_feature(sql, now->project_id, feature))) {
+    if (there->member == now->member) {
         return STATUS_OK;
     }
-    if (volumes_that_follow(sql, now->project_id, now->id, now->member, &there->expanded, arena, out, count, err) !=
-            STATUS_OK ||
+    if (volumes_that_move(sql, now->project_id, now->id, now->member, &there->expanded, now->project_id, arena, out,
+                          count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (to->abandoned && *count > 0) {
+        return refuse_offline_volume(now, &(*out)[0], err);
+    }
+    /* project_volumes_admit() checks the names in another project. */
+    if (!project_volumes_differ(sql, now, there) &&
         volumes_taken(sql, *out, *count, there->member, &taken, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -181,20 +205,23 @@ static bool has_namesake(const struct volume *volume, const struct volume *other
 const char *destination_describe_namesakes(struct sql *sql, const struct instance *now, const struct instance *there,
                                            struct arena *arena)
 {
-    struct volume *before = NULL, *after = NULL;
+    const struct spec former = {.config = there->expanded.config, .devices = now->expanded.devices};
+    struct other_volume *before = NULL;
+    struct volume *after = NULL;
     size_t before_count = 0, after_count = 0;
     struct error err = ERROR_INIT; /* a failover must not fail for a warning */
-    if (volumes_attached(sql, now->project_id, now->member, &now->expanded.devices, arena, &before, &before_count,
-                         &err) != STATUS_OK ||
+    if (volumes_not_own(sql, now->project_id, now->id, now->member, &former, arena, &before, &before_count, &err) !=
+            STATUS_OK ||
         volumes_attached(sql, there->project_id, there->member, &there->expanded.devices, arena, &after, &after_count,
                          &err) != STATUS_OK) {
         return NULL;
     }
     const char *names = NULL;
     for (size_t i = 0; i < before_count; i++) {
-        if (!before[i].iso && has_namesake(&before[i], after, after_count)) {
-            names = arena_printf(arena, "%s%s\"%s/%s\"", names != NULL ? names : "", names != NULL ? ", " : "",
-                                 before[i].pool, before[i].name);
+        const struct volume *volume = before[i].volume;
+        if (!volume->iso && has_namesake(volume, after, after_count)) {
+            names = arena_printf(arena, "%s%s\"%s/%s\" (%s)", names != NULL ? names : "", names != NULL ? ", " : "",
+                                 volume->pool, volume->name, volume_relation_reason(before[i].relation));
         }
     }
     if (names == NULL) {
@@ -221,6 +248,25 @@ static int keep_protection(struct sql *sql, const struct instance *now, struct i
     settings_overlay(&config, &there->own.config, arena);
     there->own.config = config;
     return STATUS_OK;
+}
+
+/* Lists and checks the volumes that come along to the new member or project. */
+static int plan_volumes(struct sql *sql, const struct instance *now, const struct destination *to, struct arena *arena,
+                        const struct instance *there, struct volume **followers, size_t *count, struct error *err)
+{
+    if (destination_followers(sql, now, to, there, arena, followers, count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!project_volumes_differ(sql, now, there)) {
+        return STATUS_OK;
+    }
+
+    struct instance placed = *there;
+    placed.member = to->leaves ? 0 : there->member;
+    if (project_volumes_admit(sql, now, &placed, to->tenant, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return project_volumes_list(sql, now, there, arena, followers, count, err);
 }
 
 int destination_compose(struct sql *sql, const struct instance *now, const struct destination *to, struct arena *arena,
@@ -255,7 +301,7 @@ int destination_compose(struct sql *sql, const struct instance *now, const struc
     }
     struct volume *followers = NULL;
     size_t follower_count = 0;
-    if (destination_followers(sql, now, to, there, arena, &followers, &follower_count, err) != STATUS_OK) {
+    if (plan_volumes(sql, now, to, arena, there, &followers, &follower_count, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct admission admission = {.change = "instance move",
@@ -305,6 +351,11 @@ int destination_store(struct sql *sql, const struct instance *now, const struct 
             instance_store_profiles(sql, now, there->profile_ids, there->profile_count, err) != STATUS_OK) {
             return (int)err->code;
         }
+    }
+    const bool has_moved = there->member != now->member || project_volumes_differ(sql, now, there);
+    if (project_volumes_store(sql, now, there, arena, err) != STATUS_OK ||
+        disks_bind(sql, now->id, has_moved, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if ((there->project_id != now->project_id || there->pool_id != now->pool_id) &&
         saved_state_check_quota(sql, there, err) != STATUS_OK) {

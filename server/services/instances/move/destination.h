@@ -32,19 +32,19 @@ int destination_plan(struct sql *sql, int64_t instance, const struct destination
                      struct change_plan *plan, struct error *err);
 struct volume;
 /* Lists the custom volumes that move with the instance to another member. FAILED_PRECONDITION if the name of one is
- * taken there. */
+ * taken there, or if its member is offline. */
 int destination_followers(struct sql *sql, const struct instance *now, const struct destination *to,
                           const struct instance *there, struct arena *arena, struct volume **out, size_t *count,
                           struct error *err);
-/* Returns a warning if a disk of `there` attaches another volume of the same name than before, or else NULL. Call it
- * before the move is stored. The move is not refused, because users copy a volume in order to move its instance. */
+/* Returns a warning if a volume stays behind, and its disk attaches another of the same name, or else NULL. Call it
+ * before the move is stored. */
 const char *destination_describe_namesakes(struct sql *sql, const struct instance *now, const struct instance *there,
                                            struct arena *arena);
 /* Puts the root disk of `there` into this pool, with a device of its own if the profiles name another pool, and expands
  * its settings again. */
 int destination_keep_pool(struct sql *sql, const struct instance *now, const char *pool, struct instance *there,
                           struct arena *arena, struct error *err);
-/* Stores `there`, except for its member and its volume. */
+/* Stores `there`, except for its member and its root volume, and takes volumes into its new project. */
 int destination_store(struct sql *sql, const struct instance *now, const struct instance *there, struct arena *arena,
                       struct error *err);
 

@@ -12,8 +12,10 @@ struct rename_run {
     MoveRequest request;
     struct instance *instance; /* as it is */
     Covey__Internal__V1__InstanceSpec *spec;
-    struct instance there;    /* as it will be */
-    struct settings decided;  /* by its host, for the new configuration */
+    struct instance there;   /* as it will be */
+    struct settings decided; /* by its host, for the new configuration */
+    struct volume *volumes;  /* that follow it into another project */
+    size_t volume_count;
     const char *namesakes;    /* a warning for the user after the change, or NULL */
     const struct spec *began; /* see struct destination */
 };

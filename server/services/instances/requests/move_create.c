@@ -1,6 +1,7 @@
 /* Validates a request to move an instance, and creates its operation. See move_operation.h. */
 #include "move_operation.h"
 
+#include "proto/core/hint.h"
 #include "server/agent/runtimes.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
@@ -45,7 +46,12 @@ static int check_target(const struct new_move *move, const struct placement_memb
         return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
                              "Project isn't allowed to use this cluster member");
     }
-    return placement_check_rules(target, err);
+    const int status = placement_check_rules(target, err);
+    if (status != STATUS_OK && target->lacks != NULL) {
+        error_hint(err, "a volume follows its instance unless another instance attaches it too, volumes.follow is "
+                        "false, or its member is offline");
+    }
+    return status;
 }
 
 /* No other instance on that member may have its name or addresses. */

@@ -33,8 +33,9 @@ def volume_prevents_replicas(cluster):
     first.covey("storage", "volume", "create", "default", "data", "--target", first.name)
     first.covey("init", "--empty", "shop", "--target", first.name)
     first.covey("storage", "volume", "attach", "default", "data", "shop", "/srv")
-    first.covey("config", "set", "shop", "replica.members=1")
-    problem = yield Finding("replica-impossible", 'volume "data"', url="/1.0/instances/shop")
+    first.covey("config", "set", "shop", "replica.members=1", "volumes.follow=false")
+    problem = yield Finding("replica-impossible", 'volume "data", which does not follow because volumes.follow',
+                            url="/1.0/instances/shop")
     (forecast,) = first.rest.get(f"/1.0/cluster/what-if?members={first.name}")["instances"]
     assert 'volume "data"' in forecast["reason"] and "yet" not in forecast["reason"], forecast
     run_fix(first, problem, ends="replica-impossible")

@@ -297,7 +297,7 @@ export function ProtectButton({ targets }: { targets: Instance[] }): JSX.Element
   ) : null;
 }
 
-/** The plan includes what replicas need to be of use: volumes that follow, and automatic failover. */
+/** The plan includes what replicas need to be of use, such as automatic failover. */
 export function ReplicasButton({ instance }: { instance: Instance }): JSX.Element {
   return (
     <DialogButton label="Set replicas" primary>

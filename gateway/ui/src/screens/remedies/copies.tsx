@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { apiUrl, change, get, segments } from "../../data/api";
 import { instanceKey, instanceUrl, instances } from "../../data/instances";
 import { parseApiUrl } from "../../data/route";
-import { isClustered, isOffline } from "../../data/session";
+import { isOffline } from "../../data/session";
 import type {
   CreateVolumeBackupRequest,
   Instance,
@@ -19,7 +19,6 @@ import { backUpDatabase } from "../backups";
 import { backUp } from "../instance/bulk";
 import { updateReplicas } from "../instance/copies";
 import { PromoteButton } from "../instance/promote";
-import { ReplicasButton } from "../instance/protect";
 import { RecoverButton } from "../recover";
 import { type Remedy, type Subject, act, visit } from "./subject";
 
@@ -89,7 +88,6 @@ function showBackups(): JSX.Element {
 }
 
 export const COPY_REMEDIES: Record<string, Remedy> = {
-  protect: ({ found }) => found && isClustered() && <ReplicasButton instance={found} />,
   "replica update": ({ found }) =>
     found && act("Update replicas", `The replicas of ${found.name} were updated.`, () => updateReplicas(found)),
   "replica verify": ({ found }) =>
