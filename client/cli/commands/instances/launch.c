@@ -159,13 +159,41 @@ static bool has_chosen_owner(const json_t *volume)
            *json_text(config, "initial.mode") != '\0';
 }
 
+static bool attaches_same_volume(const struct launch *launch, json_t *devices, const json_t *disk)
+{
+    json_auto_t *volume = volume_request(launch, disk, "");
+    const char *name = NULL;
+    json_t *other = NULL;
+    json_object_foreach(devices, name, other)
+    {
+        json_auto_t *attached = volume_request(launch, other, "");
+        if (json_equal(volume, attached) != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void note_existing(const struct launch *launch, json_t *request, const json_t *disk)
+{
+    const char *source = json_text(disk, "source");
+    if (!launch->cli->quiet && !attaches_same_volume(launch, json_object_get(request, "devices"), disk)) {
+        line_fprintf(stderr, "Note: The volume %s/%.*s already exists, so the instance gets its present data.\n",
+                     json_text(disk, "pool"), (int)strcspn(source, "/"), source);
+    }
+}
+
 /* Takes `disk`. */
 static void add_volume_disk(struct launch *launch, json_t *request, const char *name, json_t *disk)
 {
     json_t *volume = NULL;
-    /* The creation reports any other error. */
-    const bool is_missing = client_call(launch->client, "StorageVolumes/GetStorageVolume",
-                                        volume_request(launch, disk, ""), &volume, ERROR_IGNORED) == STATUS_NOT_FOUND;
+    struct error why = ERROR_INIT; /* the creation reports any other error */
+    const int status =
+        client_call(launch->client, "StorageVolumes/GetStorageVolume", volume_request(launch, disk, ""), &volume, &why);
+    const bool is_missing = status == STATUS_NOT_FOUND;
+    if (status == STATUS_OK || str_eq(why.field, "target")) { /* the latter if several members have one */
+        note_existing(launch, request, disk);
+    }
     if (json_object_get(disk, "readonly") == NULL && !has_chosen_owner(volume)) {
         if (str_eq(json_text(json_object_get(request, "source"), "protocol"), "oci")) {
             json_object_set_new(disk, "initial.copy", json_string("true"));
