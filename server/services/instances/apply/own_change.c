@@ -12,6 +12,7 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/read/snapshots.h"
+#include "server/services/volumes/bindings.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -82,7 +83,9 @@ static void revert_devices(struct device_set *devices, const struct device_set *
         }
         devices_remove(devices, name);
         if (former != NULL) {
-            settings_overlay(&devices_add(devices, name, arena)->options, &former->options, arena);
+            struct device_settings *device = devices_add(devices, name, arena);
+            settings_overlay(&device->options, &former->options, arena);
+            device->binding = former->binding;
         }
     }
 }
@@ -125,6 +128,12 @@ struct withdrawal {
 static int admit_former(struct sql *sql, const struct instance *now, struct instance *next, struct arena *arena,
                         struct error *err)
 {
+    for (size_t i = 0; i < next->own.devices.count; i++) { /* a detached volume may have been renamed or deleted */
+        struct device_settings *device = &next->own.devices.items[i];
+        if (disk_volume(device) > 0 && disk_follow_volume(sql, device, disk_volume(device), arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
     struct instance admitted = *next;
     admitted.own = (struct spec){0};
     spec_overlay(&admitted.own, &next->own, arena);
@@ -151,6 +160,7 @@ static int write_withdrawal(struct sql *sql, void *ud, struct buf *result, struc
                  "isii", now->id, next.description, (int64_t)next.ephemeral, next.architecture) != STATUS_OK ||
         instance_store_profiles(sql, now, next.profile_ids, next.profile_count, err) != STATUS_OK ||
         spec_store(sql, "instance", now->id, &next.own, in->arena, err) != STATUS_OK ||
+        disks_store(sql, now->id, &next.expanded.devices, err) != STATUS_OK ||
         instance_nics_hook(sql, NIC_CHANGE, now->id, err) != STATUS_OK) {
         return (int)err->code;
     }

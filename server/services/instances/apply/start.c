@@ -6,6 +6,9 @@
 #include "pending.h"
 #include "server/model/instances/limit_groups.h"
 #include "server/services/instances/admission/admission.h"
+#include "server/services/volumes/bindings.h"
+#include "server/services/volumes/devices.h"
+#include "server/services/volumes/reserved.h"
 #include <jansson.h>
 
 /* Each step keeps more items as they were. A start is the chance of those that failed because the instance ran. */
@@ -76,11 +79,11 @@ static struct instance copy_instance(const struct instance *instance, struct are
 }
 
 /* Another instance may have taken the former address or volume, or the project may forbid the device by now. */
-static bool is_admitted(struct sql *sql, const struct instance *stored, const char *name,
-                        const struct settings *options, struct arena *arena)
+static bool is_admitted(struct sql *sql, const struct instance *stored, const struct device_settings *former,
+                        struct arena *arena)
 {
     struct instance next = copy_instance(stored, arena);
-    devices_add(&next.own.devices, name, arena)->options = *options;
+    *devices_add(&next.own.devices, former->name, arena) = *former;
     const struct admission admission = {.change = "instance update", .now = stored, .next = &next};
     return admission_check(sql, &admission, arena, ERROR_IGNORED) == STATUS_OK;
 }
@@ -107,6 +110,15 @@ static bool may_restrict(const struct settings *stored, const struct settings *f
                    listen_host(settings_get(former, "listen"), arena));
 }
 
+/* The name of a former disk's volume may have passed to another one. */
+static bool bind_former(struct sql *sql, const struct instance *stored, struct device_settings *former,
+                        struct arena *arena)
+{
+    disks_keep(&(struct device_set){former, 1}, &stored->expanded.devices);
+    return volume_of_device(former, arena) == NULL || disk_volume(former) != DISK_UNBOUND ||
+           reserved_volume_bind(sql, stored->id, former, arena, ERROR_IGNORED) == STATUS_OK;
+}
+
 /* Returns false if the item cannot have its former value. */
 static bool keep_item(struct sql *sql, const struct pending_item *item, const struct start_attempt *attempt,
                       struct spec *expanded)
@@ -121,15 +133,15 @@ static bool keep_item(struct sql *sql, const struct pending_item *item, const st
         devices_remove(&expanded->devices, item->name);
         return true;
     }
-    const struct settings options = former_options(item, stored, arena);
+    struct device_settings former = {.name = item->name, .options = former_options(item, stored, arena)};
     const struct device_settings *wanted = devices_find(&stored->expanded.devices, item->name);
-    if (!attempt->is_running && may_restrict(&wanted->options, &options, arena)) {
+    if (!attempt->is_running && may_restrict(&wanted->options, &former.options, arena)) {
         return false;
     }
-    if (!is_admitted(sql, stored, item->name, &options, arena)) {
+    if (!bind_former(sql, stored, &former, arena) || !is_admitted(sql, stored, &former, arena)) {
         return false;
     }
-    devices_add(&expanded->devices, item->name, arena)->options = options;
+    *devices_add(&expanded->devices, item->name, arena) = former;
     return true;
 }
 
