@@ -286,20 +286,31 @@ int disks_bind(struct sql *sql, int64_t instance, bool has_moved, struct error *
     return disks_store(sql, instance, &stored->expanded.devices, err);
 }
 
-static int bind_gone_disks(struct sql *sql, int64_t id, int64_t volume, struct arena *arena, struct error *err)
+/* An instance on an offline member needs the volume where it will fail over to. */
+static int may_use(struct sql *sql, const struct instance *instance, const struct volume *volume, bool *out,
+                   struct error *err)
+{
+    int64_t is_online = 0;
+    const int status =
+        sql_get_int(sql, &is_online, err, "SELECT online FROM nodes WHERE id = ?1", "i", (int64_t)instance->member);
+    *out = project_of_feature(sql, instance->project_id, FEATURE) == volume->project_id &&
+           (volume->remote || volume->member == instance->member || is_online == 0);
+    return status;
+}
+
+static int bind_gone_disks(struct sql *sql, int64_t id, const struct volume *volume, struct arena *arena,
+                           struct error *err)
 {
     struct instance *instance = NULL;
-    if (instance_load_id(sql, id, arena, &instance, err) != STATUS_OK) {
+    bool may = false;
+    if (instance_load_id(sql, id, arena, &instance, err) != STATUS_OK ||
+        may_use(sql, instance, volume, &may, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < instance->expanded.devices.count; i++) {
+    for (size_t i = 0; i < instance->expanded.devices.count && may; i++) {
         struct device_settings *device = &instance->expanded.devices.items[i];
-        int64_t named = DISK_GONE;
-        if (disk_volume(device) == DISK_GONE && resolve_name(sql, id, device, arena, &named, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (named == volume) {
-            disk_set_volume(device, volume, arena);
+        if (disk_volume(device) == DISK_GONE && names_volume(device, volume->pool, volume->name)) {
+            disk_set_volume(device, volume->id, arena);
         }
     }
     return disks_store(sql, id, &instance->expanded.devices, err);
@@ -309,6 +320,7 @@ int disks_bind_restored(struct sql *sql, int64_t volume, struct error *err)
 {
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
+    struct volume *restored = NULL;
     int64_t *instances = NULL;
     size_t count = 0;
     struct sql_stmt *rows =
@@ -317,12 +329,13 @@ int disks_bind_restored(struct sql *sql, int64_t volume, struct error *err)
         instances = arena_grow(&arena, instances, count, sizeof *instances);
         instances[count++] = sql_int(rows, 0);
     }
-    if (sql_done(rows, err) != STATUS_OK) {
+    if (sql_done(rows, err) != STATUS_OK ||
+        (count > 0 && volume_load(sql, volume, &arena, &restored, err) != STATUS_OK)) {
         return (int)err->code;
     }
 
     for (size_t i = 0; i < count; i++) {
-        if (bind_gone_disks(sql, instances[i], volume, &arena, err) != STATUS_OK) {
+        if (bind_gone_disks(sql, instances[i], restored, &arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -79,7 +79,8 @@ int disks_bind(struct sql *sql, int64_t instance, bool has_moved, struct error *
 /* Stores the bindings of these expanded devices as they are, and binds the unbound ones by name. For devices that
  * admission_check() has expanded, or to which a map was applied. */
 int disks_store(struct sql *sql, int64_t instance, const struct device_set *expanded, struct error *err);
-/* For a volume that is known to be a lost one: binds the disks that name it, can reach it, and whose volume is gone. */
+/* For a complete volume that is known to be a lost one. Binds the disks that name it and whose volume is gone, if their
+ * instance can reach it or is on an offline member. */
 int disks_bind_restored(struct sql *sql, int64_t volume, struct error *err);
 
 #endif

@@ -138,6 +138,8 @@ def cluster_of_0_5_continues() -> None:
     for work in ("sum(parts) FROM instances_changes", "count(*) FROM instances_reserved_volumes",
                  "count(*) FROM nodes_stale_runs", "count(*) FROM copied_sources"):
         wait_until(lambda: "| 0 " in member.admin("sql", "global", f"SELECT {work}").stdout, SECONDS, work)
+    for volume, user in ("data", "db"), ("data-lost", "db-lost"), ("store", "idle"):
+        assert rest.get(f"/1.0/storage-pools/default/volumes/custom/{volume}")["used_by"] == [f"/1.0/instances/{user}"]
     assert rest.get("/1.0/instances/away")["config"]["limits.processes"] == "55"
     member.covey("start", "twin", "idle")
     assert rest.get("/1.0/instances/idle-lost")["location"] == "node3"

@@ -14,8 +14,11 @@
 #include "server/model/instances/oci_rules.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/policy/restricted.h"
+#include "server/services/instances/run/missing_volume.h"
 #include "server/services/networks/addresses/subnet_change.h"
 #include "server/services/volumes/admission.h"
+#include "server/services/volumes/bindings.h"
+#include "server/services/volumes/devices.h"
 #include <stdatomic.h>
 #include <string.h>
 
@@ -152,6 +155,29 @@ static const char *advise(const struct restricted_subject *subject, const struct
                         command, name, key, project, command, name, key, project);
 }
 
+static int audit_disks(struct sql *sql, struct audit *audit, const struct instance *instance, struct error *err)
+{
+    for (size_t i = 0; i < instance->expanded.devices.count; i++) {
+        const struct device_settings *disk = &instance->expanded.devices.items[i];
+        const char *advice = NULL;
+        struct error finding = ERROR_INIT;
+        if (disk_volume(disk) != DISK_GONE) {
+            continue;
+        }
+        if (missing_volume_advise(sql, instance, &audit->arena, &advice, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        const char *url = instance_url(&audit->arena, "instances", instance->project, instance->name);
+        error_set(&finding, STATUS_NOT_FOUND, "The volume \"%s/%s\" of disk \"%s\" is missing",
+                  settings_get(&disk->options, "pool"), volume_of_device(disk, &audit->arena), disk->name);
+        add_finding(audit, url, instance->project, &finding);
+        settings_set(&audit->fixes, url, arena_printf(&audit->arena, "The instance cannot start, so %s.", advice),
+                     &audit->arena);
+        break;
+    }
+    return STATUS_OK;
+}
+
 static int audit_instances(struct sql *sql, struct audit *audit, struct error *err)
 {
     struct instance *list = NULL;
@@ -169,6 +195,9 @@ static int audit_instances(struct sql *sql, struct audit *audit, struct error *e
             const char *url = instance_url(&audit->arena, "instances", subject.project, subject.name);
             add_finding(audit, url, subject.project, &refusal);
             settings_set(&audit->fixes, url, advise(&subject, &list[i].own.config, &audit->arena), &audit->arena);
+        }
+        if (list[i].phase == PHASE_CREATED && audit_disks(sql, audit, &list[i], err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
     return STATUS_OK;

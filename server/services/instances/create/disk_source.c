@@ -15,6 +15,7 @@
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/smbios_uuid.h"
 #include "server/services/volumes/admission.h"
+#include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/import.h"
 #include <string.h>
@@ -252,7 +253,10 @@ static int store_drives(struct sql *sql, const struct transfer *transfer, int64_
         }
         volume_lifecycle(op_requestor(transfer->op), "storage-volume-created", stored, NULL, NULL);
     }
-    return spec_replace(sql, "instance", id, &now->own, &next.own, err);
+    if (spec_replace(sql, "instance", id, &now->own, &next.own, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return disks_bind(sql, id, false, err);
 }
 
 /* ---- the source ---- */

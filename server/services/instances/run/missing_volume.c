@@ -4,35 +4,40 @@
 #include "proto/core/hint.h"
 #include "server/core/base/advice.h"
 #include "server/model/keys/project_name.h"
+#include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/volumes.h"
 
 static int advise_device(struct sql *sql, const struct instance *instance, const struct device_settings *device,
                          struct arena *arena, const char **advice, struct error *err)
 {
-    const struct volume_filter place = {.pool = settings_get(&device->options, "pool"),
-                                        .project = instance->project,
-                                        .name = volume_of_device(device, arena)};
-    const char *project = project_option(instance->project, arena);
+    const char *project = project_option(instance->project, arena), *lacking = NULL;
+    const char *words = arena_printf(arena, "%s %s", instance->name, advice_word(device->name, arena));
+    const bool is_own = devices_find(&instance->own.devices, device->name) != NULL;
+    struct device_settings by_name = {.name = device->name, .options = device->options};
     struct volume *elsewhere = NULL;
-    struct error why = ERROR_INIT;
-    size_t count = 0;
-    const int status = volumes_load(sql, &place, arena, &elsewhere, &count, &why);
-    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
-        *err = why;
-        return status;
+    if (volume_of_disk(sql, device, arena, &elsewhere, err) != STATUS_OK ||
+        volumes_lacking(sql, instance->project_id, instance->member, &(struct device_set){&by_name, 1}, arena, &lacking,
+                        err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (count == 1) {
+
+    if (elsewhere != NULL && !elsewhere->remote && elsewhere->member != instance->member) {
         *advice = arena_printf(arena, "run \"covey move %s%s --target %s\" to join the volume on that member",
                                instance->name, project, elsewhere->member_name);
-    } else if (count > 1) {
-        *advice = "move the instance to the right one of the members that have a volume of that name";
+    } else if (lacking != NULL) {
+        *advice = arena_printf(arena, "restore the volume, or run \"covey config device %s %s%s%s\" to do without it",
+                               is_own ? "remove" : "add", words, is_own ? "" : " none", project);
+    } else if (is_own) {
+        *advice = arena_printf(arena,
+                               "run \"covey config device remove %s%s\", and attach the volume that has its name now "
+                               "if that has the right data",
+                               words, project);
     } else {
-        const bool is_own = devices_find(&instance->own.devices, device->name) != NULL;
-        *advice =
-            arena_printf(arena, "restore the volume, or run \"covey config device %s %s %s%s%s\" to do without it",
-                         is_own ? "remove" : "add", instance->name, advice_word(device->name, arena),
-                         is_own ? "" : " none", project);
+        *advice = arena_printf(arena,
+                               "run \"covey config device override %s%s\" if the volume that has its name now has the "
+                               "right data",
+                               words, project);
     }
     return STATUS_OK;
 }
