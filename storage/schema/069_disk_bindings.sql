@@ -38,3 +38,14 @@ SELECT i.id, disk.name,
                                          AND key = 'features.storage.volumes'
                                          AND lower(value) IN ('false', 'no', '0', 'off')), 1, i.project_id))
 FROM (SELECT * FROM own UNION ALL SELECT * FROM inherited) disk JOIN instances i ON i.id = disk.instance_id;
+
+-- The volume of the disk in `in_effect`, on which a start can fall back. An existing item gets the disk's reserved or
+-- present volume, if it names that.
+ALTER TABLE instances_pending_items ADD COLUMN storage_volume_id INTEGER REFERENCES storage_volumes (id) ON DELETE SET NULL;
+CREATE INDEX instances_pending_items_volume ON instances_pending_items (storage_volume_id);
+UPDATE instances_pending_items AS item SET storage_volume_id = (
+  SELECT min(v.id) FROM (SELECT * FROM instances_reserved_volumes UNION ALL SELECT * FROM instances_disks) d
+  JOIN storage_volumes v ON v.id = d.storage_volume_id JOIN storage_pools o ON o.id = v.storage_pool_id
+  WHERE d.instance_id = item.instance_id AND d.device = item.name AND o.name = json_extract(item.in_effect, '$.pool')
+    AND instr(json_extract(item.in_effect, '$.source') || '/', v.name || '/') = 1)
+WHERE part = 2 AND json_valid(in_effect);

@@ -1,7 +1,6 @@
 /* See reserved.h. */
 #include "reserved.h"
 
-#include "bindings.h"
 #include "devices.h"
 #include "replica_parts.h"
 #include "volumes.h"
@@ -29,20 +28,4 @@ int reserved_volumes_add_replicated(struct sql *sql, int64_t instance, struct ar
         (*list)[(*count)++] = *volume;
     }
     return sql_done(rows, err);
-}
-
-int reserved_volume_bind(struct sql *sql, int64_t instance, struct device_settings *former, struct arena *arena,
-                         struct error *err)
-{
-    int64_t volume = DISK_GONE;
-    if (sql_get_int(sql, &volume, err,
-                    "SELECT coalesce(CASE count(*) WHEN 1 THEN min(v.id)"
-                    " ELSE min(v.id) FILTER (WHERE o.name = ?3 AND v.name = ?4) END, ?5)"
-                    " FROM instances_reserved_volumes r JOIN storage_volumes v ON v.id = r.storage_volume_id"
-                    " JOIN storage_pools o ON o.id = v.storage_pool_id WHERE r.instance_id = ?1 AND r.device = ?2",
-                    "isssi", instance, former->name, settings_get(&former->options, "pool"),
-                    volume_of_device(former, arena), (int64_t)DISK_GONE) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return disk_follow_volume(sql, former, volume, arena, err);
 }

@@ -4,16 +4,11 @@
 
 #include "storage/db.h"
 
-struct device_settings;
 struct volume;
 
 /* Appends the instance's reserved volumes of which one of its replicas has a copy, unless the list has them. A failover
  * must take them along, because it deletes the copies that it does not use. Inside a transaction. */
 int reserved_volumes_add_replicated(struct sql *sql, int64_t instance, struct arena *arena, struct volume **list,
                                     size_t *count, struct error *err);
-/* Binds a former disk of the instance to the volume that is reserved for it, under that volume's present names. The
- * disk becomes DISK_GONE if there is none, or if several are and none has the disk's name. Inside a transaction. */
-int reserved_volume_bind(struct sql *sql, int64_t instance, struct device_settings *former, struct arena *arena,
-                         struct error *err);
 
 #endif

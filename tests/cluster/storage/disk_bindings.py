@@ -1,8 +1,9 @@
 """A disk keeps the volume that its name meant when it was attached."""
 import pathlib
+import re
 
 from exact_copies import sql
-from harness import ROOT, main, test, wait_until
+from harness import ROOT, Cluster, main, test, wait_until
 from host_cluster import HostCluster
 
 DISK = "disk pool=default path=/data source=data"
@@ -87,6 +88,20 @@ def disk_takes_no_namesake():
 
 
 @test(120)
+def start_falls_back_on_the_former_volume():
+    """The profile's new disk cannot be mounted, because its path is a file of the container."""
+    cluster = Cluster(1)
+    cluster.import_image()
+    member = cluster[1]
+    run(member, "storage volume create default data", "storage volume create default next",
+        f"profile device add default data {DISK}", "launch busybox c1", "exec c1 -- touch /data/mine /file")
+    assert "still saved" in refusal(member, "profile device set default data source=next path=/file/below")
+    run(member, "stop -f c1", "storage volume rename default data kept", "storage volume create default data")
+    assert "without the change of device data" in member.covey("start", "c1").stderr
+    assert member.covey("exec", "c1", "--", "ls", "/data").stdout == "mine\n"
+
+
+@test(120)
 def launch_names_a_volume_that_exists():
     member = HostCluster(2)[1]
 
@@ -123,7 +138,7 @@ def upgrade_binds_what_each_name_means():
     step, = pathlib.Path(ROOT, "storage", "schema").glob("*_disk_bindings.sql")
     sql(member, "DELETE FROM instances_disks")
     sql(member, "UPDATE storage_volumes SET node_id = (SELECT id FROM nodes WHERE name = 'node1') WHERE name = 'gone'")
-    sql(member, "INSERT " + step.read_text().split("\nINSERT ")[1].strip())
+    sql(member, re.search("^INSERT .*?;$", step.read_text(), re.M | re.S)[0])
     assert bindings(member) == expected | {"h/data": None}
 
     def report():

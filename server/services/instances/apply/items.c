@@ -3,6 +3,7 @@
 
 #include "host_spec.h"
 #include "server/model/instances/limit_groups.h"
+#include "server/services/volumes/bindings.h"
 #include <string.h>
 
 enum {
@@ -24,6 +25,13 @@ static const char *storable_value(const struct spec *expanded, enum change_part 
     return part != CHANGE_LIMITS || strlen(value) <= KEY_VALUE_BYTES_MAX ? value : NULL;
 }
 
+static void set_in_effect(struct pending_item *item, const struct spec *expanded, struct arena *arena)
+{
+    const int64_t volume = item->part == CHANGE_DEVICES ? disk_volume(devices_find(&expanded->devices, item->name)) : 0;
+    item->in_effect = storable_value(expanded, item->part, item->name, arena);
+    item->volume = volume > 0 ? volume : DISK_GONE;
+}
+
 static struct pending_item new_item(const struct spec *wanted, enum change_part part, const char *name,
                                     int64_t generation, struct arena *arena)
 {
@@ -38,9 +46,11 @@ static int store(struct sql *sql, int64_t instance, const struct pending_item *i
 {
     return sql_exec(sql, err,
                     "INSERT OR REPLACE INTO instances_pending_items (instance_id, part, name, generation, wanted,"
-                    " in_effect, error, needs_stop) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)",
-                    "iisisssi", instance, (int64_t)item->part, item->name, item->generation, item->wanted,
-                    item->in_effect, item->error, (int64_t)item->needs_stop);
+                    " in_effect, error, needs_stop, storage_volume_id) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8,"
+                    " iif(?9 <> 0, (SELECT id FROM storage_volumes WHERE id = ?9), (SELECT storage_volume_id"
+                    " FROM instances_pending_items WHERE instance_id = ?1 AND part = ?2 AND name = ?3)))",
+                    "iisisssii", instance, (int64_t)item->part, item->name, item->generation, item->wanted,
+                    item->in_effect, item->error, (int64_t)item->needs_stop, item->volume);
 }
 
 int items__record_change(struct sql *sql, int64_t instance, const struct stored_change *change, struct arena *arena,
@@ -57,9 +67,11 @@ int items__record_change(struct sql *sql, int64_t instance, const struct stored_
         }
         const struct pending_item *earlier = pending_items_find(&present, one->part, one->name);
         struct pending_item item = new_item(change->after, one->part, one->name, change->generation, arena);
-        item.in_effect = earlier != NULL && pending_item_is_wanted(earlier, change->before)
-                             ? earlier->in_effect
-                             : storable_value(change->before, one->part, one->name, arena);
+        if (earlier != NULL && pending_item_is_wanted(earlier, change->before)) {
+            item.in_effect = earlier->in_effect;
+        } else {
+            set_in_effect(&item, change->before, arena);
+        }
         if (store(sql, instance, &item, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -114,7 +126,7 @@ static bool update_item(struct pending_item *item, const struct item_outcome *ou
     if ((outcome->parts & item->part) == 0) {
         return true;
     }
-    item->in_effect = storable_value(outcome->given, item->part, item->name, arena);
+    set_in_effect(item, outcome->given, arena);
     return !pending_item_is_wanted(item, outcome->given);
 }
 

@@ -8,7 +8,6 @@
 #include "server/services/instances/admission/admission.h"
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
-#include "server/services/volumes/reserved.h"
 #include <jansson.h>
 
 /* Each step keeps more items as they were. A start is the chance of those that failed because the instance ran. */
@@ -114,9 +113,18 @@ static bool may_restrict(const struct settings *stored, const struct settings *f
 static bool bind_former(struct sql *sql, const struct instance *stored, struct device_settings *former,
                         struct arena *arena)
 {
-    disks_keep(&(struct device_set){former, 1}, &stored->expanded.devices);
-    return volume_of_device(former, arena) == NULL || disk_volume(former) != DISK_UNBOUND ||
-           reserved_volume_bind(sql, stored->id, former, arena, ERROR_IGNORED) == STATUS_OK;
+    int64_t volume = 0;
+    if (volume_of_device(former, arena) == NULL) {
+        return true;
+    }
+    if (sql_get_int(sql, &volume, ERROR_IGNORED,
+                    "SELECT coalesce(storage_volume_id, 0) FROM instances_pending_items"
+                    " WHERE instance_id = ?1 AND part = ?2 AND name = ?3",
+                    "iis", stored->id, (int64_t)CHANGE_DEVICES, former->name) != STATUS_OK ||
+        disk_follow_volume(sql, former, volume, arena, ERROR_IGNORED) != STATUS_OK) {
+        return false;
+    }
+    return disk_volume(former) != DISK_GONE;
 }
 
 /* Returns false if the item cannot have its former value. */

@@ -13,6 +13,7 @@ struct pending_item {
     const char *wanted;    /* pending_digest() of that value */
     const char *in_effect; /* as from pending_value(); NULL if it is unknown */
     const char *error;     /* of the last attempt, or "" */
+    int64_t volume;        /* the binding of a disk in `in_effect`, if that was set since the loading; otherwise 0 */
     bool needs_stop;       /* that attempt failed because the instance was running */
 };
 
