@@ -44,7 +44,7 @@ int followers_other_devices(struct sql *sql, const struct instance *instance, co
 {
     const struct device_set others =
         volumes_other_devices(&instance->expanded.devices, followers->volumes, followers->count, arena);
-    return disks_for_move(sql, instance, &others, arena, out, err);
+    return disks_for_move(sql, instance->id, &instance->expanded, &others, arena, out, err);
 }
 
 int followers_placement_load(struct sql *sql, const struct instance *instance, const struct followers *followers,

@@ -15,7 +15,6 @@
 #include "server/core/base/quota.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/operations/operations.h"
-#include "server/services/instances/instance.h"
 #include "server/services/networks/addresses/proxy_ports.h"
 #include "server/services/networks/addresses/proxy_tenants.h"
 #include "server/services/volumes/bindings.h"
@@ -331,12 +330,12 @@ struct needed_volumes {
 static int find_moving_volumes(struct sql *sql, const struct placement_query *query, struct arena *arena,
                                struct needed_volumes *out, struct error *err)
 {
-    const struct instance instance = {.id = query->instance, .expanded = {*query->config, *query->devices}};
+    const struct spec expanded = {*query->config, *query->devices};
     int64_t project = 0; /* the query has the one after the move */
-    if (sql_get_int(sql, &project, err, "SELECT project_id FROM instances WHERE id = ?1", "i", instance.id) !=
+    if (sql_get_int(sql, &project, err, "SELECT project_id FROM instances WHERE id = ?1", "i", query->instance) !=
             STATUS_OK ||
         (has_id(query->online.ids, query->online.count, query->moves_from) &&
-         volumes_that_move(sql, project, instance.id, query->moves_from, &instance.expanded, query->project, arena,
+         volumes_that_move(sql, project, query->instance, query->moves_from, &expanded, query->project, arena,
                            &out->following, &out->count, err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -344,7 +343,7 @@ static int find_moving_volumes(struct sql *sql, const struct placement_query *qu
     for (size_t i = 0; i < out->count; i++) {
         out->following[i].project_id = volumes_project(sql, query->project);
     }
-    return disks_for_move(sql, &instance, &others, arena, &out->others, err);
+    return disks_for_move(sql, query->instance, &expanded, &others, arena, &out->others, err);
 }
 
 static int load_volumes(struct sql *sql, struct placement_query *query, struct arena *arena, struct error *err)

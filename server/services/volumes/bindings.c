@@ -4,10 +4,10 @@
 #include "devices.h"
 #include "own.h"
 #include "proto/core/cleanup.h"
+#include "server/core/base/project.h"
 #include "server/model/devices/volume_source.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
-#include "server/services/instances/instance.h"
 #include "volumes.h"
 
 #define FEATURE "features.storage.volumes"
@@ -81,10 +81,10 @@ void disks_keep(struct device_set *devices, const struct device_set *before)
 }
 
 /* Whether the disk means the volume of its name on whichever member the instance is. */
-static int is_per_member(struct sql *sql, const struct instance *instance, const struct device_settings *device,
-                         struct arena *arena, bool *out, struct error *err)
+static int is_per_member(struct sql *sql, int64_t instance, const struct spec *expanded,
+                         const struct device_settings *device, struct arena *arena, bool *out, struct error *err)
 {
-    const struct settings *config = &instance->expanded.config;
+    const struct settings *config = &expanded->config;
     enum volume_relation relation = VOLUME_OWN;
     struct volume *volume = NULL;
     *out = false;
@@ -92,18 +92,19 @@ static int is_per_member(struct sql *sql, const struct instance *instance, const
         return (int)err->code;
     }
     if (volume == NULL) {
-        *out = !config_flag(config, VOLUMES_FOLLOW, true) && !volume_is_dependent(device);
+        *out = !str_empty(settings_get(config, VOLUMES_FOLLOW)) && !volume_flag(config, VOLUMES_FOLLOW) &&
+               !volume_is_dependent(device);
         return STATUS_OK;
     }
 
-    if (volume_relation_find(sql, volume, instance->id, &instance->expanded, arena, &relation, err) != STATUS_OK) {
+    if (volume_relation_find(sql, volume, instance, expanded, arena, &relation, err) != STATUS_OK) {
         return (int)err->code;
     }
     *out = relation == VOLUME_SHARED || relation == VOLUME_PER_MEMBER;
     return STATUS_OK;
 }
 
-int disks_for_move(struct sql *sql, const struct instance *instance, const struct device_set *devices,
+int disks_for_move(struct sql *sql, int64_t instance, const struct spec *expanded, const struct device_set *devices,
                    struct arena *arena, struct device_set *out, struct error *err)
 {
     struct device_set moved = {};
@@ -111,7 +112,7 @@ int disks_for_move(struct sql *sql, const struct instance *instance, const struc
         struct device_settings device = devices->items[i];
         bool per_member = false;
         if (disk_volume(&device) != DISK_UNBOUND &&
-            is_per_member(sql, instance, &device, arena, &per_member, err) != STATUS_OK) {
+            is_per_member(sql, instance, expanded, &device, arena, &per_member, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (per_member) {
@@ -135,18 +136,19 @@ static bool lacks_table(struct sql *sql)
            count == 0;
 }
 
-int disks_load(struct sql *sql, struct instance *instance, struct arena *arena, struct error *err)
+int disks_load(struct sql *sql, int64_t instance, struct device_set *own, struct device_set *expanded,
+               struct arena *arena, struct error *err)
 {
-    if (!volumes_any_attached(&instance->expanded.devices, arena)) {
+    if (!volumes_any_attached(expanded, arena)) {
         return STATUS_OK;
     }
     struct sql_stmt *rows = sql_query(sql,
                                       "SELECT b.device, v.id, o.name, v.name FROM instances_disks b"
                                       " LEFT JOIN storage_volumes v ON v.id = b.storage_volume_id"
                                       " LEFT JOIN storage_pools o ON o.id = v.storage_pool_id WHERE b.instance_id = ?1",
-                                      "i", instance->id);
+                                      "i", instance);
     while (sql_next(rows)) {
-        struct device_settings *device = devices_find(&instance->expanded.devices, sql_text(rows, 0));
+        struct device_settings *device = devices_find(expanded, sql_text(rows, 0));
         if (device != NULL && sql_null(rows, 1)) {
             disk_set_volume(device, DISK_GONE, arena);
         } else if (device != NULL && names_volume(device, sql_text(rows, 2), sql_text(rows, 3))) {
@@ -158,8 +160,31 @@ int disks_load(struct sql *sql, struct instance *instance, struct arena *arena, 
         *err = why;
         return (int)err->code;
     }
-    disks_keep(&instance->own.devices, &instance->expanded.devices);
+    disks_keep(own, expanded);
     return STATUS_OK;
+}
+
+int disks_load_settings(struct sql *sql, int64_t instance, struct spec *own, struct spec *expanded, struct arena *arena,
+                        struct error *err)
+{
+    *own = *expanded = (struct spec){};
+    struct sql_stmt *rows =
+        sql_query(sql, "SELECT profile_id FROM instances_profiles WHERE instance_id = ?1 ORDER BY apply_order, id", "i",
+                  instance);
+    while (sql_next(rows)) {
+        struct spec profile = {};
+        if (spec_load(sql, "profile", sql_int(rows, 0), &profile, arena, err) != STATUS_OK) {
+            sql_done(rows, ERROR_IGNORED);
+            return (int)err->code;
+        }
+        spec_overlay(expanded, &profile, arena);
+    }
+    if (sql_done(rows, err) != STATUS_OK || spec_load(sql, "instance", instance, own, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    spec_overlay(expanded, own, arena);
+    spec_finish_expansion(expanded);
+    return disks_load(sql, instance, &own->devices, &expanded->devices, arena, err);
 }
 
 /* ---- storing ---- */
@@ -234,17 +259,18 @@ int disks_store(struct sql *sql, int64_t instance, const struct device_set *expa
 }
 
 /* Where the new place has no namesake, the disk keeps its volume, so that one created later does not take its place. */
-static int take_namesakes(struct sql *sql, struct instance *instance, struct arena *arena, struct error *err)
+static int take_namesakes(struct sql *sql, int64_t instance, struct spec *expanded, struct arena *arena,
+                          struct error *err)
 {
     struct device_set moved;
-    if (disks_for_move(sql, instance, &instance->expanded.devices, arena, &moved, err) != STATUS_OK) {
+    if (disks_for_move(sql, instance, expanded, &expanded->devices, arena, &moved, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < moved.count; i++) {
-        struct device_settings *device = &instance->expanded.devices.items[i];
+        struct device_settings *device = &expanded->devices.items[i];
         int64_t namesake = DISK_GONE;
         if (disk_volume(&moved.items[i]) != disk_volume(device) &&
-            resolve_name(sql, instance->id, device, arena, &namesake, err) != STATUS_OK) {
+            resolve_name(sql, instance, device, arena, &namesake, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (namesake != DISK_GONE) {
@@ -271,7 +297,7 @@ int disks_bind(struct sql *sql, int64_t instance, bool has_moved, struct error *
 {
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    struct instance *stored = NULL;
+    struct spec own, expanded;
     int64_t may_have = 0;
     if (may_have_disks(sql, instance, &may_have, err) != STATUS_OK) {
         return (int)err->code;
@@ -279,41 +305,41 @@ int disks_bind(struct sql *sql, int64_t instance, bool has_moved, struct error *
     if (may_have == 0) {
         return STATUS_OK;
     }
-    if (instance_load_id(sql, instance, &arena, &stored, err) != STATUS_OK ||
-        (has_moved && take_namesakes(sql, stored, &arena, err) != STATUS_OK)) {
+    if (disks_load_settings(sql, instance, &own, &expanded, &arena, err) != STATUS_OK ||
+        (has_moved && take_namesakes(sql, instance, &expanded, &arena, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    return disks_store(sql, instance, &stored->expanded.devices, err);
+    return disks_store(sql, instance, &expanded.devices, err);
 }
 
 /* An instance on an offline member needs the volume where it will fail over to. */
-static int may_use(struct sql *sql, const struct instance *instance, const struct volume *volume, bool *out,
-                   struct error *err)
+static int may_use(struct sql *sql, int64_t instance, const struct volume *volume, bool *out, struct error *err)
 {
-    int64_t is_online = 0;
-    const int status =
-        sql_get_int(sql, &is_online, err, "SELECT online FROM nodes WHERE id = ?1", "i", (int64_t)instance->member);
-    *out = project_of_feature(sql, instance->project_id, FEATURE) == volume->project_id &&
-           (volume->remote || volume->member == instance->member || is_online == 0);
-    return status;
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT i.project_id, ?2 OR n.id = ?3 OR NOT n.online FROM instances i"
+                                     " JOIN nodes n ON n.id = i.node_id WHERE i.id = ?1",
+                                     "ioi", instance, volume->remote, (int64_t)volume->member);
+    *out = sql_next(row) && sql_int(row, 1) != 0 &&
+           project_of_feature(sql, sql_int(row, 0), FEATURE) == volume->project_id;
+    return sql_done(row, err);
 }
 
-static int bind_gone_disks(struct sql *sql, int64_t id, const struct volume *volume, struct arena *arena,
+static int bind_gone_disks(struct sql *sql, int64_t instance, const struct volume *volume, struct arena *arena,
                            struct error *err)
 {
-    struct instance *instance = NULL;
+    struct spec own, expanded;
     bool may = false;
-    if (instance_load_id(sql, id, arena, &instance, err) != STATUS_OK ||
+    if (disks_load_settings(sql, instance, &own, &expanded, arena, err) != STATUS_OK ||
         may_use(sql, instance, volume, &may, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < instance->expanded.devices.count && may; i++) {
-        struct device_settings *device = &instance->expanded.devices.items[i];
+    for (size_t i = 0; i < expanded.devices.count && may; i++) {
+        struct device_settings *device = &expanded.devices.items[i];
         if (disk_volume(device) == DISK_GONE && names_volume(device, volume->pool, volume->name)) {
             disk_set_volume(device, volume->id, arena);
         }
     }
-    return disks_store(sql, id, &instance->expanded.devices, err);
+    return disks_store(sql, instance, &expanded.devices, err);
 }
 
 int disks_bind_restored(struct sql *sql, int64_t volume, struct error *err)

@@ -9,7 +9,6 @@
 
 #include "server/core/base/settings.h"
 
-struct instance;
 struct volume;
 
 /* Values of a binding other than a volume's row ID. */
@@ -44,8 +43,8 @@ int disk_follow_volume(struct sql *sql, struct device_settings *device, int64_t 
 void disks_keep(struct device_set *devices, const struct device_set *before);
 /* Returns the devices as they count on another member or in another project. A disk is unbound there if other
  * instances share its volume, or if volumes.follow=false keeps it per member (own.h). All others stay bound. `devices`
- * are some or all expanded devices of `instance`. The result has its own list, and borrows the options. */
-int disks_for_move(struct sql *sql, const struct instance *instance, const struct device_set *devices,
+ * are some or all of those in `expanded`. The result has its own list, and borrows the options. */
+int disks_for_move(struct sql *sql, int64_t instance, const struct spec *expanded, const struct device_set *devices,
                    struct arena *arena, struct device_set *out, struct error *err);
 
 /* ---- the map from old to new volumes, for copies, imports and restores; pure ---- */
@@ -69,8 +68,12 @@ void volume_map_apply_expanded(const struct volume_map *map, struct device_set *
 
 /* ---- rows ---- */
 
-/* Gives a loaded instance its bindings. Before the upgrade that adds the table, its disks stay unbound. */
-int disks_load(struct sql *sql, struct instance *instance, struct arena *arena, struct error *err);
+/* Gives an instance's stored devices their bindings. Before the upgrade that adds the table, they stay unbound. */
+int disks_load(struct sql *sql, int64_t instance, struct device_set *own, struct device_set *expanded,
+               struct arena *arena, struct error *err);
+/* Loads an instance's settings with their bindings, for the layers below services/instances. */
+int disks_load_settings(struct sql *sql, int64_t instance, struct spec *own, struct spec *expanded, struct arena *arena,
+                        struct error *err);
 /* In the write that has stored an instance's devices, profiles, member or project. A disk that still names its volume
  * keeps it. A new or redirected disk is bound to the volume of its name on the instance's member, even an unfinished
  * one, or else is gone. With `has_moved`, a disk that disks_for_move() unbinds takes the namesake in the new place, if

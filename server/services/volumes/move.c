@@ -13,7 +13,6 @@
 #include "server/core/scheduler/results.h"
 #include "server/model/conditions.h"
 #include "server/model/sql_values.h"
-#include "server/services/instances/instance.h"
 #include "server/services/pools/pools.h"
 #include "server/services/snapshots/references.h"
 #include <string.h>
@@ -214,19 +213,18 @@ static int rename_in_profile(struct sql *sql, int64_t source, struct volume_ref 
 static int rename_in_instance(struct sql *sql, int64_t id, const struct volume_map *map, bool keeps_profiles,
                               struct arena *arena, struct error *err)
 {
-    struct instance *instance = NULL;
-    struct spec own = {};
-    if (instance_load_id(sql, id, arena, &instance, err) != STATUS_OK) {
+    struct spec stored, expanded, own = {};
+    if (disks_load_settings(sql, id, &stored, &expanded, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    spec_overlay(&own, &instance->own, arena);
+    spec_overlay(&own, &stored, arena);
     if (keeps_profiles) {
-        volume_map_apply_expanded(map, &own.devices, &instance->expanded.devices, arena);
+        volume_map_apply_expanded(map, &own.devices, &expanded.devices, arena);
     } else {
         volume_map_apply(map, &own.devices, arena);
     }
     references_note_change(id);
-    return spec_replace(sql, "instance", id, &instance->own, &own, err);
+    return spec_replace(sql, "instance", id, &stored, &own, err);
 }
 
 /* Before the row changes. Profiles stay as they are while other members have volumes of the former name, and the users

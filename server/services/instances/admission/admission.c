@@ -312,7 +312,7 @@ static int keep_bindings(struct sql *sql, const struct check *check, struct erro
     if (next->member == now->member && !check->enters_project) {
         return STATUS_OK;
     }
-    return disks_for_move(sql, now, devices, check->arena, devices, err);
+    return disks_for_move(sql, now->id, &now->expanded, devices, check->arena, devices, err);
 }
 
 /* Gives `next` settings of its own with the volatile keys that it must have, and expands them. */

@@ -14,7 +14,7 @@
 #include "server/model/instances/oci_rules.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/policy/restricted.h"
-#include "server/services/instances/run/missing_volume.h"
+#include "server/services/instances/read/missing_volume.h"
 #include "server/services/networks/addresses/subnet_change.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/bindings.h"

@@ -394,7 +394,8 @@ static int visit_instance(struct reading *in, const struct instance_scan *scan, 
         read_config(in, &one);
         read_pending(in, &one);
         read_devices(in, &one);
-        if (read_profiles(in, &one, err) != STATUS_OK || disks_load(in->sql, &one, in->arena, err) != STATUS_OK ||
+        if (read_profiles(in, &one, err) != STATUS_OK ||
+            disks_load(in->sql, one.id, &one.own.devices, &one.expanded.devices, in->arena, err) != STATUS_OK ||
             (one.pending != 0 &&
              pending_items_load(in->sql, one.id, in->arena, &one.pending_items, err) != STATUS_OK)) {
             return (int)err->code;

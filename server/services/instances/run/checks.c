@@ -3,7 +3,6 @@
 
 #include "automatic_start.h"
 #include "due_start.h"
-#include "missing_volume.h"
 #include "power.h"
 #include "restart_delay.h"
 #include "server/agent/devices/device_check.h"
@@ -15,6 +14,7 @@
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/policy/start_protection.h"
+#include "server/services/instances/read/missing_volume.h"
 #include <pthread.h>
 #include <stdlib.h>
 

@@ -1,7 +1,7 @@
 /* Advice for an instance whose member lacks one of its volumes. That happens when another instance has taken a shared
  * volume along while the member was offline, or when the volume was given up. */
-#ifndef COVEY_SERVER_INSTANCES_RUN_MISSING_VOLUME_H
-#define COVEY_SERVER_INSTANCES_RUN_MISSING_VOLUME_H
+#ifndef COVEY_SERVER_INSTANCES_READ_MISSING_VOLUME_H
+#define COVEY_SERVER_INSTANCES_READ_MISSING_VOLUME_H
 
 #include "server/services/instances/instance.h"
 
