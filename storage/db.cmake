@@ -7,7 +7,7 @@ add_custom_command(
   DEPENDS ${schema_files} "${CMAKE_CURRENT_SOURCE_DIR}/tools/embed.py"
   VERBATIM)
 # The code that needs only SQLite; covey_storage adds Raft.
-add_library(covey_storage_sql STATIC sql.c sql_text.c catalog.c capture.c row_watch.c rowlog.c schema.c digest.c request_ids.c local.c backup.c image.c "${schema_c}")
+add_library(covey_storage_sql STATIC sql.c sql_text.c catalog.c capture.c row_watch.c rowlog.c schema.c schema_functions.c digest.c request_ids.c local.c backup.c image.c "${schema_c}")
 target_link_libraries(covey_storage_sql PUBLIC covey_flags covey_core covey_proto_gen PkgConfig::SQLITE PkgConfig::OPENSSL)
 add_library(covey_storage STATIC db.c gather.c executor.c requests.c apply.c reader.c snapshot.c seed.c)
 target_link_libraries(covey_storage PUBLIC covey_storage_sql covey_rpc)

@@ -5,6 +5,7 @@
  * Steps run on the replay connection of every replica alike: foreign keys and triggers off, as SQLite advises for
  * rebuilding tables; afterwards the keys are checked. Thread: the one that has the connection. */
 #include "db_private.h"
+#include "schema_functions.h"
 
 enum { SCHEMA_BUMP_MAX = 100 };
 
@@ -71,6 +72,7 @@ int schema_current(struct sql *sql, int *version, struct error *err)
 int schema_run(struct sql *sql, int version, const char *text, size_t len, int64_t time_ns, struct error *err)
 {
     struct buf script = {0};
+    schema_functions_add(sql);
     buf_add(&script, text, len); /* the buffer ends it with NUL */
     int status = sql_script(sql, script.data ? script.data : "", err);
     buf_free(&script);

@@ -68,7 +68,7 @@ class Subject:
 
     def snapshot(self, name: str) -> State:
         wanted = self.change()
-        self.covey("snapshot", "c1", name)
+        self.covey("snapshot", "c1", name, "--disk-volumes=root")
         self.covey("storage", "volume", "snapshot", self.pool, "data", name)
         return wanted
 

@@ -17,6 +17,8 @@ NAMING_TEXT = re.compile(rf"(?i)(name of the |comma-separated |managed |custom |
 def columns():
     """Yields TABLE.COLUMN for each column that is neither a number nor a foreign key."""
     database = sqlite3.connect(":memory:")
+    for function in "protobuf_field", "protobuf_lookup":  # of storage/schema_functions.h; no row reaches them
+        database.create_function(function, 3, lambda *_: None)
     for step in sorted((TESTS.parent / "storage/schema").glob("[0-9]*.sql")):
         database.executescript(step.read_text(encoding="utf-8"))
     for table, column in database.execute(

@@ -138,7 +138,7 @@ class Check:
 
     def snapshot(self):
         self.write("first")
-        self.covey("snapshot", "v1", "s0")
+        self.covey("snapshot", "v1", "s0", "--disk-volumes=root")
         self.covey("storage", "volume", "snapshot", "own", "data", "s0")
         self.write("second")
 
@@ -189,7 +189,7 @@ class Check:
 
     def restore_from_backup(self):
         backup = os.path.join(harness.CURRENT.dir, "backup.tar")
-        self.covey("export", "v1", backup, "--compression=none")
+        self.covey("export", "v1", backup, "--no-volumes", "--compression=none")
         assert os.path.getsize(backup) < self.sparse_mib_max * MIB
         place = self.location()
         self.covey("delete", "--force", "v1")

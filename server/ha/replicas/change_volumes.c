@@ -195,6 +195,7 @@ int change_volumes_give_up(struct sql *sql, struct changed_volumes *changed, str
         if (sql_exec(sql, err, "UPDATE storage_volumes SET volume = 'given-up' WHERE id = ?1", "i", volume->id) !=
                 STATUS_OK ||
             change_volumes_keep_lost(sql, volume, changed->left_instance, arena, &changed->left[i], err) != STATUS_OK ||
+            references_map_volume(sql, changed->left_instance, volume->id, changed->left[i].id, err) != STATUS_OK ||
             sql_exec(sql, err, "DELETE FROM storage_volumes WHERE id = ?1", "i", volume->id) != STATUS_OK ||
             replica_parts_drop_of(sql, volume->id, err) != STATUS_OK) {
             return (int)err->code;
@@ -226,14 +227,8 @@ void change_volumes_attach_left(const struct changed_volumes *changed, const str
 int change_volumes_attach_in_snapshots(struct sql *sql, const struct changed_volumes *changed, struct error *err)
 {
     for (size_t i = 0; i < changed->followers.count; i++) {
-        const struct volume *volume = &changed->followers.volumes[i];
-        const struct reference_rename rename = {.kind = REFERENCE_VOLUME,
-                                                .name = volume->name,
-                                                .new_name = changed->left[i].name,
-                                                .pool = volume->pool,
-                                                .new_pool = volume->pool,
-                                                .instance = changed->left_instance};
-        if (references_rename(sql, &rename, err) != STATUS_OK) {
+        if (references_map_volume(sql, changed->left_instance, changed->followers.volumes[i].id, changed->left[i].id,
+                                  err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -54,7 +54,7 @@ static int take_snapshots(struct sql *sql, const struct switchover *work, struct
                           "iis", work->now->id, one->snapshot, one->volume);
         const int64_t copy = sql_last_id(sql);
         if (status == STATUS_OK) {
-            status = references_copy_pending(sql, one->snapshot, copy, err);
+            status = references_copy(sql, one->snapshot, copy, err);
         }
         if (status == STATUS_OK) {
             status = saved_state_pass_snapshot(sql, work->now, one->snapshot, copy, err);

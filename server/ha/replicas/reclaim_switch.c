@@ -38,18 +38,6 @@ static const char *describe_copy(const struct instance *instance, const char *ty
 
 /* ---- custom volumes ---- */
 
-static int rename_in_snapshots(struct sql *sql, int64_t instance, const struct volume *from, const struct volume *to,
-                               struct error *err)
-{
-    const struct reference_rename rename = {.kind = REFERENCE_VOLUME,
-                                            .name = from->name,
-                                            .new_name = to->name,
-                                            .pool = from->pool,
-                                            .new_pool = to->pool,
-                                            .instance = instance};
-    return references_rename(sql, &rename, err);
-}
-
 static int place_volume(struct sql *sql, int64_t id, uint64_t member, const char *volume, struct error *err)
 {
     return sql_exec(sql, err, "UPDATE storage_volumes SET node_id = ?2, volume = ?3 WHERE id = ?1", "iis", id,
@@ -86,8 +74,8 @@ static int exchange_volume(struct sql *sql, const struct reclaim_pair *pair, siz
                                                       EXCHANGE("backups", "storage_volume_id")};
     const struct volume *own = &pair->volumes.volumes[index], *lost = &pair->lost_volumes.volumes[index];
     if (redirect_other_users(sql, pair, index, arena, err) != STATUS_OK ||
-        rename_in_snapshots(sql, pair->instance->id, own, lost, err) != STATUS_OK ||
-        rename_in_snapshots(sql, pair->lost->id, lost, own, err) != STATUS_OK ||
+        references_map_volume(sql, pair->instance->id, own->id, lost->id, err) != STATUS_OK ||
+        references_map_volume(sql, pair->lost->id, lost->id, own->id, err) != STATUS_OK ||
         place_volume(sql, lost->id, own->member, "exchanged", err) != STATUS_OK || /* only one row may have an ID */
         place_volume(sql, own->id, lost->member, lost->volume, err) != STATUS_OK ||
         place_volume(sql, lost->id, own->member, own->volume, err) != STATUS_OK ||

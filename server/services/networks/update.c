@@ -452,22 +452,11 @@ static int rename_load(struct sql *sql, void *ud, struct error *err)
     return phased_tasks_load(sql, &network_kind, row, PHASED_CREATED, &in->tasks, &in->count, in->arena, err);
 }
 
-static int resolves_to_network(struct sql *sql, const struct reference_holder *holder, const void *ud, bool *same, struct error *err)
-{
-    const struct phased_row *row = ud;
-    int64_t id = 0;
-    const int status = networks_find_named(sql, holder->project_id, row->name, &id, err);
-    *same = id == row->id;
-    return status;
-}
-
 static int rename_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct renaming *in = ud;
     const int64_t id = in->network.row.id;
-    const struct reference_rename rename = {.kind = REFERENCE_NETWORK, .name = in->network.row.name, .new_name = in->request->name,
-                                            .resolves = resolves_to_network, .ud = &in->network.row};
-    if (network_unused_check(sql, &in->network, err) != STATUS_OK || references_rename(sql, &rename, err) != STATUS_OK ||
+    if (network_unused_check(sql, &in->network, err) != STATUS_OK || references_note_rename(sql, REFERENCE_NETWORK, id, err) != STATUS_OK ||
         stored_names_follow(sql, "networks", id, in->request->name, err) != STATUS_OK ||
         sql_exec(sql, err, "UPDATE networks SET name = ?2 WHERE id = ?1", "is", id, in->request->name) != STATUS_OK) {
         return err->code;

@@ -246,25 +246,16 @@ static int create_profile(struct rpc_call *call, const Covey__V1__CreateProfileR
     return change_start(call, &creation, &work, sizeof work, err);
 }
 
-static int resolves_to_profile(struct sql *sql, const struct reference_holder *holder, const void *ud, bool *same, struct error *err)
+static int note_rename(struct sql *sql, int64_t id, struct error *err)
 {
-    *same = project_of_feature(sql, holder->project_id, "features.profiles") == *(const int64_t *)ud;
-    return STATUS_OK;
-}
-
-static int rename_references(struct sql *sql, const struct work *work, int64_t id, struct error *err)
-{
-    int64_t project = 0;
-    const struct reference_rename rename = {
-        .kind = REFERENCE_PROFILE, .name = work->name, .new_name = work->new_name, .resolves = resolves_to_profile, .ud = &project};
     struct sql_stmt *s = sql_query(sql, "SELECT instance_id FROM instances_profiles WHERE profile_id = ?1", "i", id);
     while (sql_next(s)) {
         references_note_change(sql_int(s, 0));
     }
-    if (sql_done(s, err) != STATUS_OK || project_using(sql, work->project, "features.profiles", &project, err) != STATUS_OK) {
+    if (sql_done(s, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return references_rename(sql, &rename, err);
+    return references_note_rename(sql, REFERENCE_PROFILE, id, err);
 }
 
 static int rename_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -273,7 +264,7 @@ static int rename_write(struct sql *sql, void *ud, struct buf *result, struct er
     int64_t id = 0;
     int status = profile__find(sql, work->project, work->name, &id, err);
     if (status == STATUS_OK) {
-        status = rename_references(sql, work, id, err);
+        status = note_rename(sql, id, err);
     }
     if (status == STATUS_OK) {
         status = sql_exec(sql, err, "UPDATE profiles SET name = ?2 WHERE id = ?1", "is", id, work->new_name);

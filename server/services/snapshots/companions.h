@@ -1,6 +1,6 @@
 /* The companions of a snapshot: snapshots of other objects that were taken at the same instant, as those of an
  * instance's custom volumes. Otherwise they are ordinary snapshots. They get the same creation time and expiry, and are
- * deleted or restored together only on request. A copy of a snapshot has the same companions as its original. On the
+ * deleted and restored together unless a request says otherwise. A copy of a snapshot has the same companions as its original. On the
  * leader. */
 #ifndef COVEY_SERVER_SNAPSHOTS_COMPANIONS_H
 #define COVEY_SERVER_SNAPSHOTS_COMPANIONS_H
@@ -17,8 +17,8 @@ struct snapshot_companions {
     const struct snapshot_owner *owner;
     struct snapshot_target *items; /* complete, in the arena of the snapshot */
     size_t count;
-    bool were_taken;     /* the snapshot was requested with companions, even if there were none */
-    const char *missing; /* the name of an object whose companion is gone, or NULL */
+    const char *missing;  /* the name of an object whose companion is gone, or NULL */
+    const char *left_out; /* for a new snapshot: the volumes that get no companion, with the reasons, or NULL */
     /* Inside a transaction: looks for snapshots other than `of`. Set if there are items. */
     int (*find_sharers)(struct sql *sql, const struct snapshot_target *of, const struct snapshot_target *companion,
                         struct companion_sharers *out, struct error *err);

@@ -6,6 +6,7 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/operations/warn.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/services/transfer/copies.h"
 #include "server/services/transfer/failure.h"
@@ -189,6 +190,9 @@ static int create_volumes(struct creation *in, struct error *err)
     }
     if (!in->is_step && !str_empty(in->consistency)) {
         op_set_metadata(in->op, "consistency", json_string(in->consistency));
+    }
+    if (!in->is_step && in->companions.left_out != NULL) {
+        op_warn(in->op, "The snapshot leaves out these volumes: %s.", in->companions.left_out);
     }
     if (in->owner->link != NULL) {
         in->owner->link(target); /* during the job, so that the object is not renamed in between */

@@ -1,48 +1,26 @@
-/* The snapshot of an instance records volumes, networks, ACLs and profiles by name. A rename updates those records, so
- * that a restore finds the same object, and never another one that has taken the name. Records that
- * exceed the write of the rename get a pending rename instead, which readers apply until the sweep has stored it. */
+/* The volumes, networks, ACLs and profiles that the snapshots of instances refer to. Each is a row of
+ * instances_snapshots_references with the object's ID, so a rename changes no snapshot, and a namesake never replaces a
+ * deleted object. instances/read/snapshot_references.h writes and reads the rows; this file has what lower layers need.
+ * Functions with `sql` run inside a write. */
 #ifndef COVEY_SERVER_SNAPSHOTS_REFERENCES_H
 #define COVEY_SERVER_SNAPSHOTS_REFERENCES_H
 
-#include "covey/v1/instance.pb-c.h"
 #include "server/core/base/settings.h"
 
 /* The numbers are stored. */
 enum reference_kind { REFERENCE_VOLUME, REFERENCE_NETWORK, REFERENCE_ACL, REFERENCE_PROFILE };
+/* The column that has the ID of such an object. */
+const char *reference_column(enum reference_kind kind);
 
-/* The instance that a snapshot belongs to. */
-struct reference_holder {
-    int64_t instance, project_id;
-    const char *project;
-    uint64_t member;
-};
-
-struct reference_rename {
-    enum reference_kind kind;
-    const char *name, *new_name;
-    const char *pool, *new_pool; /* of a volume */
-    int64_t instance;            /* only its snapshots; 0 = those of all instances */
-    /* Whether `name` means the renamed object for this holder, and not that of another project or member.
-     * NULL = always. */
-    int (*resolves)(struct sql *sql, const struct reference_holder *holder, const void *ud, bool *same,
-                    struct error *err);
-    const void *ud;
-};
-
-/* Inside the write, before the object's own row changes. */
-int references_rename(struct sql *sql, const struct reference_rename *rename, struct error *err);
-
-/* These three run inside a transaction. The second needs the first to be true. */
-int references_are_pending(struct sql *sql, bool *pending, struct error *err);
-int references_apply_pending(struct sql *sql, int64_t snapshot, Covey__V1__InstanceSnapshot *record,
-                             struct arena *arena, struct error *err);
-/* Call this after copying the record of one row to another. */
-int references_copy_pending(struct sql *sql, int64_t from, int64_t to, struct error *err);
-/* For the sweep: stores pending renames in some records. Blocks. */
-int references_sweep(struct error *err);
+/* Call this after copying the record of one snapshot to another. */
+int references_copy(struct sql *sql, int64_t from, int64_t to, struct error *err);
+/* The instance's snapshots refer to the volume `to` instead of `from`. With 0, that volume is gone for them. */
+int references_map_volume(struct sql *sql, int64_t instance, int64_t from, int64_t to, struct error *err);
 
 /* Reports that a rename changes what is stored of an instance, which has no lifecycle event for that. */
 void references_note_change(int64_t instance);
+/* The same for each instance with a snapshot that refers to the renamed object. */
+int references_note_rename(struct sql *sql, enum reference_kind kind, int64_t id, struct error *err);
 /* At startup: sets the receiver of those reports. It is called inside writes, and must not block. */
 void references_set_observer(void (*observer)(int64_t instance));
 

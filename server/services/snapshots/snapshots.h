@@ -24,6 +24,7 @@ struct snapshot_request {
     bool stateful;                                 /* instances only: a new snapshot includes the running state */
     int64_t state_bytes;                           /* the space that this state counts as */
     bool with_companions;                          /* a creation or deletion includes those of companions.h */
+    bool with_all_exclusive;                       /* instances only: see VOLUMES_ALL */
 };
 
 /* An instance or a custom volume. */

@@ -2,7 +2,6 @@
  * snapshots.schedule asks for. The sweep of volume copies removes the volumes of deleted rows. */
 #include "private.h"
 
-#include "references.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/services/transfer/copied_sources.h"
 
@@ -139,10 +138,6 @@ static void sweep_owner(const struct snapshot_owner *owner)
 
 static void sweep_all(void)
 {
-    struct error err = ERROR_INIT;
-    if (references_sweep(&err) != STATUS_OK) {
-        scheduler_fail(&err);
-    }
     for (const struct snapshot_owner *const *owner = snapshot__owners(); *owner != NULL; owner++) {
         sweep_owner(*owner);
         timetable_run((*owner)->timetable, time_unix_ns());

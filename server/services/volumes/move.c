@@ -114,54 +114,6 @@ int volume_place_admit(struct sql *sql, const struct volume *volume, const Task 
     return volume_admit(sql, &admission, err);
 }
 
-struct renamed_volume {
-    const struct volume *volume;
-    const Task *task;
-};
-
-/* An instance on another member may have attached the volume before one of the two moved. That is certain only if no
- * other volume has the name. Its snapshots must not come to name a different volume of its own member either. */
-static int resolves_to_volume(struct sql *sql, const struct reference_holder *holder, const void *ud, bool *same,
-                              struct error *err)
-{
-    const struct renamed_volume *in = ud;
-    const struct volume *volume = in->volume;
-    int64_t others = 0;
-    if (sql_get_int(sql, &others, err,
-                    "SELECT count(*) FROM storage_volumes WHERE type = " SQL_VOLUME_CUSTOM " AND project_id = ?1"
-                    " AND id <> ?2 AND ((?3 AND storage_pool_id = ?4 AND name = ?5)"
-                    " OR (node_id = ?6 AND storage_pool_id = ?7 AND name = ?8))",
-                    "iioisiis", volume->project_id, volume->id, holder->member != volume->member, volume->pool_id,
-                    volume->name, (int64_t)holder->member, in->task->pool, in->task->name) != STATUS_OK) {
-        return (int)err->code;
-    }
-    *same =
-        others == 0 && project_of_feature(sql, holder->project_id, "features.storage.volumes") == volume->project_id;
-    return STATUS_OK;
-}
-
-static int rename_in_snapshots(struct sql *sql, const struct volume *volume, const Task *task, struct error *err)
-{
-    char *pool = NULL;
-    if (task->project != volume->project_id || (task->pool == volume->pool_id && str_eq(task->name, volume->name))) {
-        return STATUS_OK;
-    }
-    if (sql_get_text(sql, &pool, err, "SELECT name FROM storage_pools WHERE id = ?1", "i", task->pool) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const struct renamed_volume in = {volume, task};
-    const struct reference_rename rename = {.kind = REFERENCE_VOLUME,
-                                            .name = volume->name,
-                                            .new_name = task->name,
-                                            .pool = volume->pool,
-                                            .new_pool = pool,
-                                            .resolves = resolves_to_volume,
-                                            .ud = &in};
-    const int status = references_rename(sql, &rename, err);
-    free(pool);
-    return status;
-}
-
 static struct schedule_result name_results(const struct volume *volume, struct arena *arena)
 {
     const struct condition named = {
@@ -273,7 +225,7 @@ int volume_place_change(struct sql *sql, const struct volume *volume, const Task
                                  .member = task->member};
     if (volume_name_free(sql, &there, err) != STATUS_OK ||
         volume_place_admit(sql, volume, task, (struct volume_admission){0}, arena, err) != STATUS_OK ||
-        rename_in_snapshots(sql, volume, task, err) != STATUS_OK ||
+        references_note_rename(sql, REFERENCE_VOLUME, volume->id, err) != STATUS_OK ||
         rename_in_devices(sql, volume, task, users, count, arena, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -203,8 +203,14 @@ def refused_restore_names_its_way_out() -> None:
     member.covey("storage", "volume", "create", "default", "data", stdin="")
     member.covey("storage", "volume", "attach", "default", "data", "web", "/data")
     member.covey("snapshot", "web", "monday")
-    member.covey("storage", "volume", "detach", "default", "data", "web")
-    member.covey("storage", "volume", "delete", "default", "data")
+    member.covey("storage", "volume", "delete", "default", "data/snap0")
+    fails(member, "--disk-volumes=root", "snapshot", "restore", "web", "monday")
+    member.covey("snapshot", "restore", "web", "monday", "--disk-volumes=root")
+
+    member.covey("config", "set", "web", "limits.memory=2GiB")
+    member.covey("snapshot", "web", "monday", "--reuse")
+    member.covey("config", "set", "web", "limits.memory=1GiB")
+    member.covey("project", "set", "default", "limits.memory=1GiB")
     fails(member, "--diskonly", "snapshot", "restore", "web", "monday")
     member.covey("snapshot", "restore", "web", "monday", "--diskonly")
 

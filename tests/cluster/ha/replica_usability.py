@@ -99,7 +99,7 @@ def replica_verification():
     first.covey("start", "db")
     shell(first, "db", "for to in /in-root /data/in-volume; do echo text >$to; chown 7:8 $to; ln -s $to $to.link;"
                        " mkfifo $to.pipe; echo end | dd of=$to.sparse bs=1M seek=9; done")
-    first.covey("snapshot", "db", "s0")
+    first.covey("snapshot", "db", "s0", "--disk-volumes=root")
     first.covey("storage", "volume", "snapshot", "default", "data", "v0")
     first.covey("config", "set", "db", "replica.members=2")
     settle(first)

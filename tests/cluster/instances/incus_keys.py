@@ -302,7 +302,7 @@ def dependent_disks_follow_their_instance() -> None:
     member.covey("restore", "c1", "kept", "--disk-volumes=root")
     assert shell(member, "c1", "cat /own/file") == "second"
     member.covey("copy", "c1", "c2", "--instance-only", "--share-volumes", "--target", member.name)
-    assert "were not restored: own" in member.covey("restore", "c1", "kept").stderr
+    assert '"own" (another instance attaches it too)' in member.covey("restore", "c1", "kept").stderr
     assert shell(member, "c1", "cat /own/file") == "second"
     member.covey("delete", "c2")
     member.covey("config", "device", "set", "c1", "loose", "dependent=true")

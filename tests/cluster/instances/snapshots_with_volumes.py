@@ -1,4 +1,4 @@
-"""Snapshots of a container that include its own custom volumes (LXD's disk volumes mode "all-exclusive")."""
+"""Snapshots of a container that include its own custom volumes."""
 import datetime
 import json
 import os
@@ -9,7 +9,7 @@ from exact_copies import sql
 from harness import Cluster, main, needs_covey, refused, test, wait_until
 from replicated import fails, shell
 
-ALL = "--disk-volumes=all-exclusive"
+ALL, ROOT = "--disk-volumes=all-exclusive", "--disk-volumes=root"
 C1 = "/1.0/instances/c1"
 
 
@@ -32,8 +32,8 @@ def read(member):
 
 def check_creation_and_restore(member):
     write(member, "first")
-    member.covey("snapshot", "c1", "all", ALL)
-    member.covey("snapshot", "c1", "root")
+    assert '"shared" (another instance attaches it too)' in member.covey("snapshot", "c1", "all").stderr
+    member.covey("snapshot", "c1", "root", ROOT)
     taken, own = member.rest.get(f"{C1}/snapshots/all"), volume_snapshots(member, "own")
     assert list(own) == ["snap0"] and not volume_snapshots(member, "shared"), own
     assert (own["snap0"]["created_at"], own["snap0"]["expires_at"]) == (taken["created_at"], taken["expires_at"])
@@ -41,9 +41,10 @@ def check_creation_and_restore(member):
     assert "with volumes" in member.covey("info", "c1").stdout
 
     write(member, "second")
-    member.covey("restore", "c1", "all")
+    member.covey("restore", "c1", "all", ROOT)
+    assert '"own" (the snapshot was taken without it)' in member.covey("restore", "c1", "root").stderr
     assert read(member) == ["first", "second", "second"]
-    member.covey("restore", "c1", "all", ALL)
+    assert "volume default/own (disk own): rolls back" in member.covey("restore", "c1", "all").stdout
     assert read(member) == ["first", "first", "second"]
     assert "volatile.attached_volumes" not in member.rest.get(C1)["config"]
 
@@ -57,18 +58,18 @@ def check_refusals(member):
     attach(member, "c2", "own", "own")
     fails(member, "another instance attaches it", "restore", "c1", "all", ALL)
     member.covey("config", "device", "remove", "c2", "own")
-    member.covey("snapshot", "c1", "lost", ALL)
+    member.covey("snapshot", "c1", "lost")
     member.covey("storage", "volume", "delete", "default", "own/snap1")
-    fails(member, 'volume "own" has no snapshot that belongs to "lost"', "restore", "c1", "lost", ALL)
-    member.covey("delete", "c1/lost", ALL)
+    fails(member, 'volume "own" cannot be rolled back to "lost"', "restore", "c1", "lost")
+    member.covey("delete", "c1/lost")
     assert member.rest.get(f"{C1}/state")["pid"] == pid
 
 
 def check_deletion_and_expiry(member):
-    member.covey("snapshot", "c1", "both", ALL)
-    member.rest.delete(f"{C1}/snapshots/both?disk-volumes=all-exclusive")
+    member.covey("snapshot", "c1", "both")
+    member.rest.delete(f"{C1}/snapshots/both")
     assert list(volume_snapshots(member, "own")) == ["snap0"]
-    member.covey("snapshot", "c1", "expires", ALL)
+    member.covey("snapshot", "c1", "expires")
     past = datetime.datetime.now(datetime.timezone.utc).isoformat()
     member.rest.put(f"{C1}/snapshots/expires", {"expires_at": past})
     wait_until(lambda: list(volume_snapshots(member, "own")) == ["snap0"], 60, "the expiry")
@@ -77,26 +78,24 @@ def check_deletion_and_expiry(member):
 def check_interrupted_creation(member):
     """The snapshots of the first attempt would not match the later ones."""
     write(member, "before")
-    crash_during(member, "snapshot:one-of-several", member.rest.post, f"{C1}/snapshots",
-                 {"name": "resumed", "disk_volumes_mode": "all-exclusive"})
+    crash_during(member, "snapshot:one-of-several", member.rest.post, f"{C1}/snapshots", {"name": "resumed"})
     member.start()
     member.expected_down = False
     wait_until(lambda: len(volume_snapshots(member, "own")) == 2, 60, "the resumed operation")
     write(member, "after")
     member.covey("restore", "c1", "resumed", ALL)
     assert read(member) == ["before", "before", "after"]
-    member.covey("delete", "c1/resumed")
+    member.covey("delete", "c1/resumed", ROOT)
     assert len(volume_snapshots(member, "own")) == 2
 
 
 def check_failed_resumption(member):
     """The first run restores the volume, and the second fails before it has restored anything."""
-    member.covey("snapshot", "c1", "mixed", ALL)
+    member.covey("snapshot", "c1", "mixed")
     write(member, "later")
     (hidden,), = sql(member, "SELECT volume FROM storage_volumes_snapshots ORDER BY id DESC LIMIT 1")
     path = f"{member.dir}/storage-pools/default/snapshots/{hidden}"
-    crash_during(member, "restore:done", member.rest.put, C1,
-                 {"restore": "mixed", "restore_disk_volumes_mode": "all-exclusive"})
+    crash_during(member, "restore:done", member.rest.put, C1, {"restore": "mixed"})
     os.rename(path, f"{member.dir}/hidden")
     member.start()
     failed, = wait_until(lambda: [one for one in member.rest.get("/1.0/operations?recursion=1").get("failure", [])
@@ -106,7 +105,7 @@ def check_failed_resumption(member):
     wait_for_background(member)
     assert member.rest.get(C1)["status"] == "Stopped"
     os.rename(f"{member.dir}/hidden", path)
-    for command in (("restore", "c1", "mixed", ALL), ("delete", "c1/mixed", ALL), ("start", "c1")):
+    for command in (("restore", "c1", "mixed"), ("delete", "c1/mixed"), ("start", "c1")):
         member.covey(*command)
     assert read(member) == ["before", "before", "later"]
     write(member, "after")
@@ -136,12 +135,13 @@ def snapshots_with_volumes():
     check_interrupted_creation(member)
     check_failed_resumption(member)
 
-    # The snapshots belong together after renames, and schedules can include volumes.
+    # The snapshots belong together after renames, and schedules include volumes.
     member.covey("stop", "c1", "--force")
     member.covey("storage", "volume", "rename", "default", "own/snap0", "own/renamed")
     member.covey("storage", "volume", "rename", "default", "own", "mine")
-    member.covey("restore", "c1", "all", ALL)
-    member.covey("config", "set", "c1", "snapshots.schedule=@startup", "snapshots.schedule.disk_volumes=all-exclusive")
+    member.covey("rename", "c1/all", "c1/whole")
+    member.covey("restore", "c1", "whole")
+    member.covey("config", "set", "c1", "snapshots.schedule=@startup")
     member.covey("start", "c1")
     assert read(member) == ["first", "first", "after"]
     assert len(volume_snapshots(member, "mine")) == 3

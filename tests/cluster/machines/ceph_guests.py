@@ -277,7 +277,7 @@ def attach_volume(cluster):
 
 def take_snapshot(asked):
     machines.shell(asked, "v1", "echo unsynced >/root/text")
-    covey(asked, "snapshot", "v1", "frozen")
+    covey(asked, "snapshot", "v1", "frozen", "--disk-volumes=root")
     assert asked.rest.get("/1.0/instances/v1/snapshots/frozen")["consistency"] != "crash"
     machines.shell(asked, "v1", "echo later >/root/text; sync")
 

@@ -65,7 +65,7 @@ def check_incomplete_snapshots(member, other):
     def check_refused(server):
         files = (disks.root_of(server, "i") / "root.img", disks.volume_disk(server, "id"))
         contents = [disks.scribble(file) for file in files]
-        fails(server, 'volume "id" has no snapshot that belongs to "w"', f"restore i w {ALL}")
+        fails(server, 'volume "id" cannot be rolled back to "w"', f"restore i w {ALL}")
         assert [disks.digest(file) for file in files] == contents
 
     for command in ("init i --empty --vm -d root,size=8MiB", "storage volume create default id --type=block size=4MiB",
@@ -77,7 +77,7 @@ def check_incomplete_snapshots(member, other):
     wait_until(lambda: not member.rest.get(f"{VOLUMES}/id/snapshots"), 60, "the expiry")
     covey(member, "storage volume snapshot default id snap0")
     check_refused(member)
-    covey(member, "restore i w")
+    covey(member, "restore i w --disk-volumes=root")
 
 
 def check_grown_machine(member, other):

@@ -25,6 +25,7 @@ from replicated import fails
 
 V1 = "/1.0/instances/v1"
 HOOKS = "/etc/covey/freeze-hook.d"
+ROOT_ONLY = {"disk_volumes_mode": "root"}
 PAUSE_SECONDS = 4
 
 
@@ -70,7 +71,7 @@ def begin(member, path, body):
 
 
 def snapshot_waiting_at(member, point, name):
-    return waiting_at(member, point, lambda: begin(member, f"{V1}/snapshots", {"name": name}))
+    return waiting_at(member, point, lambda: begin(member, f"{V1}/snapshots", {"name": name} | ROOT_ONLY))
 
 
 def wait_for_clock(read_guest_time):
@@ -141,7 +142,7 @@ def check_dead_daemon(member, script):
     """The guest continues and thaws without a daemon. `script` runs a line in the guest."""
     log = next(pathlib.Path(member.dir, "logs").glob("*/console.log"))
     script("(while usleep 200000; do date >/root/beat; echo beat; done >/dev/console 2>&1 &)")
-    crash_during(member, "quiesce:paused", member.rest.post, f"{V1}/snapshots", {"name": "resumed"})
+    crash_during(member, "quiesce:paused", member.rest.post, f"{V1}/snapshots", {"name": "resumed"} | ROOT_ONLY)
     beats = log.read_bytes().count(b"beat")
     wait_until(lambda: log.read_bytes().count(b"beat") > beats + 2, 60, "writes of the guest")
     member.start()
@@ -355,7 +356,7 @@ def machine_copies_through_faults():
     check_killed_agent(member, serial)
 
     # The next daemon removes the copies of the one that has died.
-    crash_during(member, "quiesce:copying", member.rest.post, f"{V1}/snapshots", {"name": "again"})
+    crash_during(member, "quiesce:copying", member.rest.post, f"{V1}/snapshots", {"name": "again"} | ROOT_ONLY)
     member.start()
     member.expected_down = False
     wait_until(lambda: f"{V1}/snapshots/again" in member.rest.get(f"{V1}/snapshots"), 120, "the snapshot")
@@ -470,7 +471,7 @@ def machine_pauses_briefly_or_says_why():
 def check_state_with_volume(member):
     """The guest has the volume's file system mounted, with changes that are only in its memory."""
     volumes, contents = "--disk-volumes=all-exclusive", "echo 3 >/proc/sys/vm/drop_caches; cat /data/file /run/memory"
-    refused((400, 409), "is a writable disk", member.rest.post, f"{V1}/snapshots", {"stateful": True})
+    refused((400, 409), "is a writable disk", member.rest.post, f"{V1}/snapshots", {"stateful": True} | ROOT_ONLY)
     machines.init(member, "other", "--target", member.name, "-d", "root,size=128MiB")
     member.covey("config", "device", "add", "other", "data", "disk", "pool=default", "source=data")
     fails(member, "is a writable disk", "snapshot", "v1", "--stateful", volumes)
@@ -480,10 +481,11 @@ def check_state_with_volume(member):
     boot = shell(member, "v1", "printf before | tee /data/file >/run/memory; cat /proc/sys/kernel/random/boot_id")
     assert take_snapshot(member, "v1", "warm", "--stateful", volumes) == ""
     shell(member, "v1", "printf after | tee /data/file >/run/memory; sync")
-    fails(member, 'only together with the volume of device "data"', "restore", "v1", "warm", "--stateful")
+    fails(member, 'only together with the volume of device "data"', "restore", "v1", "warm", "--stateful",
+          "--disk-volumes=root")
     assert shell(member, "v1", contents) == "afterafter"
     member.covey("config", "set", "v1", "boot.host_shutdown_timeout=0")
-    member.covey("restore", "v1", "warm", "--stateful", volumes, seconds=200)
+    member.covey("restore", "v1", "warm", "--stateful", seconds=200)
     machines.wait_for_agent(member, "v1")
     assert (shell(member, "v1", contents), machines.boot_id(member, "v1")) == ("beforebefore", boot)
 

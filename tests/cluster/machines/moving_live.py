@@ -53,7 +53,7 @@ def launch_with_volume(cluster, member, pool="default"):
     asked.covey("storage", "volume", "snapshot", pool, "data", "empty", *where)
     machines.init(asked, "v1", "--target", member.name, "--storage", pool, "-d", "root,size=512MiB")
     asked.covey("config", "device", "add", "v1", "data", "disk", f"pool={pool}", "source=data")
-    asked.covey("snapshot", "v1", "new")
+    asked.covey("snapshot", "v1", "new", "--disk-volumes=root")
     asked.covey("start", "v1")
     machines.wait_for_agent(asked, "v1")
     return Traveller(cluster, "v1", ["data"])

@@ -76,7 +76,7 @@ class Disks:
         self.take_snapshots("second")
 
     def take_snapshots(self, name):
-        self.member.covey("snapshot", "v1", name)
+        self.member.covey("snapshot", "v1", name, "--disk-volumes=root")
         self.member.covey("storage", "volume", "snapshot", "a", "data", name)
         self.change()
 
@@ -163,7 +163,7 @@ def check_imports(disks):
         covey("storage", "volume", "export", "a", "data", path, "--compression", "none", *options)
         covey("storage", "volume", "import", "b", path, "imported", *here)
         assert contents(disks.member, "b") == disks.contents
-        covey("delete", "v2")
+        covey("delete", "v2", "--volumes")
         covey("storage", "volume", "delete", "b", "imported")
         wait_for_removals(disks.member)
 
@@ -229,7 +229,7 @@ def live_moves_keep_memory_free_and_disks_exact():
     one.covey("start", "v1")
     machines.wait_for_agent(one, "v1")
     machine = Traveller(cluster, "v1")
-    one.covey("snapshot", "v1", "booted")
+    one.covey("snapshot", "v1", "booted", "--disk-volumes=root")
     one.covey("config", "set", "v1", *ONE_REPLICA)
     wait_until(lambda: replicas(one, "v1"), SECONDS, "the first replica")
     scribble(machine, machine.find_disk("data"))

@@ -52,7 +52,7 @@ def check_snapshots_of_the_same_name(member):
     run(member, "delete web/first", "storage volume delete default data/first")
     write(member, "during")
     with recovering(member) as finish:
-        run(member, "snapshot web first", "storage volume set default data user.when=during",
+        run(member, "snapshot web first --disk-volumes=root", "storage volume set default data user.when=during",
             "storage volume snapshot default data first")
     finish()
     assert read(member) == "saved" and "user.when" not in member.rest.get(f"{VOLUMES}/data")["config"]
@@ -90,7 +90,8 @@ def recover_spares_later_changes():
     member.rest.patch("/1.0", {"config": directory_config(format="archive", encryption_key="none")})
     run(member, "init --empty web", "storage volume create default data", "storage volume attach default data web /d")
     write(member, "saved")
-    run(member, "snapshot web first", "storage volume snapshot default data first", "backup create off web")
+    run(member, "snapshot web first --disk-volumes=root", "storage volume snapshot default data first",
+        "backup create off web")
     check_snapshots_of_the_same_name(member)
     check_refusals_after_the_transfer(member)
     check_newcomer(member)

@@ -56,7 +56,8 @@ def check_pool_sources(member: Member, directory: pathlib.Path) -> None:
 
 
 def check_taken_names(member: Member) -> None:
-    run(member, "stop --force a b", "snapshot a first", "snapshot a second", "project create p", "project create q",
+    run(member, "stop --force a b", "snapshot a first --disk-volumes=root", "snapshot a second --disk-volumes=root",
+        "project create p", "project create q",
         "storage volume create default block --type=block size=1MiB", "storage volume create default free",
         "storage volume snapshot default a first", "storage volume snapshot default a second")
     for text, command in (("already", "rename a b"), ("already", "copy a b"), ("already", "copy a/first b"),

@@ -179,7 +179,7 @@ def restore_after_a_lost_disk_replaces_empty_snapshots():
     member.covey("storage", "volume", "attach", "data", "files", "web", "/files")
 
     def take_snapshots(name):
-        member.covey("snapshot", "create", "web", name)
+        member.covey("snapshot", "create", "web", name, "--disk-volumes=root")
         member.covey("storage", "volume", "snapshot", "data", "files", name)
 
     def snapshots():

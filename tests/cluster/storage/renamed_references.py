@@ -1,7 +1,6 @@
-"""What snapshots and recovery descriptions record by name follows a rename."""
+"""Snapshots and recovery descriptions follow the renames of what they refer to, and never take a namesake."""
 import re
 
-from background import speed_up
 from exact_copies import sql
 from harness import HostPath, main, test, wait_until
 from host_cluster import HostCluster
@@ -43,29 +42,82 @@ def snapshots_follow_renames():
     assert member.rest.get("/1.0/instances/c1/snapshots/disks?project=apart") == untouched
 
 
-@test(240)
-def renames_reach_records_beyond_one_write():
-    """The records have 8 MB. Two renames and a copy follow each other before the sweep has stored the first."""
-    speed_up(4)
-    member = HostCluster(1, formed=False)[1]
-    run(member, "storage create default dir", "storage volume create default data", "init --empty c1 -s default",
-        "storage volume attach default data c1 data /data")
-    member.rest.patch("/1.0/instances/c1", {"config": {f"user.k{number}": "x" * 50_000 for number in range(8)}})
-    for number in range(10):
-        member.rest.post("/1.0/instances/c1/snapshots", {"name": f"s{number}"})
+def outcomes(member, snapshot):
+    return {one["device"]: (one["name"], one["rolls_back"], one["reason"])
+            for one in member.rest.get(f"/1.0/instances/c1/snapshots/{snapshot}")["volumes"]}
 
-    def sources(name):
-        return {one["devices"]["data"]["source"]
-                for one in member.rest.get(f"/1.0/instances/{name}/snapshots?recursion=1")}
-    run(member, "storage volume rename default data orders", "storage volume rename default orders sales",
-        "storage volume create default data")
-    assert sources("c1") == {"sales"}
-    for number in range(4, 10):
-        member.rest.delete(f"/1.0/instances/c1/snapshots/s{number}")
-    run(member, "copy c1 c2", "restore c1 s0")
-    assert member.rest.get("/1.0/instances/c1")["devices"]["data"]["source"] == "sales"
-    wait_until(lambda: not sql(member, "SELECT id FROM snapshot_renames"), 120, "the sweep", every=0.5)
-    assert sources("c1") == sources("c2") == {"sales"}
+
+def content(member, volume, text=None):
+    (directory,), = sql(member, f"SELECT volume FROM storage_volumes WHERE name = '{volume}'")
+    file = HostPath(member.dir) / "storage-pools/default/custom" / directory / "rootfs/file"
+    if text is not None:
+        file.write_text(text)
+    return file.read_text()
+
+
+@test(240)
+def restores_take_no_namesake():
+    member = HostCluster(1, formed=False)[1]
+    network = "network create net1 ipv4.address=none ipv6.address=none"
+    run(member, "storage create default dir", network, "profile create extra", "init --empty c1 -s default -p extra",
+        "init --empty c2 -s default", "config device add c1 eth0 nic network=net1")
+    for volume in ("deleted", "passed", "detached"):
+        run(member, f"storage volume create default {volume}", f"storage volume attach default {volume} c1 /{volume}")
+        content(member, volume, "before")
+    run(member, "snapshot c1 s0", "config device remove c1 eth0 deleted passed detached", "profile remove c1 extra",
+        "storage volume delete default deleted", "network delete net1", "profile delete extra",
+        "storage volume create default deleted", network, "profile create extra",
+        "storage volume attach default passed c2 /passed")
+    for volume in ("deleted", "passed", "detached"):
+        content(member, volume, "after")
+
+    assert outcomes(member, "s0") == {"deleted": ("deleted", False, "it no longer exists"),
+                                      "passed": ("passed", False, "it belongs to another instance"),
+                                      "detached": ("detached", True, "")}
+    refusal = member.covey("restore", "c1", "s0", "--disk-volumes=all-exclusive", check=False)
+    assert refusal.returncode != 0 and "cannot be rolled back" in refusal.stderr, refusal
+    warnings = member.covey("restore", "c1", "s0").stderr
+    assert all(text in warnings for text in ("Device deleted is left out", "Device passed is left out",
+                                             "Device eth0 is left out", 'profile "extra" no longer exists')), warnings
+    restored = member.rest.get("/1.0/instances/c1")
+    assert (sorted(restored["devices"]), restored["profiles"]) == (["detached", "root"], []), restored
+    assert [content(member, volume) for volume in ("deleted", "passed", "detached")] == ["after", "after", "before"]
+
+    # A device that the user has pointed at the namesake stays. So does the data of a volume that is shared now.
+    run(member, "storage volume attach default deleted c1 /deleted", "storage volume attach default detached c2 /d")
+    content(member, "detached", "shared")
+    warnings = member.covey("restore", "c1", "s0").stderr
+    assert "Device deleted stays as it is" in warnings and '"detached" (another instance' in warnings, warnings
+    assert [content(member, volume) for volume in ("deleted", "detached")] == ["after", "shared"]
+
+    # A volume that was shared when the snapshot was taken is attached again.
+    run(member, "snapshot c1 s1", "config device remove c1 detached", "restore c1 s1")
+    assert "detached" in member.rest.get("/1.0/instances/c1")["devices"]
+
+    # A volume that stays with its member is included only on request.
+    run(member, "config set c1 volumes.follow=false", "snapshot c1 s2", "snapshot c1 s3 --disk-volumes=all-exclusive")
+    assert [outcomes(member, name)["deleted"][1:] for name in ("s2", "s3")] \
+        == [(False, "volumes.follow is false"), (True, "")]
+
+
+@test(240)
+def restore_of_a_copy_keeps_its_volumes():
+    """Also where a profile attaches the volume of the original."""
+    member = HostCluster(1, formed=False)[1]
+    run(member, "storage create default dir", "storage volume create default data", "profile create disks",
+        "profile device add disks data disk pool=default source=data path=/data",
+        "init --empty original -s default -p disks")
+    content(member, "data", "before")
+    run(member, "snapshot original s0", "storage volume copy default/data default/twin",
+        "copy original c1 -d data,source=twin")
+    for volume in ("data", "twin"):
+        content(member, volume, "after")
+    run(member, "restore c1 s0")
+    assert member.rest.get("/1.0/instances/c1")["expanded_devices"]["data"]["source"] == "twin"
+    assert [content(member, volume) for volume in ("data", "twin")] == ["after", "before"]
+    run(member, "delete c1/s0", "restore original s0")
+    assert content(member, "data") == "before"
+    assert not member.rest.get("/1.0/storage-pools/default/volumes/custom/twin/snapshots")
 
 
 @test(240)

@@ -36,7 +36,7 @@ def shows_sizes(driver, *keys):
     write(member, "db", "/root/table", 30)
     write(member, "db", "/data/file", 12)
     shell(member, "db", "ln /root/table /root/link; truncate -s 1G /root/sparse; ln -s /usr /root/outside")
-    member.covey("snapshot", "db", "monday")
+    member.covey("snapshot", "db", "monday", "--disk-volumes=root")
     users = await_sizes(member, "tank", member.name, {"instance db": (30, 35), "snapshot db/monday": (30, 35),
                                                       "volume data": (12, 13), "instance idle": (0.5, 5)})
     clones = driver == "btrfs"

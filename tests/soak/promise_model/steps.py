@@ -226,13 +226,13 @@ def move(world, instance):
 def snapshot(world, instance):
     require(len(instance.snapshots) < 2)
     name = world.new_name("s")
-    world.request("POST", instance.url("/snapshots"), {"name": name})
+    world.request("POST", instance.url("/snapshots"), {"name": name, "disk_volumes_mode": "root"})
     instance.snapshots[name] = instance.content
 
 
 @step(1.5)
 def restore_snapshot(world, instance):
-    """The snapshot's devices come back too. Covey refuses if one of its volumes is gone, or on another member."""
+    """The snapshot's devices come back too, except those whose volume is gone, or on another member."""
     listed = [one["name"] for one in world.rest.get(instance.url("/snapshots") + "&recursion=1")]
     name, begin = world.dice.choice(require(sorted(set(instance.snapshots) & set(listed)))), world.clock.now()
     if world.attempt(f"restore {instance} {name}").returncode == 0:

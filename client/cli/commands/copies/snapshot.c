@@ -6,6 +6,7 @@
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
+#include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
 
 #include "server/model/backups/consistency.h"
@@ -77,8 +78,7 @@ static int create_reusing(struct cli *cli, struct covey_client *client, json_t *
                                                     "Instances/RenameInstanceSnapshot"};
     json_auto_t *creation = request;
     json_auto_t *owner = json_pack("{s:O*}", "instance", json_object_get(creation, "instance"));
-    json_auto_t *deletion = json_pack("{s:O*}", "disk-volumes", json_object_get(creation, "disk_volumes_mode"));
-    return snapshot_create_reusing(cli, client, &methods, owner, creation, deletion, err);
+    return snapshot_create_reusing(cli, client, &methods, owner, creation, err);
 }
 
 static int create_snapshot(struct cli *cli, struct error *err)
@@ -109,12 +109,51 @@ static int create_snapshot(struct cli *cli, struct error *err)
                   : cli_call_wait(cli, client, "Instances/CreateInstanceSnapshot", request, NULL, err);
 }
 
+/* Prints what the restore does with each volume, and asks. Without a volume that rolls back, or without a terminal,
+ * the command itself is the confirmation. The server reports a snapshot that cannot be read here. */
+static int confirm_volumes(struct cli *cli, struct covey_client *client, const char *instance, struct error *err)
+{
+    const char *slash = strrchr(cli->argv[1], '/'), *name = slash != NULL ? slash + 1 : cli->argv[1];
+    json_auto_t *snapshot = NULL;
+    if (str_eq(cli_flag(cli, "disk-volumes"), "root") ||
+        cli_call(cli, client, "Instances/GetInstanceSnapshot",
+                 json_pack("{s:s, s:s}", "instance", instance, "name", name), &snapshot, ERROR_IGNORED) != STATUS_OK) {
+        return STATUS_OK;
+    }
+    const json_t *volumes = json_object_get(snapshot, "volumes");
+    bool rolls_back = false;
+    for (size_t i = 0; i < json_array_size(volumes); i++) {
+        rolls_back = rolls_back || json_is_true(json_object_get(json_array_get(volumes, i), "rolls_back"));
+    }
+    const bool asks = cli_stdin_is_terminal(cli) && !cli_switch(cli, "yes") && cli_flag(cli, "disk-volumes") == NULL;
+    if (!rolls_back || (cli->quiet && !asks)) {
+        return STATUS_OK;
+    }
+
+    printf("The restore of %s discards all changes since snapshot %s:\n  root disk: rolls back\n", instance, name);
+    for (size_t i = 0; i < json_array_size(volumes); i++) {
+        const json_t *one = json_array_get(volumes, i);
+        printf("  volume %s/%s (disk %s): ", json_text(one, "pool"), json_text(one, "name"), json_text(one, "device"));
+        if (!json_is_true(json_object_get(one, "rolls_back"))) {
+            printf("does not roll back, because %s\n", json_text(one, "reason"));
+        } else {
+            printf("rolls back%s\n", cli_switch(cli, "diskonly") ? " if it is still attached" : "");
+        }
+    }
+    fflush(stdout);
+    return asks ? cli_confirm(cli, err) : STATUS_OK;
+}
+
 int run_restore(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     char *name = NULL;
     json_t *answer = NULL;
     if (cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (confirm_volumes(cli, client, name, err) != STATUS_OK) {
+        free(name);
         return (int)err->code;
     }
     json_t *request = json_pack("{s:s, s:s, s:b, s:b}", "name", name, "restore", cli->argv[1], "stateful",
@@ -157,9 +196,21 @@ int cli_get_snapshot(struct cli *cli, struct covey_client *client, const char *n
 
 int cli_show_snapshot(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
 {
-    static const char *const fields[] = {
-        "expires_at",       "architecture", "config", "created_at", "devices",  "ephemeral", "expanded_config",
-        "expanded_devices", "last_used_at", "name",   "profiles",   "stateful", "size",      NULL};
+    static const char *const fields[] = {"expires_at",
+                                         "architecture",
+                                         "config",
+                                         "created_at",
+                                         "devices",
+                                         "ephemeral",
+                                         "expanded_config",
+                                         "expanded_devices",
+                                         "last_used_at",
+                                         "name",
+                                         "profiles",
+                                         "stateful",
+                                         "size",
+                                         "volumes",
+                                         NULL};
     json_t *snapshot = NULL;
     if (cli_get_snapshot(cli, client, name, &snapshot, NULL, err) != STATUS_OK) {
         return (int)err->code;

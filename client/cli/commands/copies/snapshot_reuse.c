@@ -15,7 +15,7 @@ static json_t *with_name(json_t *base, const char *name, json_t *more)
 }
 
 int snapshot_create_reusing(struct cli *cli, struct covey_client *client, const struct snapshot_methods *methods,
-                            json_t *owner, json_t *request, json_t *deletion, struct error *err)
+                            json_t *owner, json_t *request, struct error *err)
 {
     const char *name = json_text(request, "name");
     json_auto_t *former = NULL;
@@ -34,7 +34,7 @@ int snapshot_create_reusing(struct cli *cli, struct covey_client *client, const 
         return (int)err->code;
     }
     json_auto_t *renaming = json_pack("{s:s}", "old_name", interim);
-    const int deleted = cli_call_wait(cli, client, methods->delete, with_name(owner, name, deletion), NULL, err);
+    const int deleted = cli_call_wait(cli, client, methods->delete, with_name(owner, name, NULL), NULL, err);
     if (deleted == STATUS_NOT_FOUND) { /* it has expired meanwhile */
         *err = (struct error)ERROR_INIT;
     }

@@ -9,9 +9,8 @@ struct snapshot_methods {
 };
 
 /* Creates the snapshot of `request`, and replaces one that has its name. The former snapshot is deleted only when the
- * new one exists. `owner` has the fields that name the instance or volume, and `deletion` the further ones of a
- * deletion; it may be NULL. Borrows all of them. */
+ * new one exists. `owner` has the fields that name the instance or volume. Borrows both. */
 int snapshot_create_reusing(struct cli *cli, struct covey_client *client, const struct snapshot_methods *methods,
-                            json_t *owner, json_t *request, json_t *deletion, struct error *err);
+                            json_t *owner, json_t *request, struct error *err);
 
 #endif

@@ -165,7 +165,7 @@ static int create_snapshot(struct cli *cli, struct error *err)
         json_object_set_new(request, "expires_at", json_string("0001-01-01T00:00:00Z"));
     }
     const int status = cli_switch(cli, "reuse") && snapshot[0] != '\0'
-                           ? snapshot_create_reusing(cli, client, &methods, owner, request, NULL, err)
+                           ? snapshot_create_reusing(cli, client, &methods, owner, request, err)
                            : cli_call_wait(cli, client, methods.create, json_incref(request), NULL, err);
     cli->volume = NULL;
     free(name);

@@ -1,7 +1,7 @@
 /** The snapshots and backups of an instance or a custom volume. */
 import type { JSX } from "preact";
 
-import { type Query, change, request, segments } from "../data/api";
+import { type Query, change, get, request, segments } from "../data/api";
 import { formatTime } from "../data/format";
 import { useResource } from "../data/resource";
 import type {
@@ -15,7 +15,8 @@ import type {
 } from "../data/types";
 import { Card, type Column, ResourceTable } from "./basics";
 import { NAME_FIELD, NAME_WORDS, bulkDelete } from "./collection";
-import { AskButton, DeleteButton, type FieldSpec } from "./dialog";
+import { AskButton, DeleteButton, type FieldSpec, ask } from "./dialog";
+import { Action } from "./feedback";
 import { useWritable } from "./writable";
 
 /** Returns the URL of the owner, followed by an encoded suffix. */
@@ -102,8 +103,39 @@ export function volumesField(offered?: boolean): Record<string, FieldSpec> {
   return offered ? { volumes: VOLUMES_FIELD } : {};
 }
 
-function volumesMode(volumes?: string): string | undefined {
-  return volumes === ALL_VOLUMES ? volumes : undefined;
+/** The server's default includes the volumes. Unlike `ALL_VOLUMES`, it lets a restore leave out shared ones. */
+export function volumesMode(volumes?: string): string | undefined {
+  return volumes === "root" ? volumes : undefined;
+}
+
+function describeRestore(volumes: InstanceSnapshot["volumes"] = []): string {
+  const names = [...new Set(volumes.filter((one) => one.rolls_back).map(({ name }) => name))];
+  const others = volumes
+    .filter((one) => !one.rolls_back && !names.includes(one.name))
+    .map(({ name, reason }) => `Volume ${name} does not roll back, because ${reason}.`);
+  return [
+    "All changes since the snapshot are lost.",
+    ...(names.length > 0 ? [`These volumes roll back with the root disk: ${names.join(", ")}.`] : []),
+    ...new Set(others),
+  ].join(" ");
+}
+
+/** Only the single snapshot says what its restore does with each volume. */
+async function askRestore(url: OwnerUrl, snapshot: Snapshot): Promise<void> {
+  const { volumes } = await get<Partial<InstanceSnapshot>>(url(segments`/snapshots/${nameOf(snapshot)}`));
+  ask({
+    title: `Restore ${nameOf(snapshot)}?`,
+    button: "Restore",
+    danger: true,
+    text: describeRestore(volumes),
+    fields: { ...memoryField(snapshot.stateful), ...volumesField(hasVolumes(snapshot)) },
+    submit: (values) =>
+      change<UpdateInstanceRequest>("PUT", url(""), {
+        restore: nameOf(snapshot),
+        stateful: values.memory ? true : undefined,
+        restore_disk_volumes_mode: volumesMode(values.volumes),
+      }),
+  });
 }
 
 interface SnapshotsProps<T> {
@@ -145,24 +177,11 @@ export function Snapshots<T extends Snapshot>(props: SnapshotsProps<T>): JSX.Ele
           "snapshot",
           nameOf,
           (one) => url(segments`/snapshots/${nameOf(one)}`),
-          snapshots.value?.some(hasVolumes) ? "The snapshots of attached volumes stay." : "",
+          snapshots.value?.some(hasVolumes) ? "The snapshots of their volumes are deleted too." : "",
         )}
         actions={(snapshot) => (
           <>
-            <AskButton
-              label="Restore"
-              title={`Restore ${nameOf(snapshot)}?`}
-              danger
-              text="All changes since the snapshot are lost."
-              fields={{ ...memoryField(snapshot.stateful), ...volumesField(hasVolumes(snapshot)) }}
-              submit={({ memory, volumes }) =>
-                change<UpdateInstanceRequest>("PUT", url(""), {
-                  restore: nameOf(snapshot),
-                  stateful: memory ? true : undefined,
-                  restore_disk_volumes_mode: volumesMode(volumes),
-                })
-              }
-            />
+            <Action run={() => askRestore(url, snapshot)}>Restore</Action>
             {copyButton(snapshot)}
             <AskButton
               label="Delete"

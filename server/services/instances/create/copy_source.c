@@ -234,7 +234,7 @@ static int insert_snapshots(struct sql *sql, struct creation *creation, int64_t 
                      " SELECT ?1, name, ?2, creation_date, expiry_date, ?3, id, instance FROM instances_snapshots "
                      "WHERE id = ?4",
                      "issi", id, volume, operation, from->others[i].id) != STATUS_OK ||
-            references_copy_pending(sql, from->others[i].id, sql_last_id(sql), err) != STATUS_OK) {
+            references_copy(sql, from->others[i].id, sql_last_id(sql), err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -361,6 +361,9 @@ int destination_store(struct sql *sql, const struct instance *now, const struct 
         saved_state_check_quota(sql, there, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (there->project_id != now->project_id && references_enter_project(sql, now->id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const bool renamed = strcmp(there->name, now->name) != 0 || there->project_id != now->project_id;
     const enum nic_event event = renamed ? NIC_RENAME : there->profile_ids != now->profile_ids ? NIC_CHANGE : NIC_MOVE;
     if (instance_nics_hook(sql, event, now->id, err) != STATUS_OK ||

@@ -10,7 +10,7 @@
 #include "server/model/machines/machine_state_keys.h"
 #include "server/model/sql_values.h"
 #include "server/services/snapshots/page.h"
-#include "server/services/snapshots/references.h"
+#include "snapshot_resolve.h"
 #include <stdlib.h>
 
 /* ---- rows ---- */
@@ -88,15 +88,12 @@ int snapshots_load(struct sql *sql, const struct snapshot_filter *filter, struct
                    size_t *count, struct error *err)
 {
     void *list = NULL;
-    bool pending = false;
     int status = snapshot_rows_load(sql, &instance_snapshot_table, selection_of(filter), arena, &list, count, err);
     *out = list;
-    if (status == STATUS_OK && *count > 0) {
-        status = references_are_pending(sql, &pending, err);
-    }
     for (size_t i = 0; status == STATUS_OK && i < *count; i++) {
-        check_stateful(sql, &(*out)[i]);
-        status = pending ? references_apply_pending(sql, (*out)[i].id, (*out)[i].was, arena, err) : STATUS_OK;
+        struct snapshot *one = &(*out)[i];
+        check_stateful(sql, one);
+        status = references_load(sql, one->id, one->was, arena, &one->references, err);
     }
     return status;
 }
@@ -116,7 +113,10 @@ int snapshot_insert(struct sql *sql, const struct snapshot *snapshot, const char
                  "issiisb", snapshot->instance_id, snapshot->name, volume, snapshot->created_ns, snapshot->expires_ns,
                  operation, packed, len);
     free(packed);
-    return status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return references_store(sql, sql_last_id(sql), snapshot->instance_id, snapshot->was, err);
 }
 
 int snapshots_adopt_profiles(struct sql *sql, int64_t instance, struct arena *arena, struct error *err)
@@ -140,7 +140,7 @@ int snapshots_adopt_profiles(struct sql *sql, int64_t instance, struct arena *ar
             return (int)err->code;
         }
     }
-    return STATUS_OK;
+    return references_adopt_profiles(sql, instance, err);
 }
 
 int snapshots_drop(struct sql *sql, const struct snapshot_filter *filter, int64_t *count, struct error *err)
@@ -161,6 +161,14 @@ int snapshot_load(struct sql *sql, int64_t instance, const char *name, struct ar
 }
 
 /* ---- messages ---- */
+
+struct device_set snapshot_devices(const Covey__V1__InstanceSnapshot *record, struct arena *arena)
+{
+    struct device_set devices = {};
+    devices_from_map(&devices, record->expanded_devices, record->n_expanded_devices, arena);
+    devices_from_map(&devices, record->devices, record->n_devices, arena);
+    return devices;
+}
 
 Covey__V1__InstanceSnapshot *snapshot_show(const struct snapshot *snapshot, struct arena *arena)
 {
@@ -230,6 +238,7 @@ struct snapshot_query {
     struct arena *arena;
     const char *project, *instance, *name; /* a NULL name selects all */
     struct list_window *window;            /* of a list; may be NULL */
+    struct resolved_snapshot resolved;     /* of a single one */
     struct snapshot *list;
     size_t count;
 };
@@ -265,10 +274,14 @@ static int read_snapshots(struct sql *sql, void *ud, struct error *err)
     if (list_window_is_page(in->window)) {
         return read_page(sql, in, instance->id, err);
     }
-    struct snapshot_filter filter = {.instance = instance->id, .operation = ""};
-    in->count = 1;
-    return in->name != NULL ? snapshot_load(sql, instance->id, in->name, in->arena, &in->list, err)
-                            : snapshots_load(sql, &filter, in->arena, &in->list, &in->count, err);
+    if (in->name == NULL) {
+        const struct snapshot_filter filter = {.instance = instance->id, .operation = ""};
+        return snapshots_load(sql, &filter, in->arena, &in->list, &in->count, err);
+    }
+    if (snapshot_load(sql, instance->id, in->name, in->arena, &in->list, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return snapshot_resolve(sql, instance, in->list, in->arena, &in->resolved, err);
 }
 
 int list_instance_snapshots(struct rpc_call *call, const Covey__V1__ListInstanceSnapshotsRequest *request,
@@ -307,6 +320,7 @@ int get_instance_snapshot(struct rpc_call *call, const Covey__V1__InstanceSnapsh
     }
     Covey__V1__InstanceSnapshot *out = snapshot_show_to(rpc_caller(call), in.project, in.list, in.arena);
     out->etag = snapshot_etag(in.list, in.arena);
+    resolved_snapshot_show(&in.resolved, out, in.arena);
     *response = out;
     return STATUS_OK;
 }

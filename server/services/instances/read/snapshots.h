@@ -7,12 +7,14 @@
 #include "server/services/instances/instance.h"
 #include "server/services/snapshots/names.h"
 #include "server/services/snapshots/snapshots.h"
+#include "snapshot_references.h"
 
 struct snapshot {
     int64_t id, instance_id, created_ns, expires_ns;
     int64_t source; /* the snapshot that it is being copied from, or 0 */
     const char *name, *volume;
-    Covey__V1__InstanceSnapshot *was; /* the instance at that time */
+    Covey__V1__InstanceSnapshot *was;      /* the instance at that time, with the present names of what it refers to */
+    struct snapshot_references references; /* set by a load */
 };
 
 /* ---- snapshots.c: rows, inside a transaction ---- */
@@ -29,7 +31,8 @@ int snapshots_load(struct sql *sql, const struct snapshot_filter *filter, struct
 /* Loads a complete snapshot, or returns NOT_FOUND. */
 int snapshot_load(struct sql *sql, int64_t instance, const char *name, struct arena *arena, struct snapshot **out,
                   struct error *err);
-/* `operation` is going to create the volume; "" if it exists. If snapshot->volume is NULL, a new ID is generated. */
+/* `operation` is going to create the volume; "" if it exists. If snapshot->volume is NULL, a new ID is generated.
+ * The names in the record are resolved as references_store() describes. */
 int snapshot_insert(struct sql *sql, const struct snapshot *snapshot, const char *operation, struct error *err);
 /* Makes all snapshots of an instance name the profiles that the instance has now. */
 int snapshots_adopt_profiles(struct sql *sql, int64_t instance, struct arena *arena, struct error *err);
@@ -37,6 +40,8 @@ int snapshots_adopt_profiles(struct sql *sql, int64_t instance, struct arena *ar
 int snapshots_drop(struct sql *sql, const struct snapshot_filter *filter, int64_t *count, struct error *err);
 
 /* ---- snapshots.c: messages ---- */
+/* The expanded devices of a record. One from another server may have only the own ones. */
+struct device_set snapshot_devices(const Covey__V1__InstanceSnapshot *record, struct arena *arena);
 /* Returns the run under which the state of a stateful snapshot was saved, or NULL. */
 const char *snapshot_run(const struct snapshot *snapshot);
 Covey__V1__InstanceSnapshot *snapshot_show(const struct snapshot *snapshot, struct arena *arena);

@@ -151,6 +151,23 @@ static int reserve_state(struct sql *sql, const struct snapshot_target *target, 
     return saved_state_reserve(sql, instance_of(&target->object), id, bytes, err);
 }
 
+static enum volumes_mode mode_of(const struct snapshot_request *request)
+{
+    if (!request->with_companions) {
+        return VOLUMES_ROOT;
+    }
+    return request->with_all_exclusive ? VOLUMES_ALL : VOLUMES_DEFAULT;
+}
+
+static int read_mode(const char *field, const char *text, struct snapshot_request *change, struct error *err)
+{
+    enum volumes_mode mode = VOLUMES_DEFAULT;
+    const int status = attached_volumes_read_mode(field, text, &mode, err);
+    change->with_companions = mode != VOLUMES_ROOT;
+    change->with_all_exclusive = mode == VOLUMES_ALL;
+    return status;
+}
+
 static int insert_snapshot(struct sql *sql, const struct snapshot_request *request,
                            const struct snapshot_target *target, const char *operation, struct error *err)
 {
@@ -163,8 +180,7 @@ static int insert_snapshot(struct sql *sql, const struct snapshot_request *reque
                                       .expires_ns = target->row.expires_ns,
                                       .was = snapshot_describe_instance(described, target->arena)};
     const char *volumes = NULL;
-    const enum attached_volumes which = request->with_companions ? ATTACHED_EXCLUSIVE : ATTACHED_DEPENDENT;
-    if (attached_volumes_insert(sql, target, which, operation, &volumes, err) != STATUS_OK) {
+    if (attached_volumes_insert(sql, target, mode_of(request), operation, &volumes, err) != STATUS_OK) {
         return (int)err->code;
     }
     set_key(snapshot.was, ATTACHED_VOLUMES_KEY, volumes, target->arena);
@@ -181,7 +197,7 @@ static int insert_snapshot(struct sql *sql, const struct snapshot_request *reque
                     "s", snapshot.volume);
 }
 
-/* Two packed messages in a row are read as one. A load would also apply the renames that are still pending. */
+/* Two packed messages in a row are read as one. A load would replace the recorded names. */
 static int store_consistency(struct sql *sql, const struct snapshot_target *target, const char *consistency,
                              struct error *err)
 {
@@ -289,9 +305,12 @@ static void link_snapshot(const struct snapshot_target *target)
 
 /* ---- snapshots.schedule ---- */
 
-static bool schedules_volumes(const struct instance *instance)
+#define SCHEDULED_VOLUMES_KEY "snapshots.schedule.disk_volumes"
+
+static const char *scheduled_mode(const struct instance *instance)
 {
-    return str_eq(settings_get(&instance->expanded.config, "snapshots.schedule.disk_volumes"), "all-exclusive");
+    const char *mode = settings_get(&instance->expanded.config, SCHEDULED_VOLUMES_KEY);
+    return mode != NULL ? mode : "";
 }
 
 static const ProtobufCMessage *scheduled_request(const struct instance *instance, struct arena *arena)
@@ -304,7 +323,7 @@ static const ProtobufCMessage *scheduled_request(const struct instance *instance
     covey__v1__create_instance_snapshot_request__init(request);
     request->instance = (char *)instance->name;
     request->project = (char *)instance->project;
-    request->disk_volumes_mode = schedules_volumes(instance) ? "all-exclusive" : "";
+    request->disk_volumes_mode = (char *)scheduled_mode(instance);
     return &request->base;
 }
 
@@ -330,8 +349,7 @@ static struct timetable timetable = {.event = "snapshots.schedule",
 void snapshot_at_start(struct op *op, const struct instance *instance)
 {
     const char *schedule = settings_get(&instance->expanded.config, "snapshots.schedule");
-    const struct snapshot_request request = {
-        .project = instance->project, .object = instance->name, .with_companions = schedules_volumes(instance)};
+    struct snapshot_request request = {.project = instance->project, .object = instance->name};
     struct error err = ERROR_INIT;
     if (str_empty(schedule) || !schedule_at_start(schedule)) {
         return;
@@ -339,7 +357,8 @@ void snapshot_at_start(struct op *op, const struct instance *instance)
     struct schedule_result result = {.key = "snapshots.schedule",
                                      .project = instance->project,
                                      .url = instance_url(op_arena(op), "instances", instance->project, instance->name)};
-    if (snapshot_create_in_step(&instance_snapshot_owner, op, instance->id, &request, &err) != STATUS_OK) {
+    if (read_mode(SCHEDULED_VOLUMES_KEY, scheduled_mode(instance), &request, &err) != STATUS_OK ||
+        snapshot_create_in_step(&instance_snapshot_owner, op, instance->id, &request, &err) != STATUS_OK) {
         log_warn("snapshots.schedule", "instance=%s project=%s error=\"%s\"", instance->name, instance->project,
                  err.text);
         result.failure = err.text;
@@ -431,8 +450,7 @@ static int create_snapshot(struct rpc_call *call, const Covey__V1__CreateInstanc
                                       .object = request->instance,
                                       .name = request->name,
                                       .expires_at = request->expires_at};
-    if (attached_volumes_read_mode("disk_volumes_mode", request->disk_volumes_mode, &change.with_companions, err) !=
-            STATUS_OK ||
+    if (read_mode("disk_volumes_mode", request->disk_volumes_mode, &change, err) != STATUS_OK ||
         (request->stateful && prepare_stateful(&change, rpc_arena(call), err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -468,7 +486,7 @@ static int delete_snapshot(struct rpc_call *call, const Covey__V1__InstanceSnaps
 {
     struct snapshot_request change = {
         .project = project_or_default(request->project), .object = request->instance, .name = request->name};
-    if (attached_volumes_read_mode("disk-volumes", request->disk_volumes, &change.with_companions, err) != STATUS_OK) {
+    if (read_mode("disk-volumes", request->disk_volumes, &change, err) != STATUS_OK) {
         return (int)err->code;
     }
     return snapshot_delete(&instance_snapshot_owner, call, &change, response, err);

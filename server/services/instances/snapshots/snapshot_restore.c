@@ -1,4 +1,4 @@
-/* Restores an instance's root and configuration from a snapshot, and on request its custom volumes. A running instance
+/* Restores an instance's root, configuration and custom volumes from a snapshot. A running instance
  * is stopped and started again. Every step can be repeated, because the snapshot does not change. */
 #include "snapshot_restore.h"
 
@@ -35,8 +35,10 @@
 
 /* Empty arguments at the end are left out. */
 enum { ARG_INSTANCE, ARG_SNAPSHOT, ARG_RAN, ARG_VOLUMES, ARG_DISK_ONLY, ARG_COUNT };
-#define RUNS_FROM_STATE "state"       /* as ARG_RAN, instead of 0 or 1 */
-#define DEPENDENT_VOLUMES "dependent" /* as ARG_VOLUMES, instead of "volumes" for all */
+#define RUNS_FROM_STATE "state" /* as ARG_RAN, instead of 0 or 1 */
+/* As ARG_VOLUMES. */
+static const char *const STORED_MODES[] = {[VOLUMES_DEFAULT] = "own", [VOLUMES_ALL] = "volumes", [VOLUMES_ROOT] = ""};
+#define NO_VOLUMES "none" /* instead, for the default mode if the request has found no volume to roll back */
 #define OWNERS_KEY "volatile.last_state.idmap"
 
 struct restored { /* the instance after the restore */
@@ -46,7 +48,7 @@ struct restored { /* the instance after the restore */
     const char *kept; /* see protection_keys_keep() */
 };
 
-/* Chooses the snapshot's profiles. If one has been deleted, the instance keeps its current ones. */
+/* Chooses the record's profiles. If one from a backup is missing, the instance keeps its current ones. */
 static int choose_profiles(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
                            struct restored *out, struct error *err)
 {
@@ -173,13 +175,10 @@ static int compose_restored(struct sql *sql, const struct instance *now, const C
     return STATUS_OK;
 }
 
-/* The settings to restore. With `disk_only` they are the present ones, with the ID map of the snapshot's files. */
-static const Covey__V1__InstanceSnapshot *choose_settings(const struct instance *now, const struct snapshot *snapshot,
-                                                          bool disk_only, struct arena *arena)
+/* The present settings, with the ID map of the snapshot's files. */
+static const Covey__V1__InstanceSnapshot *present_settings(const struct instance *now, const struct snapshot *snapshot,
+                                                           struct arena *arena)
 {
-    if (!disk_only) {
-        return snapshot->was;
-    }
     struct instance kept = *now;
     struct settings was = {0};
     kept.own.config = (struct settings){0};
@@ -189,16 +188,29 @@ static const Covey__V1__InstanceSnapshot *choose_settings(const struct instance 
     return snapshot_describe_instance(&kept, arena);
 }
 
+/* *was is the settings to restore. */
+static int resolve_snapshot(struct sql *sql, const struct instance *now, const struct snapshot *snapshot,
+                            bool disk_only, struct arena *arena, struct resolved_snapshot *resolved,
+                            const Covey__V1__InstanceSnapshot **was, struct error *err)
+{
+    if ((disk_only ? snapshot_resolve_data : snapshot_resolve)(sql, now, snapshot, arena, resolved, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *was = disk_only ? present_settings(now, snapshot, arena) : resolved->was;
+    return STATUS_OK;
+}
+
 struct restoring {
     struct op *op;
     struct job *job; /* on the instance */
     int64_t instance_id, snapshot_id;
     bool ran; /* when the request arrived; a later run may find the instance stopped */
-    bool stateful, disk_only, with_volumes;
-    enum attached_volumes which; /* with_volumes */
+    bool stateful, disk_only;
+    enum volumes_mode mode;
     struct snapshot_companions volumes;
-    const char *shared; /* the dependent volumes that are left out, or NULL */
-    bool is_mixed;      /* some volumes may be restored while the root is not */
+    const char *unchanged; /* see attached_volumes_find_restorable() */
+    struct resolved_snapshot resolved;
+    bool is_mixed; /* some volumes may be restored while the root is not */
     struct snapshot_target target;
     struct instance *instance; /* these two are from the target's record */
     Covey__Internal__V1__InstanceSpec *spec;
@@ -219,25 +231,23 @@ static int read_restoring(struct sql *sql, void *ud, struct error *err)
     return snapshot_load(sql, in->instance_id, in->target.row.name, in->target.arena, &in->snapshot, err);
 }
 
-/* A dependent volume that another instance attaches is not tied to this one. Saved state needs all its volumes. */
-static bool skips_shared(enum attached_volumes which, bool stateful)
-{
-    return which == ATTACHED_DEPENDENT && !stateful;
-}
-
 static int read_allowed(struct sql *sql, void *ud, struct error *err)
 {
     struct restoring *in = ud;
-    const char **shared = skips_shared(in->which, in->stateful) ? &in->shared : NULL;
+    struct arena *arena = op_arena(in->op);
+    const Covey__V1__InstanceSnapshot *was = NULL;
     if (read_restoring(sql, in, err) != STATUS_OK ||
         data_guard_instance(sql, in->instance_id, LOSS_ROLLBACK, err) != STATUS_OK ||
-        (in->with_volumes &&
-         attached_volumes_find_restorable(sql, &in->target, in->which, shared, &in->volumes, err) != STATUS_OK)) {
-        return err->code;
+        resolve_snapshot(sql, in->instance, in->snapshot, in->disk_only, arena, &in->resolved, &was, err) !=
+            STATUS_OK) {
+        return (int)err->code;
     }
-    struct arena *arena = op_arena(in->op);
-    return compose_restored(sql, in->instance, choose_settings(in->instance, in->snapshot, in->disk_only, arena), true,
-                            arena, &in->next, err);
+    const struct volumes_restore volumes = {in->snapshot->name, in->mode, in->stateful};
+    if (attached_volumes_find_restorable(sql, &in->resolved, volumes, arena, &in->volumes, &in->unchanged, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    return compose_restored(sql, in->instance, was, true, arena, &in->next, err);
 }
 
 int instance_restore_settings(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
@@ -263,9 +273,16 @@ static int write_restored(struct sql *sql, void *ud, struct buf *result, struct 
     struct restoring *in = ud;
     struct arena *arena = op_arena(in->op);
     struct instance *now = NULL;
+    struct snapshot *snapshot = NULL;
+    const Covey__V1__InstanceSnapshot *was = NULL;
+    size_t count = 0;
+    /* An object may have been renamed or deleted while the data was restored. */
     if (instance_load_id(sql, in->instance_id, arena, &now, err) != STATUS_OK ||
-        instance_restore_settings(sql, now, choose_settings(now, in->snapshot, in->disk_only, arena), arena,
-                                  &in->next.kept, err) != STATUS_OK) {
+        snapshots_load(sql, &(struct snapshot_filter){.id = in->snapshot_id}, arena, &snapshot, &count, err) !=
+            STATUS_OK ||
+        resolve_snapshot(sql, now, count > 0 ? snapshot : in->snapshot, in->disk_only, arena, &in->resolved, &was,
+                         err) != STATUS_OK ||
+        instance_restore_settings(sql, now, was, arena, &in->next.kept, err) != STATUS_OK) {
         return err->code;
     }
     for (size_t i = 0; i < in->volumes.count; i++) {
@@ -319,8 +336,11 @@ static int restore_root(struct restoring *in, struct error *err)
     if (status == STATUS_OK && in->next.kept != NULL) {
         op_warn(in->op, "%s.", in->next.kept);
     }
-    if (status == STATUS_OK && in->shared != NULL) {
-        op_warn(in->op, "Dependent volumes that another instance attaches were not restored: %s.", in->shared);
+    if (status == STATUS_OK && in->resolved.kept != NULL) {
+        op_warn(in->op, "%s.", in->resolved.kept);
+    }
+    if (status == STATUS_OK && in->unchanged != NULL) {
+        op_warn(in->op, "These volumes keep their present data: %s.", in->unchanged);
     }
     return status;
 }
@@ -449,6 +469,14 @@ static int fail_mixed(struct restoring *in, struct error *err)
     return error_prefix(err, "The volumes may be only partly restored; repeat the restore before a start");
 }
 
+static enum volumes_mode read_stored_mode(const char *text)
+{
+    if (str_eq(text, STORED_MODES[VOLUMES_ROOT])) {
+        return VOLUMES_ROOT;
+    }
+    return str_eq(text, STORED_MODES[VOLUMES_ALL]) ? VOLUMES_ALL : VOLUMES_DEFAULT;
+}
+
 static int restore_run(struct op *op, struct error *err)
 {
     const Covey__V1__StringList *args =
@@ -464,11 +492,10 @@ static int restore_run(struct op *op, struct error *err)
     }
     in.ran = strcmp(args->values[ARG_RAN], "1") == 0;
     in.stateful = strcmp(args->values[ARG_RAN], RUNS_FROM_STATE) == 0;
-    in.with_volumes = args->n_values > ARG_VOLUMES && !str_empty(args->values[ARG_VOLUMES]);
-    in.which = in.with_volumes && str_eq(args->values[ARG_VOLUMES], DEPENDENT_VOLUMES) ? ATTACHED_DEPENDENT
-                                                                                       : ATTACHED_EXCLUSIVE;
+    const char *volumes = args->n_values > ARG_VOLUMES ? args->values[ARG_VOLUMES] : "";
+    in.mode = read_stored_mode(volumes);
     in.disk_only = args->n_values > ARG_DISK_ONLY;
-    in.is_mixed = in.with_volumes && op_taken_up(op);
+    in.is_mixed = in.mode != VOLUMES_ROOT && !str_eq(volumes, NO_VOLUMES) && op_taken_up(op);
     crash_point("restore:unlocked");
     AUTO(job_end) struct job *job = NULL;
     if (job_begin_one(JOB_RESTORE, in.instance_id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
@@ -495,32 +522,13 @@ const struct op_kind snapshot_restore_kind = {
 struct restore_request {
     struct arena *arena;
     const char *project, *instance, *snapshot, *if_match;
-    bool admin, stateful, disk_only, with_volumes;
-    bool root_only;      /* asked for by name, which leaves out the dependent volumes too */
-    bool has_dependents; /* set by the check */
+    bool admin, stateful, disk_only;
+    enum volumes_mode mode;
     struct instance *found;
     Covey__Internal__V1__InstanceSpec *spec;
     struct snapshot *found_snapshot;
+    struct snapshot_companions volumes;
 };
-
-static int check_volumes(struct sql *sql, struct restore_request *in, struct error *err)
-{
-    const struct snapshot_request request = {.project = in->project, .object = in->instance, .name = in->snapshot};
-    struct snapshot_target target = {.arena = in->arena};
-    const enum attached_volumes which = in->with_volumes ? ATTACHED_EXCLUSIVE : ATTACHED_DEPENDENT;
-    struct snapshot_companions found;
-    const char *shared = NULL;
-    if (in->root_only || (!in->with_volumes && !volumes_any_dependent(&in->found->expanded.devices))) {
-        return STATUS_OK;
-    }
-    if (snapshot_target_find(&instance_snapshot_owner, sql, &request, &target, err) != STATUS_OK ||
-        attached_volumes_find_restorable(sql, &target, which, skips_shared(which, in->stateful) ? &shared : NULL,
-                                         &found, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    in->has_dependents = !in->with_volumes && (found.count > 0 || shared != NULL);
-    return STATUS_OK;
-}
 
 static int check_stateful(struct sql *sql, const struct restore_request *in, struct error *err)
 {
@@ -532,9 +540,7 @@ static int check_stateful(struct sql *sql, const struct restore_request *in, str
                          "Snapshot \"%s\" is not stateful: restore it without \"stateful\"", in->snapshot);
     }
     if (start_protection_check(&in->found->expanded.config, err) != STATUS_OK ||
-        saved_state_check_identity(sql, in->found, in->found_snapshot->was, err) != STATUS_OK ||
-        (!in->with_volumes && attached_volumes_check_state_alone(in->found, in->found_snapshot, in->root_only,
-                                                                 in->arena, err) != STATUS_OK)) {
+        saved_state_check_identity(sql, in->found, in->found_snapshot->was, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (in->found->member_state == MEMBER_EVACUATED) {
@@ -543,16 +549,16 @@ static int check_stateful(struct sql *sql, const struct restore_request *in, str
     return STATUS_OK;
 }
 
-/* The snapshot's configuration may name a network or a volume that has been deleted since. */
-static int check_settings(struct sql *sql, const struct restore_request *in, struct error *err)
+/* The snapshot's configuration may violate today's restrictions or quotas. */
+static int check_settings(struct sql *sql, const struct restore_request *in, const Covey__V1__InstanceSnapshot *was,
+                          struct error *err)
 {
     struct restored next;
-    const Covey__V1__InstanceSnapshot *was = choose_settings(in->found, in->found_snapshot, in->disk_only, in->arena);
     const int status = compose_restored(sql, in->found, was, in->admin, in->arena, &next, err);
     if (status == STATUS_OK || in->disk_only || in->stateful) {
         return status;
     }
-    const Covey__V1__InstanceSnapshot *present = choose_settings(in->found, in->found_snapshot, true, in->arena);
+    const Covey__V1__InstanceSnapshot *present = present_settings(in->found, in->found_snapshot, in->arena);
     if (compose_restored(sql, in->found, present, in->admin, in->arena, &next, ERROR_IGNORED) != STATUS_OK) {
         return status;
     }
@@ -570,9 +576,17 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
     if (!str_empty(in->if_match) && etag_check(in->if_match, instance_etag(in->found, in->arena), err) != STATUS_OK) {
         return (int)err->code;
     }
+    const struct volumes_restore volumes = {in->snapshot, in->mode, in->stateful};
+    struct resolved_snapshot resolved;
+    const Covey__V1__InstanceSnapshot *was = NULL;
+    const char *unchanged = NULL;
     if (data_guard_instance(sql, in->found->id, LOSS_ROLLBACK, err) != STATUS_OK ||
-        (in->stateful && check_stateful(sql, in, err) != STATUS_OK) || check_settings(sql, in, err) != STATUS_OK ||
-        check_volumes(sql, in, err) != STATUS_OK) {
+        (in->stateful && check_stateful(sql, in, err) != STATUS_OK) ||
+        resolve_snapshot(sql, in->found, in->found_snapshot, in->disk_only, in->arena, &resolved, &was, err) !=
+            STATUS_OK ||
+        attached_volumes_find_restorable(sql, &resolved, volumes, in->arena, &in->volumes, &unchanged, err) !=
+            STATUS_OK ||
+        check_settings(sql, in, was, err) != STATUS_OK) {
         return err->code;
     }
     return instance_reachable(in->found, err);
@@ -588,20 +602,21 @@ int instance_restore(struct rpc_call *call, const Covey__V1__UpdateInstanceReque
     in.snapshot = slash != NULL ? slash + 1 : request->restore;
     in.stateful = request->stateful;
     in.disk_only = request->disk_only;
-    in.root_only = str_eq(request->restore_disk_volumes_mode, "root");
     in.if_match = request->if_match;
-    if (attached_volumes_read_mode("restore_disk_volumes_mode", request->restore_disk_volumes_mode, &in.with_volumes,
-                                   err) != STATUS_OK) {
+    if (attached_volumes_read_mode("restore_disk_volumes_mode", request->restore_disk_volumes_mode, &in.mode, err) !=
+        STATUS_OK) {
         return (int)err->code;
     }
     const int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_request, &in, NULL, err);
-    char *values[ARG_COUNT] = {"", "", "0", in.with_volumes ? "volumes" : "", in.disk_only ? "disk" : ""};
+    char *values[ARG_COUNT] = {"", "", "0", (char *)STORED_MODES[in.mode], in.disk_only ? "disk" : ""};
     if (checks == STATUS_OK) {
         values[ARG_INSTANCE] = arena_printf(in.arena, "%" PRId64, in.found->id);
         values[ARG_SNAPSHOT] = arena_printf(in.arena, "%" PRId64, in.found_snapshot->id);
         values[ARG_RAN] = code_alive(instance_live_status(in.found, in.spec, in.arena)) ? "1" : "0";
         values[ARG_RAN] = in.stateful ? RUNS_FROM_STATE : values[ARG_RAN];
-        values[ARG_VOLUMES] = in.has_dependents ? DEPENDENT_VOLUMES : values[ARG_VOLUMES];
+        if (in.mode == VOLUMES_DEFAULT && in.volumes.count == 0) {
+            values[ARG_VOLUMES] = NO_VOLUMES;
+        }
     }
     Covey__V1__StringList args = COVEY__V1__STRING_LIST__INIT;
     args.values = values;

@@ -352,15 +352,6 @@ static int refuse_own_name(const struct acl_subject *subject, void *ud, struct e
     return STATUS_OK;
 }
 
-static int resolves_to_acl(struct sql *sql, const struct reference_holder *holder, const void *ud, bool *same,
-                           struct error *err)
-{
-    int64_t project = 0;
-    const int status = find_owner(sql, holder->project, &project, err);
-    *same = project == *(const int64_t *)ud;
-    return status;
-}
-
 static int rename_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct acl_work *work = ud;
@@ -371,12 +362,7 @@ static int rename_write(struct sql *sql, void *ud, struct buf *result, struct er
         (now.count > 0 && acl_each_named_subject(now.acls[0], refuse_own_name, (void *)work->name, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    const struct reference_rename rename = {.kind = REFERENCE_ACL,
-                                            .name = work->name,
-                                            .new_name = work->new_name,
-                                            .resolves = resolves_to_acl,
-                                            .ud = &project};
-    if (references_rename(sql, &rename, err) != STATUS_OK) {
+    if (references_note_rename(sql, REFERENCE_ACL, id, err) != STATUS_OK) {
         return (int)err->code;
     }
     note_change(project, result);

@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 
 import { AskButton } from "../../components/dialog";
 import { notify } from "../../components/feedback";
-import { ALL_VOLUMES, OPTIONAL_NAME, volumesField } from "../../components/saved_states";
+import { OPTIONAL_NAME, volumesField, volumesMode } from "../../components/saved_states";
 import { TargetInput } from "../../components/schedules";
 import { change, get } from "../../data/api";
 import { MACHINE, plural } from "../../data/format";
@@ -77,7 +77,7 @@ export function BulkActions({ targets }: { targets: Instance[] }): JSX.Element {
           await forAll(targets, (one) =>
             change<CreateInstanceSnapshotRequest>("POST", instanceUrl(one, "/snapshots"), {
               name,
-              disk_volumes_mode: volumes === ALL_VOLUMES && attachesVolumes(one.expanded_devices) ? volumes : undefined,
+              disk_volumes_mode: volumesMode(volumes),
             }),
           );
           notify(`Took ${plural(targets.length, "snapshot")}.`);

@@ -40,9 +40,9 @@ const INSTANCE_SNAPSHOT_KEYS: ScheduleKeys = {
   ...SNAPSHOT_KEYS,
   "snapshots.schedule.disk_volumes": {
     label: "Volumes in snapshots",
-    placeholder: "Default: only the root disk",
+    placeholder: "Default: also its own custom volumes",
     choices: [
-      [ALL_VOLUMES, "Also its own custom volumes"],
+      [ALL_VOLUMES, "Also read-only and per-member volumes"],
       ["root", "Only the root disk"],
     ],
   },
