@@ -34,7 +34,8 @@ struct reading {
 
 #define IS_SHARED "EXISTS (SELECT 1 FROM storage_pools o WHERE o.id = ?2 AND o." POOL_REMOTE ")"
 
-static int is_unprotected(struct sql *sql, const struct instance *instance, bool *unprotected, struct error *err)
+static int is_unprotected(struct sql *sql, const struct instance *instance, struct arena *arena, bool *unprotected,
+                          struct error *err)
 {
     struct backup_policy backups;
     int64_t has_copy = 0;
@@ -42,7 +43,7 @@ static int is_unprotected(struct sql *sql, const struct instance *instance, bool
     if (instance->ephemeral || settings_get(&instance->own.config, QUOTA_LEFT) != NULL) {
         return STATUS_OK;
     }
-    if (backup_policy_load_own(sql, instance, &backups, err) != STATUS_OK ||
+    if (backup_policy_load_own(sql, instance, arena, &backups, err) != STATUS_OK ||
         sql_get_int(sql, &has_copy, err,
                     "SELECT " IS_SHARED " OR EXISTS (SELECT 1 FROM instances_replicas"
                     " WHERE instance_id = ?1 AND snapshot_id = 0 AND node_id <> ?3)",
@@ -60,7 +61,7 @@ static int survey_instance(struct sql *sql, const struct instance *instance, Sur
     struct power power;
     bool unprotected = false;
     if (power_read(sql, instance->id, arena, &power, err) != STATUS_OK ||
-        is_unprotected(sql, instance, &unprotected, err) != STATUS_OK) {
+        is_unprotected(sql, instance, arena, &unprotected, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int64_t code = instance_status(the_daemon, instance->member, instance->project, instance->name, NULL);

@@ -68,11 +68,12 @@ int backup_check_driver(struct sql *sql, const char *pool, const char *needed, s
 
 /* ---- policy.c; policy.h has the rest ---- */
 struct backup_plan {               /* the backups.* keys that apply to an instance or a volume */
-    const char *schedule, *target; /* NULL if not set */
+    const char *schedule, *target; /* NULL if not set, and for backups on the member */
     struct retention keep;
     int64_t timing; /* the ID from which timetable_due() derives the time of "@daily" */
     bool without_snapshots;
 };
+/* By its keys alone, so without the target that a schedule implies. */
 struct backup_plan backup_plan_of_instance(const struct instance *instance);
 /* Inside a transaction. A volume that follows several instances gets the first one's plan, and keeps what any of them
  * would keep. */
@@ -82,7 +83,8 @@ int backup_plan_of(struct sql *sql, const struct backup_owner *owner, struct are
 /* ---- schedule.c ---- */
 extern struct timetable backup_instance_timetable, backup_volume_timetable;
 void backups_scheduled(void); /* each round of the sweep */
-/* The requests that the schedules send: CreateInstanceBackup and CreateVolumeBackup. */
+/* The requests that the schedules send: CreateInstanceBackup and CreateVolumeBackup. The first is for an instance that
+ * names its target. */
 struct volume_policy;
 const ProtobufCMessage *backup_scheduled_request(const struct instance *instance, struct arena *arena);
 const ProtobufCMessage *backup_scheduled_volume_request(const struct volume_policy *one, struct arena *arena);

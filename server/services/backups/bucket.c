@@ -2,10 +2,12 @@
 #include "bucket.h"
 
 #include "backups.h"
+#include "proto/core/hint.h"
 #include "proto/core/json_text.h"
 #include "restic.h"
 #include "server/agent/images/download.h"
 #include "server/model/backups/encryption_keys.h"
+#include "server/model/backups/target_reference.h"
 #include "server/model/keys/server_keys.h"
 #include "server/model/syntax.h"
 #include "target_checks.h"
@@ -190,6 +192,11 @@ int bucket_of_target(const char *name, struct arena *arena, struct bucket *out, 
 {
     if (str_empty(name)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The name of the backup target must not be empty");
+    }
+    if (target_reference_is_removed(name)) {
+        error_because(err, CAUSE_NO_BACKUP_TARGET, STATUS_NOT_FOUND, "Backup target \"%.*s\" was removed",
+                      (int)strcspn(name, "@"), name);
+        return error_hint(err, "name an existing target instead");
     }
     const struct settings keys = bucket_settings(name, arena);
     if (keys.count == 0) {

@@ -9,14 +9,14 @@
 enum backup_obstacle {
     BACKUP_OBSTACLE_NONE,        /* scheduled backups reach the target */
     BACKUP_OBSTACLE_NO_SCHEDULE, /* or one that is never due */
-    BACKUP_OBSTACLE_NO_TARGET,   /* they are files on the instance's member, without its volumes */
+    BACKUP_OBSTACLE_NO_TARGET,   /* they are files on the instance's member, with its own volumes */
     BACKUP_OBSTACLE_TARGET_GONE, /* they fail, because no target has that name */
     BACKUP_OBSTACLE_PROJECT,     /* they fail, because the project forbids backups */
 };
 
 struct volume_policy {
     struct volume *volume;
-    struct backup_plan plan; /* its own, or the instance's with the keys that the volume overrides */
+    struct backup_plan plan; /* its own, or the instance's with the keys that the volume overrides, or both merged */
     bool in_set;             /* it is a part of each scheduled backup of the instance */
 };
 
@@ -27,16 +27,16 @@ struct backup_policy {
     size_t volume_count;
 };
 
-/* `instance` may have keys and devices that are not stored yet. A volume without a schedule of its own goes with the
- * backups of every instance that attaches it. */
+/* `instance` may have keys and devices that are not stored yet. A volume goes with the backups of every instance that
+ * attaches it, unless its schedule is "@never" or it has another target. */
 int backup_policy_load(struct sql *sql, const struct instance *instance, struct arena *arena, struct backup_policy *out,
                        struct error *err);
 
 /* The same without the volumes. */
-int backup_policy_load_own(struct sql *sql, const struct instance *instance, struct backup_policy *out,
-                           struct error *err);
+int backup_policy_load_own(struct sql *sql, const struct instance *instance, struct arena *arena,
+                           struct backup_policy *out, struct error *err);
 
-/* A volume with all the ways in which it is backed up: its own schedule, or one for each instance that it follows. */
+/* A volume with all the ways in which it is backed up: its own schedule, and one for each instance that it follows. */
 struct scheduled_volume {
     struct volume *volume;
     struct volume_policy *ways;

@@ -22,9 +22,9 @@ static Covey__V1__BackupUpload *upload_to(const char *target, struct arena *aren
     return upload;
 }
 
-const ProtobufCMessage *backup_scheduled_request(const struct instance *instance, struct arena *arena)
+static const ProtobufCMessage *instance_request(const struct instance *instance, struct backup_plan plan,
+                                                struct arena *arena)
 {
-    const struct backup_plan plan = backup_plan_of_instance(instance);
     Covey__V1__CreateInstanceBackupRequest *request = arena_alloc(arena, sizeof *request);
     covey__v1__create_instance_backup_request__init(request);
     request->instance = (char *)instance->name;
@@ -35,6 +35,12 @@ const ProtobufCMessage *backup_scheduled_request(const struct instance *instance
     return &request->base;
 }
 
+const ProtobufCMessage *backup_scheduled_request(const struct instance *instance, struct arena *arena)
+{
+    return instance_request(instance, backup_plan_of_instance(instance), arena);
+}
+
+/* The queue keeps only the instance and the minute, and describe_instance() builds the request that is sent. */
 static int list_instances(struct sql *sql, struct timetable_round *round, struct error *err)
 {
     return instances_list_scheduled(sql, "backups.schedule", backup_scheduled_request, round, err);
@@ -54,13 +60,13 @@ static int describe_instance(struct sql *sql, struct arena *arena, struct timeta
     struct instance *one = NULL;
     struct backup_policy policy;
     if (instance_load_id(sql, entry->object, arena, &one, err) != STATUS_OK ||
-        backup_policy_load(sql, one, arena, &policy, err) != STATUS_OK) {
+        backup_policy_load_own(sql, one, arena, &policy, err) != STATUS_OK) {
         return forgive_deletion((int)err->code, err);
     }
     /* With another obstacle, the refusal of the request becomes a condition. */
     if (policy.obstacle != BACKUP_OBSTACLE_NO_SCHEDULE && one->phase == PHASE_CREATED) {
         *entry = (struct timetable_entry){
-            one->id, entry->minute, one->project, one->name, backup_scheduled_request(one, arena), one->member};
+            one->id, entry->minute, one->project, one->name, instance_request(one, policy.plan, arena), one->member};
     }
     return STATUS_OK;
 }

@@ -9,8 +9,8 @@
 #include "server/core/base/project.h"
 #include "server/model/backups/encryption_keys.h"
 #include "server/model/keys/spelling.h"
-#include "server/services/config/backup_keys.h"
 #include "server/services/config/retry.h"
+#include "server/services/config/target_references.h"
 #include <stdcountof.h>
 #include <string.h>
 
@@ -64,19 +64,25 @@ static void add_user(const struct users *in, const char *url)
     in->target->used_by[in->target->n_used_by++] = (char *)url;
 }
 
+#define USERS(table, column, implied)                                                                                  \
+    "(o.id IN (SELECT " column " FROM " table " WHERE key = ?1 AND value = ?2) OR ?3 AND o.id IN (" implied "))"
+
 static int read_users(struct sql *sql, void *ud, struct error *err)
 {
+    static const char query[] =
+        "SELECT 'instances', p.name, o.name, '' FROM instances o JOIN projects p ON p.id = o.project_id"
+        " WHERE " USERS("instances_config", "instance_id", TARGET_IMPLIED_INSTANCES) //
+        " UNION SELECT 'profiles', p.name, o.name, '' FROM profiles o JOIN projects p ON p.id = o.project_id"
+        " WHERE " USERS("profiles_config", "profile_id", TARGET_IMPLIED_PROFILES) //
+        " UNION SELECT 'volumes', p.name, o.name, s.name FROM storage_volumes o"
+        " JOIN storage_pools s ON s.id = o.storage_pool_id JOIN projects p ON p.id = o.project_id"
+        " WHERE " USERS("storage_volumes_config", "storage_volume_id", TARGET_IMPLIED_VOLUMES) " ORDER BY 1, 2, 3";
     const struct users *in = ud;
-    struct sql_stmt *s = sql_query(
-        sql,
-        "SELECT 'instances', p.name, o.name, '' FROM instances_config c JOIN instances o ON o.id = c.instance_id"
-        " JOIN projects p ON p.id = o.project_id WHERE c.key = ?1 AND c.value = ?2"
-        " UNION SELECT 'profiles', p.name, o.name, '' FROM profiles_config c JOIN profiles o ON o.id = c.profile_id"
-        " JOIN projects p ON p.id = o.project_id WHERE c.key = ?1 AND c.value = ?2"
-        " UNION SELECT 'volumes', p.name, o.name, s.name FROM storage_volumes_config c"
-        " JOIN storage_volumes o ON o.id = c.storage_volume_id JOIN storage_pools s ON s.id = o.storage_pool_id"
-        " JOIN projects p ON p.id = o.project_id WHERE c.key = ?1 AND c.value = ?2 ORDER BY 1, 2, 3",
-        "ss", TARGET_USERS_KEY, in->target->name);
+    const char *only = NULL;
+    if (target_find_only(sql, in->arena, &only, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *s = sql_query(sql, query, "sso", TARGET_KEY, in->target->name, str_eq(only, in->target->name));
     in->target->used_by = NULL;
     in->target->n_used_by = 0;
     while (sql_next(s)) {
@@ -85,7 +91,7 @@ static int read_users(struct sql *sql, void *ud, struct error *err)
                                         : url_format(in->arena, "/1.0/%s/%s", sql_text(s, 0), name);
         add_user(in, project_url(in->arena, url, project));
     }
-    if (str_eq(bucket_server_setting("backups.database.target", in->arena), in->target->name)) {
+    if (str_eq(bucket_server_setting(TARGET_DATABASE_KEY, in->arena), in->target->name)) {
         add_user(in, "/1.0");
     }
     return sql_done(s, err);
@@ -179,9 +185,7 @@ int target_store(struct rpc_call *call, const struct target_update *update, stru
         add_change(&request, arena_printf(arena, RETIRED_KEYS_PREFIX "%s", name), "", arena);
         request.forgetting_target = (char *)name;
     }
-    char *kept[] = {TARGET_USERS_KEY};
-    request.keep = kept;
-    request.n_keep = update->keeps_users ? countof(kept) : 0;
+    request.abandoned_target = (char *)(update->abandons_users ? name : "");
     const struct rpc_options options = {.request_id = rpc_request_id(call), .on_behalf_of = call};
     ProtobufCMessage *response = NULL;
     pthread_mutex_lock(&lock);
@@ -200,7 +204,7 @@ static int delete_backup_target(struct rpc_call *call, const Covey__V1__DeleteBa
 {
     struct arena *arena = rpc_arena(call);
     const struct target_update removal = {
-        .name = request->name, .before = bucket_settings(request->name, arena), .keeps_users = request->force};
+        .name = request->name, .before = bucket_settings(request->name, arena), .abandons_users = request->force};
     Target *target = NULL;
     if (show_target(request->name, arena, &target, err) != STATUS_OK) {
         return err->code == STATUS_NOT_FOUND ? config_accept_retry(call, err) : (int)err->code;

@@ -19,7 +19,7 @@ struct target_update {
     const char *name;
     struct settings before, after;
     const char *forgotten_keys; /* the retired encryption keys if they are to be deleted; otherwise NULL */
-    bool keeps_users;           /* the target may be removed although it is in use */
+    bool abandons_users;        /* the target may be removed although it is in use */
 };
 /* On the leader: replaces the keys, or returns ABORTED if they are no longer `before`. Blocks. */
 int target_store(struct rpc_call *call, const struct target_update *update, struct error *err);

@@ -4,6 +4,7 @@
 #include "proto/core/hint.h"
 #include "proto/core/json_text.h"
 #include "server/model/backups/encryption_keys.h"
+#include "target_references.h"
 #include <stdcountof.h>
 #include <string.h>
 
@@ -33,7 +34,7 @@ static bool lacks_key(const json_t *config, const char *target, struct arena *ar
 static int check_unused(struct sql *sql, const struct backup_keys_change *change, const char *target, struct error *err)
 {
     int64_t users = 0;
-    if (change->keeps_users || !is_complete(change->before, target, change->arena) ||
+    if (str_eq(target, change->abandoned) || !is_complete(change->before, target, change->arena) ||
         is_complete(change->after, target, change->arena)) {
         return STATUS_OK;
     }
@@ -41,18 +42,18 @@ static int check_unused(struct sql *sql, const struct backup_keys_change *change
                     "SELECT EXISTS (SELECT 1 FROM instances_config WHERE key = ?1 AND value = ?2)"
                     " OR EXISTS (SELECT 1 FROM profiles_config WHERE key = ?1 AND value = ?2)"
                     " OR EXISTS (SELECT 1 FROM storage_volumes_config WHERE key = ?1 AND value = ?2)",
-                    "ss", TARGET_USERS_KEY, target) != STATUS_OK) {
+                    "ss", TARGET_KEY, target) != STATUS_OK) {
         return (int)err->code;
     }
-    if (users == 0 && !str_eq(json_text(change->after, "backups.database.target"), target)) {
+    if (users == 0 && !str_eq(json_text(change->after, TARGET_DATABASE_KEY), target)) {
         return STATUS_OK;
     }
     error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
                   "Backup target \"%.64s\" is in use, and needs a directory, or url, bucket, access_key and secret_key",
                   target);
-    return error_hint(err, "keep those keys, or first unset %s",
-                      users > 0 ? TARGET_USERS_KEY " on the instances, profiles and volumes that use it"
-                                : "backups.database.target");
+    return error_hint(err, "keep those keys, or first %s",
+                      users > 0 ? "set another " TARGET_KEY " on the instances, profiles and volumes that use it"
+                                : "unset " TARGET_DATABASE_KEY);
 }
 
 /* A target from before version 0.6 may lack the key already. It keeps working, and a condition reports it. */
@@ -112,6 +113,40 @@ static int retire_keys(struct sql *sql, const struct backup_keys_change *change,
                     name, kept);
 }
 
+static bool has_any_key(const json_t *config, const char *target, struct arena *arena)
+{
+    const char *prefix = arena_printf(arena, TARGET_PREFIX "%s.", target), *key = NULL;
+    const json_t *value = NULL;
+    json_object_foreach((json_t *)config, key, value)
+    {
+        if (str_prefix(key, prefix) && strchr(key + strlen(prefix), '.') == NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int end_if_removed(struct sql *sql, const struct backup_keys_change *change, const char *target,
+                          struct error *err)
+{
+    if (!has_any_key(change->before, target, change->arena) || has_any_key(change->after, target, change->arena)) {
+        return STATUS_OK;
+    }
+    return target_references_end(sql, target, change->arena, err);
+}
+
+static int pin_former_only(struct sql *sql, const struct backup_keys_change *change, struct error *err)
+{
+    const char *only = NULL;
+    if (change->only_before == NULL) {
+        return STATUS_OK;
+    }
+    if (target_find_only(sql, change->arena, &only, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return str_eq(only, change->only_before) ? STATUS_OK : target_references_pin(sql, change->only_before, err);
+}
+
 /* Adds the targets that have a key in `config` with another value in `other`. */
 static void add_changed_targets(json_t *targets, const json_t *config, const json_t *other)
 {
@@ -139,10 +174,14 @@ int backup_keys_guard(struct sql *sql, const struct backup_keys_change *change, 
     const json_t *unused = NULL;
     add_changed_targets(targets, change->before, change->after);
     add_changed_targets(targets, change->after, change->before);
+    if (pin_former_only(sql, change, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     json_object_foreach(targets, target, unused)
     {
         if (check_unused(sql, change, target, err) != STATUS_OK || check_has_key(change, target, err) != STATUS_OK ||
-            check_format(change, target, err) != STATUS_OK || retire_keys(sql, change, target, err) != STATUS_OK) {
+            check_format(change, target, err) != STATUS_OK || retire_keys(sql, change, target, err) != STATUS_OK ||
+            end_if_removed(sql, change, target, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -4,6 +4,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/login_lifetime.h"
 #include "backup_keys.h"
+#include "target_references.h"
 #include "receivers.h"
 #include "server.h"
 
@@ -105,10 +106,10 @@ static int check_receivers(struct sql *sql, const struct set *in, struct error *
     return STATUS_OK;
 }
 
-static int guard_backup_keys(struct sql *sql, const struct set *in, const json_t *before, struct error *err)
+static int guard_backup_keys(struct sql *sql, const struct set *in, const json_t *before, const char *only_target, struct error *err)
 {
     json_auto_t *after = read_global(sql, err);
-    const struct backup_keys_change change = {before, after, in->request->forgetting_target, is_named(in->request, TARGET_USERS_KEY), in->arena};
+    const struct backup_keys_change change = {before, after, in->request->forgetting_target, in->request->abandoned_target, only_target, in->arena};
     return after != NULL ? backup_keys_guard(sql, &change, err) : (int)err->code;
 }
 
@@ -122,6 +123,7 @@ static int set_write(struct sql *sql, void *ud, struct buf *result, struct error
 {
     const struct set *in = ud;
     int64_t before = 0, after = 0, login_seconds = 0;
+    const char *only_target = NULL;
     json_t *now = read_global(sql, err);
     if (now == NULL) {
         return err->code;
@@ -129,6 +131,7 @@ static int set_write(struct sql *sql, void *ud, struct buf *result, struct error
     int status = check_etag(in, now, err);
     status = status == STATUS_OK ? config_bytes(sql, &before, err) : status;
     status = status == STATUS_OK ? login_lifetime_read(sql, &login_seconds, err) : status;
+    status = status == STATUS_OK ? target_find_only(sql, in->arena, &only_target, err) : status;
     for (size_t i = 0; i < in->request->n_config && status == STATUS_OK; i++) {
         status = set_one(sql, now, in->request->config[i]->key, in->request->config[i]->value, in->request->replace, err);
     }
@@ -139,7 +142,7 @@ static int set_write(struct sql *sql, void *ud, struct buf *result, struct error
             status = set_one(sql, now, key, "", false, err);
         }
     }
-    status = status == STATUS_OK ? guard_backup_keys(sql, in, now, err) : status;
+    status = status == STATUS_OK ? guard_backup_keys(sql, in, now, only_target, err) : status;
     json_decref(now);
     status = status == STATUS_OK ? check_receivers(sql, in, err) : status;
     status = status == STATUS_OK ? login_lifetime_apply(sql, login_seconds, err) : status;

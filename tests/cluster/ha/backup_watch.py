@@ -184,7 +184,7 @@ def missed_backups_are_made_up_once() -> None:
         wait_until(lambda: not sql(member, "SELECT id FROM scheduled_runs WHERE start_at > 0 OR operation <> ''"),
                    SECONDS, "the end of the backups")
     member.covey("init", "--empty", "db", *HOURLY)
-    member.covey("init", "--empty", "local", "-c", "backups.schedule=0 * * * *")
+    member.covey("init", "--empty", "local", "-c", "backups.schedule=0 * * * *", "-c", "backups.target=@member")
     member.covey("init", "--empty", "later", "-c", "backups.target=off")
     member.covey("storage", "volume", "create", "default", "data", "backups.schedule=0 * * * *", "backups.target=off")
     member.covey("config", "set", "backups.database.schedule=0 * * * *", "backups.database.target=off")

@@ -141,9 +141,10 @@ def retention_keeps_the_last_rehearsed_backup() -> None:
 
 @test(240, cost="long")
 def retention_keeps_the_rehearsed_backup_of_a_volume() -> None:
-    """The volume has its own schedule, so it is in no set."""
+    """Only the volume has a schedule, so it is in no set."""
     member = start()
     create_web(member, "backups.rehearsal.command=grep -q orders /data/note", "backups.rehearsal.timeout=2")
+    member.covey("config", "unset", "web", "backups.schedule")
     member.covey("storage", "volume", "set", "default", "data", "backups.target=off", "backups.schedule=0 1 29 2 *",
                  "backups.keep=1")
     good = back_up(member, DATA, scheduled=True)

@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { apiUrl, change } from "../data/api";
+import { ON_MEMBER } from "../data/backup_targets";
 import { useResource } from "../data/resource";
 import { viewsServer } from "../data/roles";
 import {
@@ -94,7 +95,8 @@ export function ScheduleInput({ attributes, label, placeholder = "", value, onCh
 }
 
 /** Users without a role on the server cannot list the targets, so they type the name. */
-export function TargetInput({ attributes, placeholder = "", value, onChange }: ControlProps): JSX.Element {
+export function TargetInput(props: ControlProps & { others?: Choices }): JSX.Element {
+  const { attributes, placeholder = "", value, onChange, others = [] } = props;
   const known = useResource<BackupTarget[]>(viewsServer() ? apiUrl("/backup-targets", { recursion: 1 }) : "");
   const control = {
     ...attributes,
@@ -105,11 +107,18 @@ export function TargetInput({ attributes, placeholder = "", value, onChange }: C
     return <input {...control} placeholder={placeholder} autocomplete="off" />;
   }
   const choices = new Map(known.value?.map(({ name, location }) => [name, `${name} (${location})`]));
+  for (const [name, label] of others) {
+    choices.set(name, label);
+  }
   return (
     <select {...control}>
       <Options choices={[["", placeholder], ...(value && !choices.has(value) ? choices.set(value, value) : choices)]} />
     </select>
   );
+}
+
+function ScheduleTargetInput(props: ControlProps): JSX.Element {
+  return <TargetInput {...props} others={[[ON_MEMBER, "The member's disk"]]} />;
 }
 
 const YES_OR_NO: Choices = [
@@ -134,7 +143,11 @@ export function retentionKeys(prefix: string, usual: string): ScheduleKeys {
 export function backupKeys(unscheduled: string): ScheduleKeys {
   return {
     "backups.schedule": { label: "Create backups", control: ScheduleInput, placeholder: unscheduled },
-    "backups.target": { label: "Backup target", control: TargetInput, placeholder: "None: the member's disk" },
+    "backups.target": {
+      label: "Backup target",
+      control: ScheduleTargetInput,
+      placeholder: "Default: the only target, or else the member's disk",
+    },
     ...retentionKeys("backups.keep", "3"),
     "backups.snapshots": { label: "Include snapshots", choices: YES_OR_NO, placeholder: "Default: yes" },
   };

@@ -6,6 +6,7 @@ import { Empty, Loaded, Notice, Page, Search, Status } from "../components/basic
 import { Graph } from "../components/charts";
 import { type Order, SortHeader, type SortKey, compareKeys } from "../components/sorting";
 import { useWritable } from "../components/writable";
+import { backupTargetOf, useOnlyTarget } from "../data/backup_targets";
 import { endpointOf, usePorts } from "../data/exposures";
 import { capitalize, formatBytes, formatPercent, plural, MACHINE, typeName } from "../data/format";
 import { instanceKey, instances } from "../data/instances";
@@ -66,13 +67,13 @@ function statusOf(instance: Instance): string {
 }
 
 /** The copies that are set up to outlive the instance's host. The server knows whether they `fail` to do so. */
-function protectionOf(instance: Instance, pools: StoragePool[], fail: boolean): string {
+function protectionOf(instance: Instance, pools: StoragePool[], onlyTarget: string, fail: boolean): string {
   const { expanded_config: config, expanded_devices: devices } = instance;
   const pool = rootDisk(devices)?.[1].pool;
   const copies = [
     isSharedDriver(pools.find(({ name }) => name === pool)?.driver) && "shared storage",
     Number(config["replica.members"]) > 0 && "replicas",
-    config["backups.target"] && (config["backups.schedule"] ?? "@never") !== "@never" && "backups",
+    backupTargetOf(config, onlyTarget) && (config["backups.schedule"] ?? "@never") !== "@never" && "backups",
   ].filter(Boolean);
   if (copies.length === 0) {
     return "None";
@@ -86,6 +87,7 @@ function useEntries(
   measures?: Map<string, Usage>,
 ): Entry[] {
   const pools = usePools();
+  const onlyTarget = useOnlyTarget();
   const unprotected = useStatus()?.instances?.unprotected;
   return useMemo(() => {
     const failing = new Set(unprotected?.map(instanceKey));
@@ -96,12 +98,12 @@ function useEntries(
     }
     return [...(all.value ?? [])].map(([key, instance]) => ({
       instance,
-      protection: protectionOf(instance, pools, failing.has(key)),
+      protection: protectionOf(instance, pools, onlyTarget, failing.has(key)),
       exposed: endpoints.get(key) ?? [],
       tags: tagsOf(instance),
       measured: measures?.get(key),
     }));
-  }, [all, pools, unprotected, ports, measures]);
+  }, [all, pools, onlyTarget, unprotected, ports, measures]);
 }
 
 function matches({ instance, protection, exposed, tags, measured }: Entry, words: string[]): boolean {

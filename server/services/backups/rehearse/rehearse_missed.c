@@ -8,6 +8,7 @@
 #include "server/core/scheduler/results.h"
 #include "server/core/scheduler/run_queue.h"
 #include "server/model/keys/project_name.h"
+#include "server/services/backups/backups.h"
 
 /* In failures.h: the text is the schedule, and the time is when it was first seen, or the last one reported. */
 #define KNOWN_WORK "backups.rehearsal.known"
@@ -103,7 +104,7 @@ static int report_missed(struct sql *sql, const struct known *one, struct arena 
     if (covered >= one->missed) {
         return STATUS_OK;
     }
-    const char *target = settings_get(&instance->expanded.config, "backups.target");
+    const char *target = backup_plan_of_instance(instance).target;
     char date[TIME_TEXT_SIZE];
     time_text_utc(one->missed * 60, date);
     const struct schedule_result result = {

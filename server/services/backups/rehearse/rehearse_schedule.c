@@ -6,6 +6,7 @@
 #include "server/core/scheduler/run_queue.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/services/backups/ages.h"
+#include "server/services/backups/policy.h"
 
 enum {
     SWEEP_MS = 20000,
@@ -34,10 +35,15 @@ int backup_rehearsal_holds(struct sql *sql, const struct instance *instance, str
 
 /* ---- the timetable ---- */
 
-static void describe(const struct instance *instance, struct arena *arena, struct timetable_entry *entry)
+static int describe(struct sql *sql, const struct instance *instance, struct arena *arena,
+                    struct timetable_entry *entry, struct error *err)
 {
+    struct backup_policy policy;
+    if (backup_policy_load_own(sql, instance, arena, &policy, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     Covey__V1__RehearseBackupRequest *request = arena_alloc(arena, sizeof *request);
-    const char *target = settings_get(&instance->expanded.config, "backups.target");
+    const char *target = policy.plan.target;
     covey__v1__rehearse_backup_request__init(request);
     request->project = (char *)instance->project;
     request->instance = (char *)instance->name;
@@ -46,6 +52,7 @@ static void describe(const struct instance *instance, struct arena *arena, struc
     entry->name = instance->name;
     entry->request = &request->base;
     entry->member = -instance->member; /* a queue of its own, so that no backup waits for a rehearsal */
+    return STATUS_OK;
 }
 
 int rehearse__load_scheduled(struct sql *sql, struct arena *arena, struct instance **out, size_t *count,
@@ -86,10 +93,13 @@ static int list_due(struct sql *sql, struct timetable_round *round, struct error
         const struct instance *one = &instances[i];
         struct timetable_entry entry = {.object = one->id};
         entry.minute = rehearse__due(round, schedule_of(one, REHEARSAL_SCHEDULE_KEY), one->id, one->created_ns);
-        if (entry.minute != 0) {
-            describe(one, round->arena, &entry);
-            timetable_add(round, entry);
+        if (entry.minute == 0) {
+            continue;
         }
+        if (describe(sql, one, round->arena, &entry, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        timetable_add(round, entry);
     }
     return STATUS_OK;
 }
@@ -104,7 +114,7 @@ static int describe_waiting(struct sql *sql, struct arena *arena, struct timetab
         return status;
     }
     if (status == STATUS_OK && schedule_of(instance, REHEARSAL_SCHEDULE_KEY) != NULL) {
-        describe(instance, arena, entry);
+        return describe(sql, instance, arena, entry, err);
     }
     return STATUS_OK;
 }

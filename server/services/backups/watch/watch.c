@@ -114,7 +114,7 @@ static int read_instances(struct sql *sql, struct round *round, struct error *er
     if (sql_get_int(sql, &used, err,
                     "SELECT EXISTS (SELECT 1 FROM instances_config WHERE key = ?1)"
                     " OR EXISTS (SELECT 1 FROM profiles_config WHERE key = ?1)",
-                    "s", "backups.target") != STATUS_OK ||
+                    "s", "backups.schedule") != STATUS_OK ||
         (used != 0 && instances_load(sql, &(struct instance_filter){0}, true, &round->arena, &instances, &count, err) !=
                           STATUS_OK)) {
         return (int)err->code;
@@ -124,7 +124,7 @@ static int read_instances(struct sql *sql, struct round *round, struct error *er
         if (one->phase != PHASE_CREATED) {
             continue;
         }
-        if (backup_policy_load_own(sql, one, &policy, err) != STATUS_OK) {
+        if (backup_policy_load_own(sql, one, &round->arena, &policy, err) != STATUS_OK) {
             return (int)err->code;
         }
         const struct backup_age age = {
