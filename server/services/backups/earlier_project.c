@@ -226,37 +226,42 @@ static int64_t created_ns_in(const json_t *configuration, const struct stored_na
     return 0;
 }
 
-/* The restore reports a backup that cannot be read. */
-static bool is_of_earlier_project(const struct restored_object *object, const json_t *configuration, uint64_t epoch,
-                                  struct arena *arena)
+/* Returns the kind of namesake whose backup the object has got, or NULL if it is the object's own. The restore reports
+ * a backup that cannot be read. */
+static const char *find_namesake(const struct restored_object *object, const json_t *configuration, uint64_t epoch,
+                                 struct arena *arena)
 {
     const struct project_identity project = identity_in(configuration, object->name.project);
+    const int64_t created_ns = created_ns_in(configuration, &object->name);
     struct error why = ERROR_INIT;
     struct bucket bucket;
     struct source source;
-    if (project.id == 0 || bucket_of_target(object->backup->target, arena, &bucket, &why) != STATUS_OK ||
-        read_source(&bucket, object->backup, arena, &source, &why) != STATUS_OK) {
-        return false;
+    if (bucket_of_target(object->backup->target, arena, &bucket, &why) != STATUS_OK ||
+        read_source(&bucket, object->backup, arena, &source, &why) != STATUS_OK || source.origin_ns == created_ns) {
+        return NULL;
     }
-    return is_foreign(object->backup, source.project_id, &project, epoch) &&
-           source.origin_ns != created_ns_in(configuration, &object->name);
+    if (project.id != 0 && is_foreign(object->backup, source.project_id, &project, epoch)) {
+        return arena_printf(arena, "project named %s", object->name.project);
+    }
+    return source.origin_ns > 0 && created_ns > 0 ? stored_kind_name(object->name.kind) : NULL;
 }
 
 void earlier_project_exclude(struct restore_choice *choice, const json_t *configuration, struct arena *arena)
 {
+    const uint64_t epoch = choice->configuration->name.epoch;
     for (size_t i = 0; i < choice->object_count; i++) {
         struct restored_object *object = &choice->objects[i];
-        if (!object->is_predecessor ||
-            !is_of_earlier_project(object, configuration, choice->configuration->name.epoch, arena)) {
+        const char *namesake = object->is_predecessor ? find_namesake(object, configuration, epoch, arena) : NULL;
+        if (namesake == NULL) {
             continue;
         }
         object->notes = (struct catalog_notes){0};
         catalog_note(&object->notes, false, arena,
                      arena_printf(arena,
-                                  "The backup under this name is from an earlier project named %s, and is not used. "
+                                  "The backup under this name is from an earlier %s, and is not used. "
                                   "If the present project's clients may read it, run \"covey backup restore %s %s "
                                   "NEW-NAME%s\" after this restore",
-                                  object->name.project, object->backup->target, advice_word(object->backup->key, arena),
+                                  namesake, object->backup->target, advice_word(object->backup->key, arena),
                                   project_option(object->name.project, arena)));
         object->backup = NULL;
         object->is_predecessor = false;

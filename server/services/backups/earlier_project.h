@@ -23,7 +23,8 @@ int earlier_project_continue(const struct recovery *recovery, struct error *err)
  * clients have access to the present one. Blocks. */
 int earlier_project_warn(struct recovery *recovery, struct error *err);
 
-/* Replaces such backups in the choice for a cluster by a note, unless the object was restored from them. Blocks. */
+/* Replaces such backups in the choice for a cluster by a note, unless the object was restored from them. Does the same
+ * for those of an earlier instance or volume of the name. Blocks. */
 void earlier_project_exclude(struct restore_choice *choice, const json_t *configuration, struct arena *arena);
 
 #endif

@@ -1,6 +1,5 @@
 """A restored instance gets its own volumes, whatever has happened to their names, and its snapshots stay usable."""
 import datetime
-import re
 
 from harness import Cluster, Member, main, needs_covey, test, wait_until
 from lost_hosts import NO_HEALING, bring_back, launch, lose, marks, start, volumes
@@ -49,11 +48,10 @@ def a_restored_cluster_follows_names_that_other_volumes_have_taken() -> None:
         "backup create off other default/rows")
     expected = {name: owners(old, name) for name in ("swapped", "renamed", "exchanged", "other")}
     old.stop()
-    warnings = new.covey("backup", "restore-cluster", "off").stderr
-    assert {name: owners(new, name) for name in expected} == expected
-    assert set(re.findall(r"Warning: instance (\w+)", warnings)) == {"exchanged", "bare"}, warnings
-    assert "instance exchanged: Volume default/rows was created after the instance's backup" in warnings, warnings
-    assert "instance bare: It attaches the volume default/gone, which it did not have" in warnings, warnings
+    result = new.covey("backup", "restore-cluster", "off", check=False)
+    assert {name: owners(new, name) for name in expected} == expected and owners(new, "bare") == {}
+    assert "instance bare: Volume default/gone of the backup does not exist" in result.stderr, result
+    assert "Warning: instance" not in result.stderr and "Failed" not in result.stderr, result
 
 
 @test(180)
@@ -72,9 +70,8 @@ def kept_volumes_are_found_after_a_rename() -> None:
     expected = {name: owners(member, name) for name in ("deleted", "present", "swapped", "shared", "exchanged")}
     run(member, "delete deleted swapped")
     for name in expected:
-        notes = member.covey("backup", "restore", "off", name, "--in-place", "--keep-volumes").stderr
+        member.covey("backup", "restore", "off", name, "--in-place", "--keep-volumes")
         assert owners(member, name) == expected[name], (name, owners(member, name))
-    assert "is now default/former" in notes, notes
 
 
 @test(300)
@@ -123,7 +120,7 @@ def a_restore_keeps_expired_snapshots_and_names_other_users() -> None:
     member, = create_servers(1)
     create(member, "web", "data")
     run(member, "config set web snapshots.expiry=15S", "storage volume set default data snapshots.expiry=15S",
-        "snapshot web old", "storage volume snapshot default data old", "backup create off web")
+        "snapshot web old --disk-volumes=root", "storage volume snapshot default data old", "backup create off web")
     assert "not in the backups" not in member.covey("info", "web").stdout
     warning = "that have expired since the backup are kept for one day: 1"
     wait_until(lambda: member.covey("backup", "restore", "off", "web", "copy", "--dry-run").stderr.count(warning) == 2,

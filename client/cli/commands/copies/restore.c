@@ -176,7 +176,6 @@ static int restore_volume(struct restore *run, const json_t *volume, const char 
 static int regain_addresses(struct restore *run, const json_t *instance, json_t *present, struct error *err)
 {
     json_t *address = NULL;
-    json_object_set(present, "project", json_object_get(instance, "project"));
     json_t *fixed = restore_own(run, json_deep_copy(present));
     const char *name = NULL;
     json_object_foreach(json_object_get(instance, "addresses"), name, address)
@@ -217,7 +216,10 @@ static int restore_instance(struct restore *run, const json_t *instance, const c
     if (present == NULL) {
         return (int)err->code;
     }
-    restore_compare_volumes(run, instance, present, label);
+    json_object_set(present, "project", json_object_get(instance, "project"));
+    if (restore_compare_volumes(run, instance, present, label, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return regain_addresses(run, instance, present, err);
 }
 

@@ -85,14 +85,16 @@ size_t restore_print_plan(struct restore *run);
  * this cluster as "path", and that in the old one as "old_path". */
 void restore_name_volumes(struct restore *run);
 void restore_warn_of_new_name(const json_t *object, const char *label);
-/* A new object with today's POOL/NAME by the former one, for the volumes that an instance of the plan can attach. */
+/* A new object with today's POOL/NAME by the former one, for the renamed and the attached volumes of an instance. */
 json_t *restore_renamed_volumes(struct restore *run, const json_t *instance);
 /* Whether the plan has a backup for the volume POOL/NAME that this instance can attach. */
 bool restore_has_volume(struct restore *run, const json_t *instance, const char *path);
 /* Whether an instance of this cluster attaches the volume POOL/NAME. */
 bool restore_attaches(const json_t *present, const char *path);
-/* Warns of each volume that was attached or detached after the instance's backup. `present` is the restored one. */
-void restore_compare_volumes(struct restore *run, const json_t *instance, const json_t *present, const char *label);
+/* Warns of each volume that was attached or detached after the instance's backup, and detaches those that had passed to
+ * another instance. `present` is the restored one, with its "project". */
+int restore_compare_volumes(struct restore *run, const json_t *instance, json_t *present, const char *label,
+                            struct error *err);
 
 /* ---- restore_omissions.c ---- */
 /* Returns why an instance or a volume of the configuration needs no backup, or NULL. */

@@ -4,6 +4,8 @@
 
 #include "client/cli/core/output.h"
 #include "client/cli/core/terminal.h"
+#include "proto/core/time_units.h"
+#include "server/model/backups/bucket_rules.h"
 #include "server/model/devices/volume_source.h"
 #include <string.h>
 
@@ -114,6 +116,28 @@ static bool had_name(const json_t *volume, const char *path)
     return false;
 }
 
+/* Whether any instance attached the volume at the end of the old cluster. */
+static bool had_user(const struct restore *run, const json_t *volume)
+{
+    const json_t *one = NULL;
+    size_t i = 0;
+    json_array_foreach(json_object_get(run->configuration, "instances"), i, one)
+    {
+        if (had_disk(one, json_text(volume, "old_path")) &&
+            can_attach(one, project_of_volumes(run, json_text(one, "project")), volume)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_later_than_backup(struct restore *run, const json_t *instance, const json_t *volume)
+{
+    struct stored_name backup = {0};
+    return stored_parse(json_text(json_object_get(instance, "backup"), "key"), &run->arena, &backup) &&
+           json_integer_value(json_object_get(volume, "created_ns")) / NS_PER_MS > backup.created_ms;
+}
+
 /* How well a volume fits the POOL/NAME in an instance's backup; 0 if it is out of the question. What the instance
  * attached last weighs most, because it may have exchanged a volume for another of the same name. */
 static int fit_of(struct restore *run, const json_t *instance, const json_t *volume, const char *path)
@@ -129,6 +153,10 @@ static int fit_of(struct restore *run, const json_t *instance, const json_t *vol
                                                                  json_text(backup, "name")));
     if (is_in_set && !is_meant && !str_eq(last, path)) { /* it had already given the name up */
         return 0;
+    }
+    if (!is_meant && !had_disk(instance, last) &&
+        (had_user(run, volume) || is_later_than_backup(run, instance, volume))) {
+        return 0; /* it has only taken the name */
     }
     return (str_eq(last, path) ? HAS_NAME : HAD_NAME) + (is_meant ? IS_MEANT : 0) +
            (had_disk(instance, last) ? WAS_ATTACHED : 0);
@@ -148,7 +176,8 @@ static void add_renamed(struct restore *run, const json_t *instance, const json_
             best_fit = fit;
         }
     }
-    if (best != NULL && !str_eq(json_text(best, "path"), path)) {
+    /* The server recognizes the volume in the backup by itself, but not one that the instance has got instead. */
+    if (best != NULL && (!str_eq(json_text(best, "path"), path) || had_disk(instance, json_text(best, "old_path")))) {
         json_object_set_new(renamed, path, json_string(json_text(best, "path")));
     }
 }
@@ -174,7 +203,7 @@ json_t *restore_renamed_volumes(struct restore *run, const json_t *instance)
     size_t i = 0, k = 0;
     json_array_foreach(candidates, i, one)
     {
-        if (json_object_get(one, "namesake_location") != NULL) {
+        if (json_object_get(one, "namesake_location") != NULL || had_disk(instance, json_text(one, "old_path"))) {
             add_renamed(run, instance, candidates, json_text(one, "old_path"), renamed);
         }
         json_array_foreach(json_object_get(one, "former_names"), k, name)
@@ -199,26 +228,46 @@ bool restore_has_volume(struct restore *run, const json_t *instance, const char 
     return has;
 }
 
+static bool device_attaches(const json_t *device, const char *path)
+{
+    const char *pool = json_text(device, "pool");
+    return str_prefix(path, pool) && path[strlen(pool)] == '/' &&
+           volume_source_names(json_text(device, "source"), path + strlen(pool) + 1);
+}
+
 bool restore_attaches(const json_t *present, const char *path)
 {
     const json_t *device = NULL;
     const char *name = NULL;
     json_object_foreach(json_object_get(present, "expanded_devices"), name, device)
     {
-        const char *pool = json_text(device, "pool");
-        if (str_prefix(path, pool) && path[strlen(pool)] == '/' &&
-            volume_source_names(json_text(device, "source"), path + strlen(pool) + 1)) {
+        if (device_attaches(device, path)) {
             return true;
         }
     }
     return false;
 }
 
-void restore_compare_volumes(struct restore *run, const json_t *instance, const json_t *present, const char *label)
+/* A device of type "none" also hides one that a profile provides. */
+static void hide_devices(json_t *present, const char *path)
+{
+    json_t *device = NULL;
+    const char *name = NULL;
+    json_object_foreach(json_object_get(present, "expanded_devices"), name, device)
+    {
+        if (device_attaches(device, path)) {
+            json_object_set_new(json_object_get(present, "devices"), name, json_pack("{s:s}", "type", "none"));
+        }
+    }
+}
+
+int restore_compare_volumes(struct restore *run, const json_t *instance, json_t *present, const char *label,
+                            struct error *err)
 {
     if (json_object_get(instance, "disks") == NULL) { /* in a configuration of version 0.4 */
-        return;
+        return STATUS_OK;
     }
+    bool has_changed = false;
     json_t *candidates = attachable_volumes(run, instance), *one = NULL;
     size_t i = 0;
     json_array_foreach(candidates, i, one)
@@ -230,6 +279,11 @@ void restore_compare_volumes(struct restore *run, const json_t *instance, const 
                          "Warning: %s: It had the volume %s in the old cluster, but does not attach it here. Attach "
                          "that with \"covey storage volume attach\"\n",
                          label, path);
+        } else if (has && !had && had_user(run, one)) {
+            hide_devices(present, path);
+            has_changed = true;
+            line_fprintf(stderr, "Warning: %s: The volume %s is detached, because it had passed to another instance\n",
+                         label, path);
         } else if (has && !had) {
             line_fprintf(stderr,
                          "Warning: %s: It attaches the volume %s, which it did not have at the end of the old cluster. "
@@ -238,4 +292,5 @@ void restore_compare_volumes(struct restore *run, const json_t *instance, const 
         }
     }
     json_decref(candidates);
+    return has_changed ? restore_change(run, "Instances/UpdateInstance", json_incref(present), err) : STATUS_OK;
 }

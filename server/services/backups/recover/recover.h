@@ -6,7 +6,7 @@
  *   recover_missing.c   creates a missing project, networks and ACLs again, before the operation
  *   recover_lost.c      gives up the objects to replace if their member is offline
  *   recover_identity.c  passes their IDs and addresses on to the restored objects
- *   recover_renamed.c   finds the volumes to keep under their present names
+ *   recover_volumes.c   finds the present volumes that stand for those in the backup, and maps them
  *   recover_plan.c      decides the member, and what happens to each object
  *   recover_settings.c  adapts the instance's settings to the cluster as it is now
  *   recover_store.c     the one transaction that creates or replaces all objects
@@ -24,6 +24,7 @@
 #include "server/services/backups/restore.h"
 #include "server/services/instances/create/create.h"
 #include "server/services/snapshots/rows.h"
+#include "server/services/volumes/bindings.h"
 
 enum recovery_action {
     RECOVERY_OMIT, /* the instance loses the devices that attach the volume */
@@ -35,20 +36,23 @@ enum recovery_action {
 struct recovery_volume {
     const char *former_pool, *former_name; /* as in the backup */
     struct stored_name wanted;             /* what the catalog was asked for; `name` is NULL if it was not */
-    int64_t own_id;              /* for keep_volumes: its row, if the backup is from this database; otherwise 0 */
-    const struct stored *backup; /* NULL if there is none */
-    int64_t data_bytes;          /* 0 if unknown */
-    bool of_set;                 /* it was backed up together with the instance */
-    int64_t origin_ns;           /* see stored_origin_ns() */
-    const char *driver;          /* see backup_needed_driver() */
+    int64_t own_id;                        /* its row, if the backup is from this database; otherwise 0 */
+    const struct stored *backup;           /* NULL if there is none */
+    int64_t data_bytes;                    /* 0 if unknown */
+    bool of_set;                           /* it was backed up together with the instance */
+    int64_t origin_ns;                     /* see stored_origin_ns() */
+    const char *directory;                 /* the existing directory that it showed, or NULL */
+    const char *driver;                    /* see backup_needed_driver() */
     struct volume_import import; /* the plan sets `place`, and leaves out the snapshots that are not restored */
 
     /* The plan. */
     enum recovery_action action;
-    struct volume *present; /* NULL if the place is free */
-    int64_t lost_id;        /* of the volume that is given up to free the place, or 0 */
-    bool had_contents;      /* that volume is in backup_contents */
-    struct volume next;     /* with a new ID on disk */
+    struct volume *present;  /* the existing one that stands for it, or NULL */
+    int64_t lost_id;         /* of the volume that is given up to free the place, or 0 */
+    bool had_contents;       /* that volume is in backup_contents */
+    struct lost_disk *disks; /* that were bound to it */
+    size_t disk_count;
+    struct volume next; /* with a new ID on disk */
     Covey__Internal__V1__VolumeSpec *spec;
     struct transfer transfer;
 };
@@ -170,6 +174,8 @@ int recovery__plan_request(struct rpc_call *call, struct recovery *recovery, Cov
 /* ---- recover_lost.c ---- */
 /* Whether the member is not among `online`, and the operation does not wait for it. */
 bool recovery__is_lost(const struct recovery *recovery, uint64_t member);
+/* Whether the recovery does without the data on the member. */
+bool recovery__is_given_up(const struct recovery *recovery, uint64_t member);
 /* Returns the entry of `lost.volumes` with this ID, or NULL. */
 const struct volume *recovery__lost_volume(const struct recovery *recovery, int64_t id);
 /* Inside a transaction: sets `lost`. */
@@ -198,15 +204,15 @@ int recovery__insert_volume(struct sql *sql, struct recovery_volume *part, struc
 int recovery__insert_instance(struct sql *sql, const struct recovery *recovery, const char *operation,
                               struct error *err);
 
-/* ---- recover_renamed.c: inside a transaction ---- */
-/* Whether the instance to replace attaches a volume of this pool and name. */
-bool recovery__attaches(const struct recovery *recovery, const struct volume *volume);
-/* For keep_volumes: changes the pool and the name of `place` from those in the backup to the present ones. */
-int recovery__follow_rename(struct sql *sql, const struct recovery *recovery, const struct recovery_volume *part,
-                            struct volume_filter *place, struct error *err);
-/* Adds a note if the instance gets another volume than its own, which still exists. */
-int recovery__note_rename(struct sql *sql, struct recovery *recovery, const struct recovery_volume *part,
-                          struct error *err);
+/* ---- recover_volumes.c ---- */
+/* Inside a transaction: sets *out to the volume that stands for one of the instance's in the backup, or to NULL. While
+ * the recovery has no member, it searches all, and `preferred` decides between equals. */
+int recovery__find_present_volume(struct sql *sql, const struct recovery *recovery, const struct recovery_volume *part,
+                                  uint64_t preferred, struct volume **out, struct error *err);
+/* The volume that the instance gets, unless the part is left out. A new one has its ID once it is stored. */
+struct volume_ref recovery__result_of(const struct recovery_volume *part);
+/* From the volumes in the backup to those. */
+struct volume_map recovery__map(const struct recovery *recovery);
 
 /* ---- recover_plan.c ---- */
 /* Lists the volumes of this name on the member (0: on any). A missing pool has none. */

@@ -4,6 +4,7 @@
 #include "proto/core/hint.h"
 #include "proto/core/json_text.h"
 #include "server/core/base/project.h"
+#include "server/model/storage/nfs_rules.h"
 #include "server/services/backups/earlier_project.h"
 #include "server/services/backups/listing.h"
 #include "server/services/backups/rehearse/rehearse.h"
@@ -217,15 +218,35 @@ static const json_t *carried_volume(const json_t *dependencies, const struct rec
     return NULL;
 }
 
-static void identify_kept_volumes(struct recovery *recovery, const json_t *dependencies)
+/* Backups before version 0.6 lack the creation time of a volume that is not in their set. */
+static void identify_volume(const struct recovery *recovery, const json_t *carried, struct recovery_volume *volume)
 {
     const struct stored_name *made = stored_made_as(recovery->backup);
-    if (!str_eq(made->cluster, recovery->wanted.cluster) || made->epoch != recovery->wanted.epoch) {
+    const char *directory = json_text(json_object_get(carried, "config"), VOLUME_DIRECTORY_KEY);
+    if (str_eq(made->cluster, recovery->wanted.cluster) && made->epoch == recovery->wanted.epoch) {
+        volume->own_id = json_integer_value(json_object_get(carried, "id"));
+    }
+    if (volume->backup == NULL) {
+        volume->origin_ns = json_integer_value(json_object_get(carried, "created_ns"));
+    }
+    volume->directory = *directory != '\0' ? arena_strdup(recovery->arena, directory) : NULL;
+}
+
+/* A volume's own schedule can be more frequent than that of its instance. */
+static void note_later_backup(struct recovery *recovery, const struct recovery_volume *volume)
+{
+    struct stored **history = NULL, **of_instance = NULL;
+    if (volume->backup == NULL || !volume->of_set || str_empty(recovery->request->source) ||
+        recovery->before_ms != INT64_MAX ||
+        catalog_history(&recovery->catalog, &recovery->backup->name, &of_instance) == 0 ||
+        of_instance[0] != recovery->backup ||
+        catalog_history(&recovery->catalog, &volume->backup->name, &history) == 0) {
         return;
     }
-    for (size_t i = 0; i < recovery->volume_count; i++) {
-        struct recovery_volume *volume = &recovery->volumes[i];
-        volume->own_id = json_integer_value(json_object_get(carried_volume(dependencies, volume), "id"));
+    if (history[0]->order > volume->backup->order && history[0]->instance == NULL && history[0]->is_whole) {
+        recovery__note(recovery,
+                       "Volume %s/%s gets its data from the instant of the instance's backup. A later one is %s",
+                       volume->former_pool, volume->former_name, history[0]->key);
     }
 }
 
@@ -240,7 +261,6 @@ static int choose_volumes(struct recovery *recovery, const json_t *dependencies,
         }
     }
     if (recovery->volume_count == 0 || recovery->request->keep_volumes) {
-        identify_kept_volumes(recovery, dependencies);
         return STATUS_OK;
     }
     if (recovery__shares_volumes(common.name.project, &common.shares_default, err) != STATUS_OK ||
@@ -261,6 +281,7 @@ static int choose_volumes(struct recovery *recovery, const json_t *dependencies,
         if (choose_volume_backup(&in, volume, err) != STATUS_OK) {
             return (int)err->code;
         }
+        note_later_backup(recovery, volume);
     }
     return STATUS_OK;
 }
@@ -347,6 +368,9 @@ static int read_backups(struct recovery *recovery, struct error *err)
     int status = read_instance_backup(recovery, root, &dependencies, err);
     if (status == STATUS_OK) {
         status = request->disk ? describe_disk(recovery, root, err) : choose_volumes(recovery, dependencies, err);
+    }
+    for (size_t i = 0; i < recovery->volume_count && recovery->root != NULL; i++) {
+        identify_volume(recovery, carried_volume(dependencies, &recovery->volumes[i]), &recovery->volumes[i]);
     }
     json_decref(dependencies);
     return status;

@@ -1,11 +1,17 @@
 /* An object that is restored without its host stays the same object. It keeps its row ID, by which the targets file its
- * backups, and an instance keeps its addresses, which forwards, ACLs and other guests name. See recover.h. */
+ * backups. A volume keeps its other users, and an instance keeps its addresses, which forwards, ACLs and other guests
+ * name. See recover.h. */
 #include "recover.h"
 
 #include "server/services/instances/rules.h"
 
 struct former_address {
     int64_t network, ipv4;
+    const char *device;
+};
+
+struct lost_disk {
+    int64_t instance;
     const char *device;
 };
 
@@ -50,11 +56,25 @@ static int save_instance(struct sql *sql, struct recovery *recovery, struct erro
     return sql_done(row, err);
 }
 
+static int save_disks(struct sql *sql, struct recovery_volume *part, struct arena *arena, struct error *err)
+{
+    struct sql_stmt *row = sql_query(
+        sql, "SELECT instance_id, device FROM instances_disks WHERE storage_volume_id = ?1", "i", part->lost_id);
+    part->disks = NULL;
+    part->disk_count = 0;
+    while (sql_next(row)) {
+        part->disks = arena_grow(arena, part->disks, part->disk_count, sizeof *part->disks);
+        part->disks[part->disk_count++] = (struct lost_disk){sql_int(row, 0), arena_strdup(arena, sql_text(row, 1))};
+    }
+    return sql_done(row, err);
+}
+
 int recovery__save_identity(struct sql *sql, struct recovery *recovery, struct error *err)
 {
     for (size_t i = 0; i < recovery->volume_count; i++) {
         struct recovery_volume *part = &recovery->volumes[i];
-        if (read_contents(sql, 0, part->lost_id, &part->had_contents, err) != STATUS_OK) {
+        if (read_contents(sql, 0, part->lost_id, &part->had_contents, err) != STATUS_OK ||
+            save_disks(sql, part, recovery->arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -76,6 +96,14 @@ int recovery__insert_volume(struct sql *sql, struct recovery_volume *part, struc
         (part->had_contents && sql_exec(sql, err, "INSERT INTO backup_contents (storage_volume_id) VALUES (?1)", "i",
                                         part->lost_id) != STATUS_OK)) {
         return (int)err->code;
+    }
+    for (const struct lost_disk *disk = part->disks; disk < part->disks + part->disk_count; disk++) {
+        if (sql_exec(sql, err,
+                     "UPDATE instances_disks SET storage_volume_id = ?3"
+                     " WHERE instance_id = ?1 AND device = ?2 AND storage_volume_id IS NULL",
+                     "isi", disk->instance, disk->device, part->lost_id) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
     part->next.id = part->lost_id;
     part->next.created_ns = bare.created_ns;

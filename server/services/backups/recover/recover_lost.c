@@ -12,15 +12,25 @@ void recovery_gives_up_with(const struct give_up_steps *steps)
     give_up = steps;
 }
 
-/* An operation that has begun to restore onto a member waits for it, because nobody has agreed to give it up. */
-bool recovery__is_lost(const struct recovery *recovery, uint64_t member)
+static bool is_online(const struct recovery *recovery, uint64_t member)
 {
     for (size_t i = 0; i < recovery->online.count; i++) {
         if (recovery->online.ids[i] == member) {
-            return false;
+            return true;
         }
     }
-    return recovery->op == NULL || op_member(recovery->op) != member;
+    return false;
+}
+
+/* An operation that has begun to restore onto a member waits for it, because nobody has agreed to give it up. */
+bool recovery__is_lost(const struct recovery *recovery, uint64_t member)
+{
+    return !is_online(recovery, member) && (recovery->op == NULL || op_member(recovery->op) != member);
+}
+
+bool recovery__is_given_up(const struct recovery *recovery, uint64_t member)
+{
+    return member == recovery->lost.member || (recovery->request->host_is_off && !is_online(recovery, member));
 }
 
 static int find_instance(struct sql *sql, struct recovery *recovery, bool *exists, struct error *err)

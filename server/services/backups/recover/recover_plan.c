@@ -2,7 +2,6 @@
 #include "recover.h"
 
 #include "proto/core/hint.h"
-#include "proto/core/time_units.h"
 #include "server/cluster/members.h"
 #include "server/core/base/rehearsal.h"
 #include "server/core/base/timestamp.h"
@@ -173,35 +172,30 @@ static int choose_root_snapshots(struct sql *sql, struct recovery *recovery, str
 
 /* ---- the member ---- */
 
-static bool is_given_up(const struct recovery *recovery, uint64_t member)
-{
-    return member == recovery->lost.member ||
-           (recovery->request->host_is_off && !has_id(recovery->online.ids, recovery->online.count, member));
-}
-
 /* Finds the member that has a volume which the recovery would attach or replace; 0 if there is none. */
-static int find_holder(struct sql *sql, const struct planning *in, uint64_t *member, struct error *err)
+static int find_holder(struct sql *sql, const struct planning *in, struct error *err)
 {
-    const struct recovery *recovery = in->recovery;
-    *member = 0;
-    for (size_t i = 0; i < recovery->volume_count && *member == 0 && recovery__may_attach(recovery); i++) {
+    struct recovery *recovery = in->recovery;
+    /* Unless the user asks for them, only a volume on the former member decides. */
+    const bool anywhere = recovery->request->keep_volumes || recovery->request->in_place;
+    for (size_t i = 0; i < recovery->volume_count && recovery->member == 0 && recovery__may_attach(recovery); i++) {
         const struct recovery_volume *part = &recovery->volumes[i];
+        const struct volume_filter place = {.pool = part->former_pool, .name = part->former_name};
         struct volume *found = NULL;
         size_t count = 0;
-        struct volume_filter place = {.pool = part->former_pool, .name = part->former_name};
-        if (recovery__follow_rename(sql, recovery, part, &place, err) != STATUS_OK) {
+        if (recovery->root != NULL) {
+            if (recovery__find_present_volume(sql, recovery, part, in->former, &found, err) != STATUS_OK) {
+                return (int)err->code;
+            }
+            count = found != NULL;
+        } else if (part->lost_id == 0 &&
+                   recovery__find_volumes(sql, recovery, place, &found, &count, err) != STATUS_OK) {
             return (int)err->code;
         }
-        /* Once a volume has been given up, the others of its name are unrelated. */
-        if (part->lost_id == 0 && recovery__find_volumes(sql, recovery, place, &found, &count, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        /* Unless the user asks for them, only a volume on the former member can be the instance's own. */
-        const bool anywhere = recovery->request->keep_volumes || recovery->request->in_place;
         for (size_t k = 0; k < count; k++) {
-            if (!found[k].remote && !is_given_up(recovery, found[k].member) &&
+            if (!found[k].remote && !recovery__is_given_up(recovery, found[k].member) &&
                 (found[k].member == in->former || (anywhere && count == 1))) {
-                *member = found[k].member;
+                recovery->member = found[k].member;
             }
         }
     }
@@ -263,7 +257,7 @@ static int choose_member(struct sql *sql, const struct planning *in, struct erro
     if (in->target != 0 && in->target != recovery->member) {
         return error_invalid(err, "target", "target: an instance that is replaced stays on its member");
     }
-    if (recovery->member == 0 && find_holder(sql, in, &recovery->member, err) != STATUS_OK) {
+    if (recovery->member == 0 && find_holder(sql, in, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (recovery->member == 0 && recovery->root != NULL) {
@@ -299,15 +293,13 @@ static bool is_planned_earlier(const struct recovery *recovery, const struct rec
     return false;
 }
 
-/* The copy web2 gets web2-data for data or web-data. In a project with other volumes, the name can stay. */
-static int name_copy(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
+/* The instance web2 gets web2-data for data or, if it is a copy of web, for web-data. */
+static int choose_new_name(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
 {
     struct volume_filter *place = &part->import.place;
     const char *prefix = arena_printf(recovery->arena, "%s-", recovery->source_name), *stem = part->former_name;
-    if (!str_eq(recovery->name, recovery->source_name)) {
-        stem = arena_printf(recovery->arena, "%s-%s", recovery->name,
-                            stem + (str_prefix(stem, prefix) ? strlen(prefix) : 0));
-    }
+    stem =
+        arena_printf(recovery->arena, "%s-%s", recovery->name, stem + (str_prefix(stem, prefix) ? strlen(prefix) : 0));
     size_t fits = strnlen(stem, VOLUME_NAME_BYTES_MAX + 1 - SUFFIX_BYTES);
     while (fits > 0 && (stem[fits] & 0xC0) == 0x80) { /* not inside a UTF-8 sequence */
         fits--;
@@ -326,71 +318,81 @@ static int name_copy(struct sql *sql, struct recovery *recovery, struct recovery
             return STATUS_OK;
         }
     }
-    error_set(err, STATUS_ALREADY_EXISTS, "The copy of volume %s/%s finds no free name, up to %s", part->former_pool,
+    error_set(err, STATUS_ALREADY_EXISTS, "Volume %s/%s finds no free name, up to %s", part->former_pool,
               part->former_name, place->name);
-    return error_hint(err, "give the copy another name");
+    return error_hint(err, "restore the instance under another name");
 }
 
-/* Finds the volume under its present name, if the instance to replace attaches it. A restored copy has the same
- * creation time, and therefore counts only if `place` is free. */
-static int follow_attached(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
+/* A new volume keeps its name, unless it is for a copy with another name, or the name is in use. */
+static int name_new_volume(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
 {
-    const struct device_set *devices = &recovery->root->present->expanded.devices;
     struct volume_filter *place = &part->import.place;
-    for (size_t i = 0; i < devices->count; i++) {
-        const struct volume_filter attached = {.pool = settings_get(&devices->items[i].options, "pool"),
-                                               .name = volume_of_device(&devices->items[i], recovery->arena),
-                                               .member = recovery->member};
-        struct volume *found = NULL;
-        size_t count = 0;
-        if (attached.name != NULL &&
-            recovery__find_volumes(sql, recovery, attached, &found, &count, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (count > 0 && recovery__is_backup_of(part->backup, part->origin_ns, found->id, found->created_ns) &&
-            (part->present == NULL || found->id == part->backup->name.id)) {
-            part->present = found;
-            place->pool = attached.pool;
-            place->name = attached.name;
-        }
+    const char *wanted = place->name;
+    struct volume *found = NULL;
+    size_t count = 0;
+    if (recovery->is_copy && !str_eq(recovery->name, recovery->source_name)) {
+        return choose_new_name(sql, recovery, part, err);
     }
+    const struct volume_filter namesakes = {
+        .pool = place->pool, .name = wanted, .member = recovery->is_copy ? 0 : place->member};
+    if (recovery__find_volumes(sql, recovery, namesakes, &found, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count == 0 && !is_planned_earlier(recovery, part)) {
+        return STATUS_OK;
+    }
+    if (choose_new_name(sql, recovery, part, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    recovery__note(recovery, "The present volume %s/%s is not the instance's, so its volume is restored as %s",
+                   place->pool, wanted, place->name);
     return STATUS_OK;
 }
 
 static int choose_place(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
 {
-    const bool alone = recovery->root == NULL, requested = !str_empty(recovery->request->pool);
+    struct volume_filter *place = &part->import.place;
+    if (recovery__find_present_volume(sql, recovery, part, recovery->member, &part->present, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct volume *named = part->present != NULL ? part->present : recovery__lost_volume(recovery, part->lost_id);
+    *place = (struct volume_filter){.pool = named != NULL ? named->pool : part->former_pool,
+                                    .project = recovery->project,
+                                    .name = named != NULL ? named->name : part->former_name,
+                                    .member = recovery->member};
+    if (part->present != NULL || part->backup == NULL) {
+        return STATUS_OK;
+    }
+    if (!str_empty(recovery->request->pool) ||
+        backup_check_driver(sql, place->pool, NULL, ERROR_IGNORED) == STATUS_NOT_FOUND) {
+        place->pool = recovery->root->old.from.pool;
+    }
+    return name_new_volume(sql, recovery, part, err);
+}
+
+/* The request names the place of a volume that is restored alone. */
+static int choose_place_alone(struct sql *sql, struct recovery *recovery, struct recovery_volume *part,
+                              struct error *err)
+{
+    const char *pool = recovery->request->pool;
     struct volume_filter *place = &part->import.place;
     struct volume *found = NULL;
     size_t count = 0;
-    *place = (struct volume_filter){.pool = alone && requested ? recovery->request->pool : part->former_pool,
+    *place = (struct volume_filter){.pool = !str_empty(pool) ? pool : part->former_pool,
                                     .project = recovery->project,
-                                    .name = alone ? recovery->name : part->former_name,
+                                    .name = recovery->name,
                                     .member = recovery->member};
-    if (recovery__follow_rename(sql, recovery, part, place, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const struct volume *lost = recovery__lost_volume(recovery, part->lost_id);
-    if (!alone && lost != NULL) {
-        place->pool = lost->pool;
-        place->name = lost->name;
-    }
-    if ((alone || recovery__may_attach(recovery)) &&
-        recovery__find_volumes(sql, recovery, *place, &found, &count, err) != STATUS_OK) {
+    if (recovery__find_volumes(sql, recovery, *place, &found, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     part->present = count > 0 ? found : NULL;
-    if (!alone && recovery->root->present != NULL && part->backup != NULL &&
-        follow_attached(sql, recovery, part, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (alone || part->present != NULL || part->backup == NULL) {
+    if (count == 0 || !recovery->request->in_place ||
+        recovery__is_backup_of(part->backup, part->origin_ns, found->id, found->created_ns)) {
         return STATUS_OK;
     }
-    if (requested || backup_check_driver(sql, place->pool, NULL, ERROR_IGNORED) == STATUS_NOT_FOUND) {
-        place->pool = recovery->root->old.from.pool;
-    }
-    return recovery->is_copy ? name_copy(sql, recovery, part, err) : STATUS_OK;
+    error_set(err, STATUS_ALREADY_EXISTS, "Volume %s/%s is not the one that was backed up, and only has its name",
+              place->pool, place->name);
+    return error_hint(err, "rename that volume, or restore a copy");
 }
 
 static void decide_without_backup(struct recovery *recovery, struct recovery_volume *part)
@@ -398,20 +400,15 @@ static void decide_without_backup(struct recovery *recovery, struct recovery_vol
     const char *name = arena_printf(recovery->arena, "%s/%s", part->former_pool, part->former_name);
     part->action = part->present != NULL ? RECOVERY_KEEP : RECOVERY_OMIT;
     if (part->present == NULL) {
-        Covey__V1__RecoveryNote *note =
-            recovery__note(recovery, "Volume %s %s, so the devices that attach it are left out", name,
-                           recovery->request->keep_volumes ? "does not exist on the member" : "has no backup");
+        Covey__V1__RecoveryNote *note = recovery__note(
+            recovery, "Volume %s %s, so the devices that attach it are left out", name,
+            recovery->request->keep_volumes ? "of the backup does not exist on the member" : "has no backup");
         note->incomplete = true;
         note->missing_kind = "volume";
         note->missing_name = (char *)name;
     } else if (!recovery->request->keep_volumes) {
         recovery__note(recovery, "Volume %s has no backup, and keeps its present data", name)->incomplete =
             !part->present->iso && !str_eq(settings_get(&part->present->config, "backups.schedule"), "@never");
-    } else if (part->present->created_ns / NS_PER_MS > recovery->backup->name.created_ms) {
-        recovery__note(recovery,
-                       "Volume %s/%s was created after the instance's backup, and may only share its name with the "
-                       "volume that the instance had then",
-                       part->present->pool, part->present->name);
     }
 }
 
@@ -439,31 +436,21 @@ static int compose_volume(struct sql *sql, struct recovery *recovery, struct rec
     return STATUS_OK;
 }
 
-/* Whether another volume has merely taken the name, for example after the one in the backup was renamed. */
-static bool is_unrelated(const struct recovery *recovery, const struct recovery_volume *part)
-{
-    if (part->present == NULL ||
-        recovery__is_backup_of(part->backup, part->origin_ns, part->present->id, part->present->created_ns)) {
-        return false;
-    }
-    return !recovery__attaches(recovery, part->present);
-}
-
 static int decide_volume(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
 {
     const struct volume_filter *place = &part->import.place;
     const char *other = NULL;
-    if (choose_place(sql, recovery, part, err) != STATUS_OK ||
+    if ((recovery->root != NULL ? choose_place : choose_place_alone)(sql, recovery, part, err) != STATUS_OK ||
         (part->present != NULL && recovery->root != NULL &&
          recovery__other_user(sql, recovery, part->present, &other, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (part->backup == NULL) {
         decide_without_backup(recovery, part);
-        return recovery__note_rename(sql, recovery, part, err);
+        return STATUS_OK;
     }
     /* An instance that returns joins the other users. Nothing could replace the volume while they have it. */
-    if (other != NULL && recovery->root->present == NULL && !is_unrelated(recovery, part)) {
+    if (other != NULL && recovery->root->present == NULL) {
         part->action = RECOVERY_KEEP;
         recovery__note(recovery, "Volume %s/%s is attached with its present data, because %s uses it too", place->pool,
                        place->name, other);
@@ -488,12 +475,6 @@ static int decide_volume(struct sql *sql, struct recovery *recovery, struct reco
                        place->name, other)
             ->incomplete = true;
         return STATUS_OK;
-    }
-    if (is_unrelated(recovery, part)) {
-        error_set(err, STATUS_ALREADY_EXISTS, "Volume %s/%s is not the one that was backed up, and only has its name",
-                  place->pool, place->name);
-        return error_hint(err, "rename that volume, or %s",
-                          recovery->root != NULL ? "attach it to have it replaced" : "restore a copy");
     }
     part->action = part->present != NULL ? RECOVERY_REPLACE : RECOVERY_CREATE;
     if (part->backup->name.created_ms != recovery->backup->name.created_ms) {
@@ -655,10 +636,15 @@ int recovery__check_complete(const struct recovery *recovery, struct error *err)
         }
         error_set(err, STATUS_FAILED_PRECONDITION, "The restore would be incomplete, so nothing was changed: %s",
                   note->text);
+        if (str_eq(note->missing_kind, "volume")) {
+            return error_hint(err,
+                              "attach a volume %s to the instance and use --keep-volumes, or restore a copy under a "
+                              "new name",
+                              note->missing_name);
+        }
         if (!str_empty(note->missing_kind)) {
-            return error_hint(err, "create the %s %s%s, or restore a copy under a new name", note->missing_kind,
-                              note->missing_name,
-                              str_eq(note->missing_kind, "volume") ? " and use --keep-volumes" : "");
+            return error_hint(err, "create the %s %s, or restore a copy under a new name", note->missing_kind,
+                              note->missing_name);
         }
         return error_hint(err, "leave the volumes as they are with --keep-volumes, or restore a copy under a new name");
     }

@@ -2,7 +2,6 @@
  * a note. See recover.h. */
 #include "recover.h"
 
-#include "server/model/devices/volume_source.h"
 #include "server/services/networks/read/nic_networks.h"
 #include "server/services/volumes/devices.h"
 #include <stdcountof.h>
@@ -154,57 +153,47 @@ static const struct recovery_volume *find_volume(const struct recovery *recovery
     return NULL;
 }
 
-/* Returns a copy of the device that attaches the volume at its new place. */
-static struct device_settings redirect(const struct device_settings *device, const struct recovery_volume *volume,
-                                       struct arena *arena)
+/* `was` attaches `volume` in the backup. A profile's disk stays that if it leads to the result's volume, and otherwise
+ * keeps today's options if it names the backup's. */
+static void adapt_disk(struct adaptation *in, const struct volume_map *map, const struct device_settings *was,
+                       const struct recovery_volume *volume)
 {
-    struct device_settings out = {.name = device->name};
-    const char *subpath = volume_source_subpath(settings_get(&device->options, "source"));
-    settings_overlay(&out.options, &device->options, arena);
-    settings_set(&out.options, "pool", volume->import.place.pool, arena);
-    settings_set(&out.options, "source", arena_printf(arena, "%s%s", volume->import.place.name, subpath), arena);
-    return out;
-}
-
-/* The rename of a volume changes the devices of profiles too. */
-static bool has_followed_rename(const struct recovery *recovery, const struct device_settings *device)
-{
-    const struct device_settings *was = devices_find(&recovery->root->expanded.devices, device->name);
-    const struct recovery_volume *volume = was != NULL ? find_volume(recovery, was) : NULL;
-    return volume != NULL && volume->present != NULL &&
-           str_eq(volume->present->name, volume_of_device(device, recovery->arena)) &&
-           str_eq(volume->present->pool, settings_get(&device->options, "pool"));
+    struct arena *arena = in->recovery->arena;
+    const struct device_settings *inherited = devices_find(&in->inherited.devices, was->name);
+    struct device_settings disk = *was;
+    if (volume->action == RECOVERY_OMIT) {
+        remove_device(&in->own.devices, was->name, inherited != NULL, arena);
+        return;
+    }
+    if (devices_find(&in->own.devices, was->name) == NULL) {
+        if (inherited != NULL ? disk_attaches(inherited, recovery__result_of(volume)) : !recovery__restores(volume)) {
+            return;
+        }
+        if (inherited != NULL && find_volume(in->recovery, inherited) == volume) {
+            disk = *inherited;
+        }
+    }
+    volume_map_apply(map, &(struct device_set){&disk, 1}, arena);
+    put_device(&in->own.devices, &disk, arena);
 }
 
 /* The plan has the notes for the volumes of the backup. */
 static void adapt_volume_devices(struct adaptation *in)
 {
-    struct recovery *recovery = in->recovery;
+    const struct recovery *recovery = in->recovery;
     const struct device_set *was = &recovery->root->expanded.devices, now = expand_devices(in);
-    for (size_t i = 0; i < now.count; i++) {
-        const struct device_settings *device = &now.items[i];
-        const struct recovery_volume *volume = find_volume(recovery, device);
-        if (recovery->request->keep_volumes && has_followed_rename(recovery, device)) {
-            continue;
-        }
-        if (volume != NULL && volume->action != RECOVERY_OMIT) {
-            const struct device_settings redirected = redirect(device, volume, recovery->arena);
-            if (!has_device(&now, &redirected)) {
-                put_device(&in->own.devices, &redirected, recovery->arena);
-            }
-        } else if (volume != NULL ||
-                   (volume_of_device(device, recovery->arena) != NULL && !recovery__may_attach(recovery))) {
-            remove_device(&in->own.devices, device->name, devices_find(&in->inherited.devices, device->name) != NULL,
-                          recovery->arena);
+    const struct volume_map map = recovery__map(recovery);
+    for (size_t i = 0; i < was->count; i++) {
+        const struct recovery_volume *volume = find_volume(recovery, &was->items[i]);
+        if (volume != NULL) {
+            adapt_disk(in, &map, &was->items[i], volume);
         }
     }
-    for (size_t i = 0; i < was->count; i++) { /* a profile may have lost the device since */
-        const struct recovery_volume *volume = find_volume(recovery, &was->items[i]);
-        const struct device_settings *device = devices_find(&now, was->items[i].name);
-        if (volume != NULL && recovery__restores(volume) &&
-            (device == NULL || find_volume(recovery, device) != volume)) {
-            const struct device_settings redirected = redirect(&was->items[i], volume, recovery->arena);
-            put_device(&in->own.devices, &redirected, recovery->arena);
+    for (size_t i = 0; i < now.count && !recovery__may_attach(recovery); i++) { /* a profile may have gained a disk */
+        const struct device_settings *device = &now.items[i], *former = devices_find(was, device->name);
+        if (volume_of_device(device, recovery->arena) != NULL &&
+            (former == NULL || find_volume(recovery, former) == NULL)) {
+            remove_device(&in->own.devices, device->name, true, recovery->arena);
         }
     }
 }
@@ -335,7 +324,7 @@ static void note_detached_volumes(struct recovery *recovery, const struct device
     for (size_t i = 0; present != NULL && i < present->expanded.devices.count; i++) {
         const struct device_settings *device = &present->expanded.devices.items[i];
         const char *pool = settings_get(&device->options, "pool"), *name = volume_of_device(device, recovery->arena);
-        if (name != NULL && !attaches(result, pool, name, recovery->arena)) {
+        if (name != NULL && disk_volume(device) != DISK_GONE && !attaches(result, pool, name, recovery->arena)) {
             recovery__note(recovery, "Volume %s/%s is not part of the backup, so it is detached and keeps its data",
                            pool, name);
         }
@@ -363,30 +352,17 @@ int recovery__adapt_settings(struct sql *sql, struct recovery *recovery, struct 
     return STATUS_OK;
 }
 
-/* Otherwise the restore of a copy's snapshot would attach the original's volumes. */
+/* Its other volumes count as gone, because snapshot_insert() takes only those that the instance attaches. */
 Covey__V1__InstanceSnapshot *recovery__adapt_snapshot(const struct recovery *recovery,
                                                       const Covey__V1__InstanceSnapshot *was)
 {
     struct arena *arena = recovery->arena;
     Covey__V1__InstanceSnapshot *out = arena_memdup(arena, was, sizeof *was);
-    struct device_set own = {0}, expanded = {0}, before = {0};
+    const struct volume_map map = recovery__map(recovery);
+    struct device_set own = {0}, expanded = {0};
     devices_from_map(&own, was->devices, was->n_devices, arena);
     devices_from_map(&expanded, was->expanded_devices, was->n_expanded_devices, arena);
-    devices_from_map(&before, was->expanded_devices, was->n_expanded_devices, arena);
-    for (size_t i = 0; i < before.count; i++) {
-        const struct device_settings *device = &before.items[i];
-        const struct recovery_volume *volume = find_volume(recovery, device);
-        if (volume != NULL && volume->action != RECOVERY_OMIT) {
-            const struct device_settings redirected = redirect(device, volume, arena);
-            if (!has_device(&before, &redirected)) {
-                put_device(&own, &redirected, arena);
-                put_device(&expanded, &redirected, arena);
-            }
-        } else if (volume_of_device(device, arena) != NULL && !recovery__may_attach(recovery)) {
-            remove_device(&own, device->name, true, arena);
-            devices_remove(&expanded, device->name);
-        }
-    }
+    volume_map_apply_expanded(&map, &own, &expanded, arena);
     out->devices =
         devices_to_map(&own, &covey__v1__instance_snapshot__devices_entry__descriptor, &out->n_devices, arena);
     out->expanded_devices = devices_to_map(&expanded, &covey__v1__instance_snapshot__expanded_devices_entry__descriptor,

@@ -168,6 +168,18 @@ static int store_volume(struct sql *sql, struct recovery *recovery, struct recov
     return volume_spec(sql, stored, recovery->arena, &part->spec, err);
 }
 
+/* A disk that has kept its options would also keep its binding, although the volume may be a new one. */
+static int bind_disks(struct sql *sql, const struct recovery *recovery, struct instance *instance, struct error *err)
+{
+    struct volume_map map = recovery__map(recovery);
+    for (size_t i = 0; i < map.count; i++) {
+        map.items[i].from = (struct volume_ref){.pool = map.items[i].to.pool, .name = map.items[i].to.name};
+    }
+    volume_map_apply(&map, &instance->own.devices, recovery->arena);
+    volume_map_apply(&map, &instance->expanded.devices, recovery->arena);
+    return disks_store(sql, instance->id, &instance->expanded.devices, err);
+}
+
 /* ---- a new instance ---- */
 
 static bool affinity_forbids(const struct placement_query *query)
@@ -278,6 +290,7 @@ static int replace_instance(struct sql *sql, struct recovery *recovery, struct e
     const Covey__V1__InstanceSnapshot was = earlier_settings(recovery, now);
     const char *kept = NULL;
     if (recovery__drop_empty_snapshots(sql, recovery, &instance_snapshot_table, now->id, now->name, err) != STATUS_OK ||
+        bind_disks(sql, recovery, now, err) != STATUS_OK ||
         instance_restore_settings(sql, now, &was, recovery->arena, &kept, err) != STATUS_OK ||
         replicas_mark(sql, &(struct replica_filter){.instance = now->id}, REPLICA_OUTDATED, err) != STATUS_OK ||
         content_change_mark_instance(sql, now->id, err) != STATUS_OK ||
@@ -334,6 +347,7 @@ static int store_instance(struct sql *sql, struct recovery *recovery, struct err
     if (recovery__adapt_settings(sql, recovery, err) != STATUS_OK ||
         (root->present != NULL ? replace_instance : insert_instance)(sql, recovery, err) != STATUS_OK ||
         instance_load(sql, recovery->project, recovery->name, recovery->arena, &root->next, err) != STATUS_OK ||
+        bind_disks(sql, recovery, root->next, err) != STATUS_OK ||
         store_volume_settings(sql, root, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
