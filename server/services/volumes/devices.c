@@ -309,8 +309,9 @@ int volume_attached_only_by(struct sql *sql, const struct volume *volume, int64_
     const int status = volume_users(sql, volume, arena, &users, &count, err);
     *only = status == STATUS_OK;
     for (size_t i = 0; i < count; i++) {
-        *only =
-            *only && (users[i].profile || users[i].instance == instance || (users[i].is_reserved && !volume->remote));
+        const bool is_absent =
+            !volume->remote && users[i].instance != 0 && (users[i].is_reserved || users[i].member != volume->member);
+        *only = *only && (users[i].profile || users[i].instance == instance || is_absent);
     }
     return status;
 }

@@ -37,7 +37,8 @@ bool volumes_contain(const struct volume *volumes, size_t count, int64_t id);
 /* Lists the custom volumes that the devices attach on the member, each once. */
 int volumes_attached(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
                      struct arena *arena, struct volume **out, size_t *count, struct error *err);
-/* Whether no other instance attaches the volume. */
+/* Whether no other instance attaches the volume. One that a failover has left on another member does not count, so that
+ * the volume can return to it with `instance`. */
 int volume_attached_only_by(struct sql *sql, const struct volume *volume, int64_t instance, struct arena *arena,
                             bool *only, struct error *err);
 /* The option `dependent` makes the volume of one disk follow. These two are pure; `device` may be NULL. */

@@ -64,7 +64,7 @@ struct volume_user {
     bool server;      /* the member itself uses the volume, and is then its only user */
     bool is_reserved; /* the instance may have the volume from an earlier configuration; see reserved.h */
 };
-/* Lists the profiles with a device that names the volume, and the instances that have such a device and can see it. */
+/* Lists the profiles with a disk that names the volume, and the instances that are bound to it, on any member. */
 int volume_users(struct sql *sql, const struct volume *volume, struct arena *arena, struct volume_user **out,
                  size_t *count, struct error *err);
 /* ---- serving.c: volumes that hold a member's own images or backups ---- */
