@@ -64,8 +64,8 @@ const struct volume *new_volumes_list(const struct new_volumes *set);
 int new_volumes_admit(struct sql *sql, const struct new_volumes *set, uint64_t member, struct volume_admission how,
                       bool is_write, struct error *err);
 
-/* Starts an attempt: sets the destination of volume->task.transfer, and its source and snapshots if it is in this cluster.
- * `root` is the transfer of the instance's root, with its destination. A transaction may repeat this. */
+/* Starts an attempt: sets the destination of volume->task.transfer, and its source and snapshots if it is in this
+ * cluster. `root` is the transfer of the instance's root, with its destination. A transaction may repeat this. */
 int new_volume_begin(struct sql *sql, const struct new_volumes *set, struct new_volume *volume,
                      const struct transfer *root, struct error *err);
 /* Inside a write: admits the transfers' snapshots, and records what will be created. Call it after transfer_give_up()

@@ -31,7 +31,8 @@ def check_keys(member: Member) -> None:
     warns(member, "profile remove a saved", "no longer backed up to off")
     warns(member, "profile add a saved")
     warns(member, "profile set saved user.note=1")
-    warns(member, "profile unset saved backups.target", 'Each of the instances "a", "b": It is no longer backed up')
+    warns(member, "profile unset saved backups.target")  # it is the only target
+    warns(member, "profile set saved backups.target=@member", 'instances "a", "b": It is no longer backed up')
     warns(member, "profile set saved backups.target=off")
 
 
@@ -39,7 +40,7 @@ def check_volume_keys(member: Member) -> None:
     change = "storage volume set default data"
     warns(member, f"{change} protection.keep_last_contents=false", "If the volume default/data becomes empty")
     warns(member, f"{change} backups.snapshots=false", "volume default/data no longer contain its snapshots")
-    warns(member, f"{change} backups.schedule=@hourly backups.target=off backups.keep=9", "of another time")
+    warns(member, f"{change} backups.schedule=@hourly backups.target=off backups.keep=9")
     warns(member, f"{change} backups.keep=8", "volume default/data keeps the newest 8 instead of 9")
     add_target(member, "far")
     warns(member, f"{change} backups.target=far", "default/data is not backed up to off")

@@ -463,7 +463,7 @@ static int copy_within_server(struct cli *cli, struct covey_client *client, cons
         return (int)err->code;
     const json_t *notes = json_object_get(json_object_get(final, "metadata"), "notes");
     for (size_t i = 0; i < json_array_size(notes) && !cli->quiet && !cli_is_stock(cli); i++)
-        fprintf(stderr, "%s\n", json_string_value(json_array_get(notes, i)));
+        fprintf(stderr, "Note: %s\n", json_string_value(json_array_get(notes, i)));
     return STATUS_OK;
 }
 

@@ -133,6 +133,10 @@ struct device_set edit_keep_volumes(const struct device_set *present, const stru
     struct device_set kept = {0};
     for (size_t i = 0; i < next->count; i++) {
         const struct device_settings *disk = &next->items[i], *own = find_displaced(present, disk, arena);
+        const struct device_settings *other = devices_find(present, disk->name);
+        if (other != NULL && volume_of_device(other, arena) == NULL && volume_of_device(disk, arena) != NULL) {
+            *devices_add(&kept, disk->name, arena) = *other;
+        }
         if (own == NULL) {
             continue;
         }

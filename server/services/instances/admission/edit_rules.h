@@ -20,7 +20,8 @@ struct edit {
 int edit_keep_records(const struct edit *edit, struct settings *next, struct arena *arena, struct error *err);
 
 /* For devices that a refresh brings from the original: a disk keeps the custom volume that it attaches in `present`,
- * and new disks of the same volume follow it. Returns the devices of `next` that this changes. Both are expanded. */
+ * and new disks of the same volume follow it. A device that attaches none does not begin to. Returns the devices of
+ * `next` that this changes. Both are expanded. */
 struct device_set edit_keep_volumes(const struct device_set *present, const struct device_set *next,
                                     struct arena *arena);
 

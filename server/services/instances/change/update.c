@@ -167,7 +167,10 @@ static int plan_volumes(struct sql *sql, const struct instance_update *update, c
         STATUS_OK) {
         return (int)err->code;
     }
-    const struct spec kept = {.devices = edit_keep_volumes(&plan->before->expanded.devices, &expanded.devices, arena)};
+    struct spec present = {0};
+    spec_overlay(&present, &(struct spec){.devices = plan->before->own.devices}, arena); /* with those of type none */
+    spec_overlay(&present, &(struct spec){.devices = plan->before->expanded.devices}, arena);
+    const struct spec kept = {.devices = edit_keep_volumes(&present.devices, &expanded.devices, arena)};
     spec_overlay(&after->own, &kept, arena);
     return STATUS_OK;
 }

@@ -10,11 +10,13 @@
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/instances/read/disk_usage.h"
+#include "server/services/instances/read/snapshot_resolve.h"
 #include "server/services/pools/pools.h"
 #include "server/services/snapshots/references.h"
 #include "server/services/transfer/copied_sources.h"
 #include "server/services/transfer/source_claim.h"
 #include "server/services/volumes/bindings.h"
+#include "server/services/volumes/devices.h"
 #include <string.h>
 
 static int refuse_unfinished(struct error *err)
@@ -183,6 +185,78 @@ int copy_source_volume_settings(struct sql *sql, const struct copy_source *from,
 
 /* ---- the source of a new instance ---- */
 
+void copy_source_note(struct copy_source *from, const char *note, struct arena *arena)
+{
+    from->notes = (const char **)arena_grow(arena, (void *)from->notes, from->note_count, sizeof note);
+    from->notes[from->note_count++] = note;
+}
+
+static void bind_snapshot_disks(struct copy_source *from, const struct resolved_snapshot *resolved, struct arena *arena)
+{
+    struct device_set *devices = &from->expanded.devices;
+    from->contents = arena_alloc(arena, (devices->count + 1) * sizeof *from->contents);
+    disks_keep(devices, &from->instance->expanded.devices); /* a profile may have got a disk since */
+    for (const struct resolved_disk *disk = resolved->disks; disk < resolved->disks + resolved->disk_count; disk++) {
+        struct device_settings *device = devices_find(devices, disk->device);
+        if (disk->volume != NULL && disk_names_volume(device, disk->volume)) {
+            disk_set_volume(device, disk->volume->id, arena);
+            from->contents[device - devices->items] = disk->content;
+        }
+    }
+}
+
+/* The source is the instance as a restore would leave it. */
+static int resolve_snapshot(struct sql *sql, struct copy_source *from, struct spec *own, struct arena *arena,
+                            struct error *err)
+{
+    struct resolved_snapshot resolved;
+    int64_t profiles[INSTANCE_PROFILES_MAX];
+    if (snapshot_resolve(sql, from->instance, from->snapshot, arena, &resolved, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const Covey__V1__InstanceSnapshot *was = resolved.was;
+    *own = from->expanded = (struct spec){0};
+    settings_from_map(&own->config, was->config, was->n_config, arena);
+    devices_from_map(&own->devices, was->devices, was->n_devices, arena);
+    from->profiles = was->profiles;
+    from->profile_count = was->n_profiles;
+    if (profiles_resolve(sql, from->instance->project_id, was->profiles, was->n_profiles, profiles, err) != STATUS_OK ||
+        instance_expand(sql, profiles, was->n_profiles, own, &from->expanded, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    bind_snapshot_disks(from, &resolved, arena);
+    disks_keep(&own->devices, &from->expanded.devices);
+    if (resolved.kept != NULL) {
+        copy_source_note(from, arena_printf(arena, "The copy differs from the snapshot. %s", resolved.kept), arena);
+    }
+    return STATUS_OK;
+}
+
+/* Clients repeat the disks that a snapshot shows, even one whose volume is gone and has left its name to another. */
+static int adjust_copy(struct sql *sql, struct creation *creation, struct error *err)
+{
+    const struct copy_source *from = &creation->original;
+    struct arena *arena = creation->arena;
+    struct device_set shown = {0}, *own = &creation->own.devices;
+    if (from->snapshot != NULL) {
+        devices_from_map(&shown, from->snapshot->was->devices, from->snapshot->was->n_devices, arena);
+    }
+    for (const struct device_settings *disk = shown.items; disk < shown.items + shown.count; disk++) {
+        const struct volume named = {.pool = settings_get(&disk->options, "pool"),
+                                     .name = volume_of_device(disk, arena)};
+        const struct device_settings *meant = devices_find(&from->expanded.devices, disk->name);
+        if (named.name == NULL || !disk_names_volume(devices_find(own, disk->name), &named) ||
+            disk_names_volume(meant, &named)) {
+            continue;
+        }
+        devices_remove(own, disk->name);
+        if (meant != NULL) {
+            *devices_add(own, disk->name, arena) = *meant;
+        }
+    }
+    return copy_volumes_plan(sql, creation, err);
+}
+
 /* The copy gets the configuration, devices and profiles of its source, without the volatile keys. */
 static int resolve_copy(struct sql *sql, struct creation *creation, struct error *err)
 {
@@ -199,13 +273,8 @@ static int resolve_copy(struct sql *sql, struct creation *creation, struct error
     from->expanded = from->instance->expanded;
     from->profiles = from->instance->profiles;
     from->profile_count = from->instance->profile_count;
-    if (from->snapshot != NULL) {
-        const Covey__V1__InstanceSnapshot *was = from->snapshot->was;
-        source = (struct spec){0};
-        settings_from_map(&source.config, was->config, was->n_config, arena);
-        devices_from_map(&source.devices, was->devices, was->n_devices, arena);
-        from->profiles = was->profiles;
-        from->profile_count = was->n_profiles;
+    if (from->snapshot != NULL && resolve_snapshot(sql, from, &source, arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
     creation->profiles = from->profiles;
     creation->profile_count = from->profile_count;
@@ -238,7 +307,8 @@ static int insert_snapshots(struct sql *sql, struct creation *creation, int64_t 
             return (int)err->code;
         }
     }
-    if (copy_volumes_insert(sql, creation, id, operation, err) != STATUS_OK) {
+    if ((from->instance->project_id != creation->project_id && references_enter_project(sql, id, err) != STATUS_OK) ||
+        copy_volumes_insert(sql, creation, id, operation, err) != STATUS_OK) {
         return (int)err->code;
     }
     return copy_source_volume_settings(sql, from, id, err);
@@ -331,6 +401,17 @@ static int copy_data(struct transfer *transfer, const struct instance *instance,
     return transfer_run_volume(transfer, err);
 }
 
+/* No snapshot of the copy may lead to a volume that the original writes to. */
+static int map_snapshots(struct sql *sql, const struct transfer *transfer, int64_t id, struct error *err)
+{
+    struct volume_map map = {0};
+    new_volumes_map(creation_volumes(transfer), &map);
+    if (references_map_volumes(sql, id, &map, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return references_keep_attached(sql, id, err);
+}
+
 struct copy_destination {
     struct creation *creation;
     Covey__Internal__V1__PoolSpec *pool;
@@ -394,6 +475,7 @@ const struct instance_source source_copy = {.has_original = true,
                                             .trigger = "copy",
                                             .measure = measure_copy,
                                             .resolve = resolve_copy,
-                                            .adjust = copy_volumes_plan,
+                                            .adjust = adjust_copy,
                                             .insert = insert_snapshots,
-                                            .fill = copy_data};
+                                            .fill = copy_data,
+                                            .complete = map_snapshots};

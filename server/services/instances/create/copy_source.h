@@ -44,5 +44,7 @@ int copy_source_open(struct transfer *transfer, const char *project, const Covey
 const char *copy_source_settings(const struct spec *source, struct spec *own, struct arena *arena);
 /* Inside a write: copies the settings of the source's root volume and snapshot volumes to those of the instance. */
 int copy_source_volume_settings(struct sql *sql, const struct copy_source *from, int64_t instance, struct error *err);
+/* While a new instance is planned: adds a note, which it borrows, to the operation's metadata. */
+void copy_source_note(struct copy_source *from, const char *note, struct arena *arena);
 
 #endif

@@ -183,9 +183,7 @@ static int load_content(struct sql *sql, struct volume *volume, int64_t content,
 
 static void add_note(struct planning *in, const char *note)
 {
-    struct copy_source *from = in->from;
-    from->notes = (const char **)arena_grow(in->creation->arena, (void *)from->notes, from->note_count, sizeof note);
-    from->notes[from->note_count++] = note;
+    copy_source_note(in->from, note, in->creation->arena);
 }
 
 static int plan_copy(struct sql *sql, struct planning *in, struct volume *volume, int64_t content, struct error *err)
@@ -321,6 +319,36 @@ int copy_volumes_plan(struct sql *sql, struct creation *creation, struct error *
     return STATUS_OK;
 }
 
+static bool is_attached_or_copied(const struct creation *creation, const struct instance *copy, int64_t volume)
+{
+    bool found = false;
+    for (size_t i = 0; i < copy->expanded.devices.count && !found; i++) {
+        found = disk_volume(&copy->expanded.devices.items[i]) == volume;
+    }
+    for (size_t i = 0; i < creation->volumes.count && !found; i++) {
+        found = creation->volumes.items[i]->former.id == volume;
+    }
+    return found;
+}
+
+/* Where the copy has another existing volume for a disk, its snapshots have that one too. */
+static int redirect_snapshots(struct sql *sql, const struct creation *creation, int64_t id, struct error *err)
+{
+    const struct device_set *disks = &creation->original.expanded.devices;
+    struct instance *copy = NULL;
+    struct volume_map map = {0};
+    if (instance_load_id(sql, id, creation->arena, &copy, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (const struct device_settings *disk = disks->items; disk < disks->items + disks->count; disk++) {
+        const int64_t former = disk_volume(disk), next = disk_volume(devices_find(&copy->expanded.devices, disk->name));
+        if (former > 0 && next > 0 && !is_attached_or_copied(creation, copy, former)) {
+            volume_map_add(&map, (struct volume_ref){former}, (struct volume_ref){next}, creation->arena);
+        }
+    }
+    return references_map_volumes(sql, id, &map, err);
+}
+
 static void publish_notes(const struct creation *creation)
 {
     json_auto_t *notes = json_array();
@@ -342,7 +370,8 @@ int copy_volumes_insert(struct sql *sql, struct creation *creation, int64_t id, 
     if (!volumes_any_attached(&creation->original.expanded.devices, creation->arena)) {
         return STATUS_OK;
     }
-    if (disks_store(sql, id, &creation->expanded.devices, err) != STATUS_OK) {
+    if (disks_store(sql, id, &creation->expanded.devices, err) != STATUS_OK ||
+        redirect_snapshots(sql, creation, id, err) != STATUS_OK) {
         return (int)err->code;
     }
     return copy_volumes_keep(sql, &creation->volumes, operation, err);

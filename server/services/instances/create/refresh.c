@@ -1,8 +1,8 @@
 /* Refreshes an instance from another one, in this cluster or on another server. Its member builds a new root volume
  * beside the present one, so that only differences travel, and fetches the missing snapshots. One transaction switches
  * the instance over. The configuration stays: a client that wants the source's stores it afterwards. Only the size of a
- * machine's root device follows a disk that has grown, and a disk is added for a new volume (refresh_volumes.h). The instance must be a copy of the source, and not protected.
- * Thread: an operation's. */
+ * machine's root device follows a disk that has grown, and new volumes get their disks (refresh_volumes.h). The
+ * instance must be a copy of the source, and not protected. Thread: an operation's. */
 #include "refresh.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/data_guard.h"

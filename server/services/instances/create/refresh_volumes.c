@@ -100,7 +100,8 @@ static int plan_refresh(struct sql *sql, const struct pairing *in, const struct 
 /* A device of another kind stays, unless the client is going to replace it. */
 static bool is_lacking(const struct pairing *in, const char *device, const struct volume *volume)
 {
-    const struct device_settings *present = devices_find(&in->target->expanded.devices, device);
+    const struct device_settings *own = devices_find(&in->target->own.devices, device); /* it may have the type none */
+    const struct device_settings *present = own != NULL ? own : devices_find(&in->target->expanded.devices, device);
     if (devices_find(&in->requested, device) != NULL) {
         return !is_redirected(in, device, volume);
     }
