@@ -100,7 +100,10 @@ static int is_per_member(struct sql *sql, int64_t instance, const struct spec *e
     if (volume_relation_find(sql, volume, instance, expanded, arena, &relation, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *out = relation == VOLUME_SHARED || relation == VOLUME_PER_MEMBER;
+    if (relation == VOLUME_SHARED) {
+        return volume_namesakes_are_free(sql, volume, expanded, volume->project_id, arena, out, err);
+    }
+    *out = relation == VOLUME_PER_MEMBER;
     return STATUS_OK;
 }
 

@@ -6,6 +6,8 @@
 #include "nfs.h"
 #include "proto/core/hint.h"
 #include "server/core/base/project.h"
+#include "server/core/base/quota.h"
+#include "server/model/sql_values.h"
 #include "volumes.h"
 
 /* What the instance's disks of one volume have in common. */
@@ -31,16 +33,31 @@ static bool keeps_volumes_per_member(const struct settings *config)
     return !str_empty(settings_get(config, VOLUMES_FOLLOW)) && !volume_flag(config, VOLUMES_FOLLOW);
 }
 
+/* A promotion can take a local volume away from its other users. They must not keep it from returning to them. */
+static int find_sharing(struct sql *sql, const struct volume *volume, int64_t instance, struct arena *arena,
+                        bool *is_shared, struct error *err)
+{
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    const int status = volume_users(sql, volume, arena, &users, &count, err);
+    for (size_t i = 0; i < count; i++) {
+        const struct volume_user *user = &users[i];
+        const bool can_use = volume->remote || (!user->is_reserved && user->member == volume->member);
+        *is_shared |= user->server || (!user->profile && user->instance != instance && can_use);
+    }
+    return status;
+}
+
 int volume_relation_find(struct sql *sql, const struct volume *volume, int64_t instance, const struct spec *expanded,
                          struct arena *arena, enum volume_relation *out, struct error *err)
 {
     const struct volume_disks disks = examine_disks(volume, &expanded->devices);
-    bool is_exclusive = false;
+    bool is_shared = false;
     *out = VOLUME_SHARED;
-    if (volume_attached_only_by(sql, volume, instance, arena, &is_exclusive, err) != STATUS_OK) {
+    if (find_sharing(sql, volume, instance, arena, &is_shared, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!is_exclusive) {
+    if (is_shared) {
         return STATUS_OK;
     }
 
@@ -170,6 +187,51 @@ int volumes_that_move(struct sql *sql, int64_t project, int64_t instance, uint64
     }
     return list_selected(sql, project, instance, member, &bound,
                          changes_project ? follows_to_project : follows_to_member, arena, out, count, err);
+}
+
+static int is_own_volume_of(struct sql *sql, int64_t id, int64_t user, struct arena *arena, bool *out,
+                            struct error *err)
+{
+    struct spec own, expanded;
+    struct volume *volume = NULL;
+    enum volume_relation relation = VOLUME_SHARED;
+    if (disks_load_settings(sql, user, &own, &expanded, arena, err) != STATUS_OK ||
+        volume_load(sql, id, arena, &volume, err) != STATUS_OK ||
+        volume_relation_find(sql, volume, user, &expanded, arena, &relation, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = relation == VOLUME_OWN;
+    return STATUS_OK;
+}
+
+int volume_namesakes_are_free(struct sql *sql, const struct volume *volume, const struct spec *expanded,
+                              int64_t destination, struct arena *arena, bool *out, struct error *err)
+{
+    /* Instances that share a volume fail over one by one, and the first must not keep the others from its namesake. */
+    static const char sole_users[] =
+        "SELECT v.id, min(b.instance_id) FROM storage_volumes v JOIN instances_disks b ON b.storage_volume_id = v.id"
+        " WHERE v.storage_pool_id = ?1 AND v.project_id = ?2 AND v.type = " SQL_VOLUME_CUSTOM
+        " AND v.name = ?3 AND v.name <> '' AND v.id <> ?4 AND v.term = 0"
+        " AND NOT EXISTS (SELECT 1 FROM instances_config origin, instances_disks sharer"
+        " JOIN instances_config lost ON lost.instance_id = sharer.instance_id AND lost.key = '" QUOTA_LEFT "'"
+        " WHERE origin.instance_id = b.instance_id AND origin.key = 'volatile.evacuate.origin' AND origin.value = ?5"
+        " AND sharer.storage_volume_id = ?4)"
+        " GROUP BY v.id HAVING count(DISTINCT b.instance_id) = 1";
+    bool is_owned = false;
+    *out = true;
+    if (keeps_volumes_per_member(&expanded->config)) {
+        return STATUS_OK;
+    }
+    struct sql_stmt *row = sql_query(sql, sole_users, "iisis", volume->pool_id, destination, volume->name, volume->id,
+                                     volume->member_name);
+    while (!is_owned && sql_next(row)) {
+        if (is_own_volume_of(sql, sql_int(row, 0), sql_int(row, 1), arena, &is_owned, err) != STATUS_OK) {
+            sql_done(row, ERROR_IGNORED);
+            return (int)err->code;
+        }
+    }
+    *out = !is_owned;
+    return sql_done(row, err);
 }
 
 int volumes_refuse_namesake(const char *member, const char *name, struct error *err)

@@ -16,7 +16,7 @@ struct volume;
 
 /* How an instance relates to a volume that it attaches. The first of these that applies counts. */
 enum volume_relation {
-    VOLUME_SHARED,             /* another instance attaches it too */
+    VOLUME_SHARED,             /* another instance attaches it too, and can reach it */
     VOLUME_EXISTING_DIRECTORY, /* of an NFS server; see nfs.h */
     VOLUME_PER_MEMBER,         /* it is in a local pool, volumes.follow is false, and no disk of it is `dependent` */
     VOLUME_READ_ONLY,          /* it is an ISO volume, or all its disks are read-only and none is `dependent` */
@@ -53,6 +53,10 @@ int volumes_that_follow(struct sql *sql, int64_t project, int64_t instance, uint
  * a disk that the move attaches means a volume of the destination. */
 int volumes_that_move(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,
                       int64_t destination, struct arena *arena, struct volume **out, size_t *count, struct error *err);
+/* Whether a disk of this shared volume may mean its namesake on another member or in the project `destination`: not if
+ * one of them is another instance's own volume, unless volumes.follow is false. */
+int volume_namesakes_are_free(struct sql *sql, const struct volume *volume, const struct spec *expanded,
+                              int64_t destination, struct arena *arena, bool *out, struct error *err);
 /* The project whose volumes the instances of this one attach. */
 int64_t volumes_project(struct sql *sql, int64_t project);
 /* FAILED_PRECONDITION, because the member has another volume with the name of one that follows the instance. */

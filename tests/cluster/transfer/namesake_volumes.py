@@ -67,6 +67,11 @@ def move_names_the_volumes_that_stay() -> None:
 
     for name in ("first", "second"):
         create_user(member, name, "common")
+    create_user(member, "owner", "common", target="node2")
+    fails(member, "another instance's own volume", "move", "first", "--target", "node2")
+    member.covey("move", "owner", "--target-project", "shop")
+    fails(member, "belongs to an instance there", "move", "first", "--target-project", "shop", "--target", "node2")
+    create_volume(member, "common", "node2")
     shown = member.covey("move", "first", "--target", "node2").stderr
     assert '"default/common" (another instance attaches it too)' in shown, shown
     assert volumes_of(member, "first") == [("common", "node2", "default on node2")]
@@ -127,6 +132,29 @@ def failover_takes_no_namesake_volume() -> None:
     assert locations(first)["db"] == second.name
     assert volumes_of(first, "db") == [("data", second.name, f"default on {home.name}")]
     assert [one[:2] for one in volumes_of(first, "db-lost")] == [("data-lost", home.name)]
+
+
+@test(300, cost="costly")
+def sharers_fail_over_to_a_volume_that_has_no_owner() -> None:
+    needs_covey("replicas")
+    first, second, home = start_cluster({"cluster.offline_threshold": "6"})
+    for member in (second, home):
+        create_volume(first, "common", member.name)
+    for name in ("a", "b"):
+        create_user(first, name, "common", "-c", "replica.schedule=@never", target=home.name)
+    create_user(first, "owner", "common", target=second.name)
+    for name in ("a", "b"):
+        first.covey("config", "set", name, "replica.members=1")
+    fails(first, "Only 0 of 1 replicas", "replica", "update", "a")
+    first.covey("delete", "owner")
+    first.covey("replica", "update", "a", "b")
+    settle(first)
+
+    leftovers.power_off(home)
+    wait_until(lambda: first.members()[home.name]["status"] == "Offline", SECONDS, "the loss of the member")
+    for name in ("a", "b"):
+        first.covey("replica", "promote", name, "--host-is-off", "--force", seconds=2 * SECONDS)
+        assert volumes_of(first, name) == [("common", second.name, f"default on {second.name}")]
 
 
 # For each instance on the first member: its own keys, and its disks as (volume, is a block volume, has a namesake).

@@ -49,7 +49,7 @@ static int check_target(const struct new_move *move, const struct placement_memb
     const int status = placement_check_rules(target, err);
     if (status != STATUS_OK && target->lacks != NULL) {
         error_hint(err, "a volume follows its instance unless another instance attaches it too, volumes.follow is "
-                        "false, or its member is offline");
+                        "false, or its member is offline; another instance's own volume of that name does not count");
     }
     return status;
 }
