@@ -147,22 +147,13 @@ static void find_backup_gap(struct protection *out, const struct volume_policy *
 {
     const struct backup_plan *instance = &out->backups.plan;
     const struct volume *volume = one->volume;
-    const char *key = arena_printf(arena, "backup %" PRId64, volume->id), *text = NULL;
-    const bool has_schedule = !str_empty(settings_get(&volume->config, "backups.schedule"));
-    if (!backup_schedule_is_active(one->plan.schedule) || !str_eq(one->plan.target, instance->target)) {
-        text = arena_printf(arena, "The volume %s/%s is not backed up to %s, because it has its own %s.", volume->pool,
-                            volume->name, instance->target, has_schedule ? "backups.schedule" : "backups.target");
-    } else if (!one->in_set) {
-        key = arena_printf(arena, "%s %s", key, one->plan.schedule);
-        text = arena_printf(
-            arena,
-            "A recovery combines it with the volume %s/%s of another time, because that volume has its own "
-            "backups.schedule and is backed up %s.",
-            volume->pool, volume->name, protection__schedule_text(one->plan.schedule, arena));
+    if (one->in_set) {
+        return;
     }
-    if (text != NULL) {
-        add_gap(out, (struct protection_gap){GAP_BACKUPS, key, text}, arena);
-    }
+    const char *text = arena_printf(arena, "The volume %s/%s is not backed up to %s, because it has its own %s.",
+                                    volume->pool, volume->name, instance->target,
+                                    str_eq(one->plan.schedule, "@never") ? "backups.schedule" : "backups.target");
+    add_gap(out, (struct protection_gap){GAP_BACKUPS, arena_printf(arena, "backup %" PRId64, volume->id), text}, arena);
 }
 
 /* Without snapshots, only a freeze makes the parts of a set show one instant. */

@@ -29,7 +29,7 @@ static const char *explain_obstacle(enum backup_obstacle obstacle)
     case BACKUP_OBSTACLE_NO_SCHEDULE:
         return "it has no backups.schedule that is ever due";
     case BACKUP_OBSTACLE_NO_TARGET:
-        return "it has no backups.target";
+        return "its backups.target names no target";
     case BACKUP_OBSTACLE_TARGET_GONE:
         return "its backups.target does not exist";
     case BACKUP_OBSTACLE_PROJECT:

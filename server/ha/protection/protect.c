@@ -150,7 +150,10 @@ static int choose_target(struct protection_plan *plan, struct protection_step *s
 {
     const char *target = plan->request->backup_target, **names = NULL;
     struct bucket bucket;
-    target = !str_empty(target) ? target : value_of(step, "backups.target");
+    const char *present = value_of(step, "backups.target");
+    if (str_empty(target) && present != NULL && strchr(present, '@') == NULL) { /* see target_reference.h */
+        target = present;
+    }
     if (str_empty(target) && !rpc_views_server(plan->caller)) {
         error_invalid(err, "backup_target", "backup_target: must be named (--backup-target)");
         return error_hint(err, "ask an administrator for the name, or " ONLY_FAILOVER);

@@ -373,7 +373,7 @@ static int add_touched(struct search *in, struct touch touch, struct error *err)
 {
     static const char of_project[] = "SELECT id FROM instances WHERE project_id = ?1";
     static const char without_target[] = WITH_KEY(NAMES_NO_TARGET);
-    static const char with_target[] = WITH_KEY("key = 'backups.target'");
+    static const char with_schedule[] = WITH_KEY("key = 'backups.schedule'");
     static const char with_failover[] = WITH_KEY("key = 'replica.members'") //
         " UNION ALL SELECT i.id FROM instances i JOIN storage_pools o ON o.id = i.storage_pool_id WHERE o." POOL_REMOTE;
     switch (touch.kind) {
@@ -392,7 +392,7 @@ static int add_touched(struct search *in, struct touch touch, struct error *err)
     case TOUCH_TARGETS:
         return add_rows(&in->instances, sql_query(in->after, without_target, ""), in->arena, err);
     case TOUCH_ACCESS:
-        return add_rows(&in->instances, sql_query(in->after, with_target, ""), in->arena, err);
+        return add_rows(&in->instances, sql_query(in->after, with_schedule, ""), in->arena, err);
     case TOUCH_MEMBERS:
         return add_rows(&in->instances, sql_query(in->before, with_failover, ""), in->arena, err);
     case TOUCH_NONE:

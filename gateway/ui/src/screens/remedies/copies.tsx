@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 
 import { apiUrl, change, get, segments } from "../../data/api";
+import { backupTargetOf } from "../../data/backup_targets";
 import { instanceKey, instanceUrl, instances } from "../../data/instances";
 import { parseApiUrl } from "../../data/route";
 import { isOffline } from "../../data/session";
@@ -29,7 +30,7 @@ function instanceAt(url: string): Instance | undefined {
 }
 
 function targetOf({ backup_target: target, found }: Subject): string {
-  return target || (found?.expanded_config["backups.target"] ?? "");
+  return target || backupTargetOf(found?.expanded_config);
 }
 
 async function backUpDatabaseToItsTarget(): Promise<unknown> {
@@ -41,7 +42,7 @@ async function backUpDatabaseToItsTarget(): Promise<unknown> {
 async function backUpVolume(volume: VolumeName, target: string): Promise<unknown> {
   const { config, used_by: users } = await get<StorageVolume>(volumeUrl(volume));
   const configs = [config, ...users.map((url) => instanceAt(url)?.expanded_config)];
-  const name = target || configs.map((one) => one?.["backups.target"]).find(Boolean);
+  const name = target || configs.map((one) => backupTargetOf(one)).find(Boolean);
   if (!name) {
     throw new Error(`The volume ${volume.name} has no backup target`);
   }
