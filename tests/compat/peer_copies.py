@@ -193,6 +193,23 @@ def copy_back(peer, member):
     peer.client("stop", "-f", "back")
 
 
+def copy_back_with_volume(peer, member):
+    """The peer ignores the volume in a backup, and gets no copy that would start on its own volume of that name."""
+    backup = os.path.join(harness.CURRENT.dir, "with-volume.tar.gz")
+    member.lxc("storage", "volume", "create", "default", "ledger")
+    member.lxc("storage", "volume", "attach", "default", "ledger", f"{peer.kind}-push", "/ledger")
+    member.lxc("export", f"{peer.kind}-push", backup)
+    peer.client("storage", "volume", "create", "default", "ledger")
+    peer.client("import", backup, "with-volume")
+    peer.client("start", "with-volume")
+    assert shell(peer.client, "with-volume", "ls /ledger; cat /root/text") == ["two"]
+    peer.client("delete", "-f", "with-volume")
+    result = peer.client("copy", f"covey:{peer.kind}-push", "stale", check=False)
+    assert result.returncode != 0 and "own volumes" in result.stderr, result
+    member.lxc("config", "set", f"{peer.kind}-push", "volumes.follow=false")
+    peer.client("copy", f"covey:{peer.kind}-push", "shared", "-c", "volumes.follow=")
+
+
 def converse(peer, tool, answers):
     """Runs an interactive tool, which drops input that comes before its question; returns its output."""
     said, answered = "", 0
@@ -266,6 +283,7 @@ def move_in(kind):
     import_backup(peer, member)
     launch_published_image(peer, member)
     copy_back(peer, member)
+    copy_back_with_volume(peer, member)
     run_migration_tool(peer, member)
 
 

@@ -6,6 +6,7 @@
 #include "backups.h"
 #include "server/agent/restic/records.h"
 #include "server/agent/storage/emptiness.h"
+#include "server/agent/storage/volume_access.h"
 #include "server/agent/system/files.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/threads.h"
@@ -49,6 +50,9 @@ struct backup_work {
     const Request *request;
     json_t *volumes; /* for the helper */
     struct backup_read last;
+    json_t *carried_volumes;     /* the same for request->carried, while they are held */
+    struct backup_read *carried; /* for each of those */
+    size_t carried_held;
     struct file_facts facts;
 };
 
@@ -73,6 +77,7 @@ static int write_archive(struct backup_work *in, struct error *err)
         json_decref(index);
         return (int)err->code;
     }
+    json_array_extend(in->volumes, in->carried_volumes); /* always as files: their pools may have other drivers */
     char *path = backups__path(in->host, request->id, false), *scratch = xasprintf("%s/backups", in->host->state_dir);
     json_t *args = json_pack("{s:s, s:o, s:o, s:s, s:O, s:I}", "file", path, "compression",
                              compression_json(&compression, scratch), "index", index, "config",
@@ -150,6 +155,43 @@ static int write_record(struct backup_work *in, struct error *err)
     return status;
 }
 
+static int list_views(const Request *request, const char *const *paths, json_t *list, struct error *err)
+{
+    for (size_t i = 0; i < request->n_volumes; i++) {
+        const Covey__Internal__V1__BackupVolume *volume = request->volumes[i];
+        json_t *one = json_pack("{s:s, s:s, s:s, s:b, s:b}", "volume", paths[i], "prefix", volume->prefix, "folder",
+                                volume->custom ? "rootfs" : "", "disk", volume->volume->block, "machine",
+                                volume->volume->machine);
+        if (one == NULL) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", paths[i]);
+        }
+        json_array_append_new(list, one);
+    }
+    return STATUS_OK;
+}
+
+static backup_views_fn add_carried_views;
+
+/* Writes the file once the last of the instance's own volumes is held too. */
+static int hold_carried(struct backup_work *in, struct error *err)
+{
+    const size_t next = in->carried_held;
+    if (next == in->request->n_carried) {
+        return str_empty(in->request->restic) ? write_archive(in, err) : write_record(in, err);
+    }
+    in->carried[next].is_paused = in->last.is_paused;
+    return backup_views_hold(in->host, in->request->carried[next], add_carried_views, in, &in->carried[next], err);
+}
+
+static int add_carried_views(void *ud, const char *const *paths, struct error *err)
+{
+    struct backup_work *in = ud;
+    if (list_views(in->request->carried[in->carried_held++], paths, in->carried_volumes, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return hold_carried(in, err);
+}
+
 static int write_views(void *ud, const char *const *paths, struct error *err)
 {
     struct backup_work *in = ud;
@@ -158,17 +200,7 @@ static int write_views(void *ud, const char *const *paths, struct error *err)
         const bool has_disk = volume_has_disk(in->request->volumes[count - 1]->volume);
         in->facts.contents = emptiness__examine(paths[count - 1], has_disk);
     }
-    for (size_t i = 0; i < in->request->n_volumes; i++) {
-        const Covey__Internal__V1__BackupVolume *volume = in->request->volumes[i];
-        json_t *one = json_pack("{s:s, s:s, s:s, s:b, s:b}", "volume", paths[i], "prefix", volume->prefix, "folder",
-                                volume->custom ? "rootfs" : "", "disk", volume->volume->block, "machine",
-                                volume->volume->machine);
-        if (one == NULL) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", paths[i]);
-        }
-        json_array_append_new(in->volumes, one);
-    }
-    return str_empty(in->request->restic) ? write_archive(in, err) : write_record(in, err);
+    return list_views(in->request, paths, in->volumes, err) == STATUS_OK ? hold_carried(in, err) : (int)err->code;
 }
 
 static int finish_file(struct host *host, const char *id, const struct file_facts *facts, struct error *err)
@@ -185,11 +217,28 @@ static int finish_file(struct host *host, const char *id, const struct file_fact
     return status;
 }
 
+/* Each volume that was in use, and not paused with the others, shows an instant of its own. */
+static const char *consistency_of(const struct backup_work *in)
+{
+    const char *consistency = in->last.consistency;
+    for (size_t i = 0; i < in->request->n_carried; i++) {
+        const struct backup_read *read = &in->carried[i];
+        if (str_eq(read->consistency, CONSISTENCY_NONE) || (!read->is_paused && (read->in_use || in->last.in_use))) {
+            consistency = CONSISTENCY_NONE;
+        }
+    }
+    return consistency;
+}
+
 static int write_file(struct backup_work *in, struct error *err)
 {
+    in->carried_volumes = json_array();
+    in->carried = xcalloc(in->request->n_carried + 1, sizeof *in->carried);
     const int status = backup_views_hold(in->host, in->request, write_views, in, &in->last, err);
-    snprintf(in->facts.consistency, sizeof in->facts.consistency, "%s", in->last.consistency);
+    snprintf(in->facts.consistency, sizeof in->facts.consistency, "%s", consistency_of(in));
     in->facts.in_use = in->last.in_use && !in->last.is_paused;
+    json_decref(in->carried_volumes);
+    free(in->carried);
     return status;
 }
 
@@ -282,11 +331,20 @@ static void note_pause(struct backup_work *in, const char *consistency)
     }
 }
 
+static const VolumeSpec *last_volume(const Request *request)
+{
+    return request->n_volumes > 0 ? request->volumes[request->n_volumes - 1]->volume : NULL;
+}
+
 /* The other files are finished first, so all of them exist once the requested one does. */
 static int write_with_others(struct backup_work *in, struct error *err)
 {
     struct set_work set = {.first = in, .others = xcalloc(in->request->n_others, sizeof *set.others)};
-    struct backup_pause pause = {.host = in->host, .request = in->request, .use = write_set, .ud = &set};
+    struct backup_pause pause = {.host = in->host, .count = in->request->n_others + 1, .use = write_set, .ud = &set};
+    pause.volumes = (const VolumeSpec **)arena_alloc(&in->arena, pause.count * sizeof(void *));
+    for (size_t i = 0; i < pause.count; i++) {
+        pause.volumes[i] = last_volume(i < in->request->n_others ? in->request->others[i] : in->request);
+    }
     int status = backup_pause_run(&pause, err);
     for (size_t i = 0; i < set.begun && status == STATUS_OK; i++) {
         note_pause(&set.others[i], pause.consistency);
@@ -312,11 +370,50 @@ static int write_with_others(struct backup_work *in, struct error *err)
     return STATUS_OK;
 }
 
+/* ---- an instance with its own volumes ---- */
+
+static int write_paused(void *ud, struct error *err)
+{
+    struct backup_work *in = ud;
+    in->last.is_paused = true;
+    return write_file(in, err);
+}
+
+static int write_with_carried(struct backup_work *in, struct error *err)
+{
+    const Request *request = in->request;
+    const VolumeSpec *root = last_volume(request);
+    if (root == NULL || !volume__is_root(root) || request->accepts_inconsistent) {
+        return write_file(in, err);
+    }
+    struct backup_pause pause = {.host = in->host, .count = request->n_carried + 1, .use = write_paused, .ud = in};
+    pause.volumes = (const VolumeSpec **)arena_alloc(&in->arena, pause.count * sizeof(void *));
+    for (size_t i = 0; i < pause.count; i++) {
+        pause.volumes[i] = i == 0 ? root : last_volume(request->carried[i - 1]);
+    }
+    if (backup_pause_run(&pause, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!pause.was_needed) {
+        return write_file(in, err);
+    }
+    note_pause(in, pause.consistency);
+    return STATUS_OK;
+}
+
+static int write_requested(struct backup_work *in, struct error *err)
+{
+    if (in->request->n_carried > 0) {
+        return write_with_carried(in, err);
+    }
+    return in->request->n_others > 0 ? write_with_others(in, err) : write_file(in, err);
+}
+
 static void backup_main(struct host *host, void *arg)
 {
     struct backup_work *in = arg;
     struct error err = ERROR_INIT;
-    int status = in->request->n_others > 0 ? write_with_others(in, &err) : write_file(in, &err);
+    int status = write_requested(in, &err);
     crash_point("backup:packed");
     if (status == STATUS_OK) {
         status = finish_file(host, in->request->id, &in->facts, &err);
@@ -408,7 +505,7 @@ static struct file_facts recall_facts(const struct host *host, const Request *re
         facts.silent_changes[sizeof facts.silent_changes - 1] = '\0';
         return facts;
     }
-    const VolumeSpec *last = request->n_volumes > 0 ? request->volumes[request->n_volumes - 1]->volume : NULL;
+    const VolumeSpec *last = last_volume(request);
     if (last != NULL && volume_has_disk(last) && last->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT) {
         return (struct file_facts){.consistency = CONSISTENCY_CRASH};
     }

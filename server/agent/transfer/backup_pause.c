@@ -18,13 +18,11 @@ struct paused_volumes {
 
 static int open_volumes(const struct backup_pause *pause, struct paused_volumes *out, struct error *err)
 {
-    const Covey__Internal__V1__MakeBackupRequest *first = pause->request;
-    for (size_t i = 0; i <= first->n_others; i++) {
-        const Covey__Internal__V1__MakeBackupRequest *request = i < first->n_others ? first->others[i] : first;
-        if (request->n_volumes == 0) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "A backup of the set has no volume");
+    for (size_t i = 0; i < pause->count; i++) {
+        const VolumeSpec *spec = pause->volumes[i];
+        if (spec == NULL) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "A part of the set has no volume");
         }
-        const VolumeSpec *spec = request->volumes[request->n_volumes - 1]->volume;
         if (volume__is_root(spec) != (i == 0)) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "A set must begin with its only instance");
         }
@@ -75,7 +73,7 @@ static int pause_all(const struct paused_volumes *volumes, struct writers *write
     if (writers__hold_own(writers, own, quiesce, err) != STATUS_OK || writers__hold(writers, err) != STATUS_OK) {
         return (int)err->code;
     }
-    log_warn("backup.pause", "project=%s instance=%s text=\"paused for its whole backup\"", own->project, own->name);
+    log_warn("backup.pause", "project=%s instance=%s text=\"paused until all is read\"", own->project, own->name);
     quiesce__freeze_guest(quiesce);
     if (quiesce__pause(quiesce, err) != STATUS_OK) {
         return (int)err->code;
@@ -100,7 +98,7 @@ static int use_paused(struct backup_pause *pause, const struct paused_volumes *v
 
 int backup_pause_run(struct backup_pause *pause, struct error *err)
 {
-    struct paused_volumes volumes = {.items = xcalloc(pause->request->n_others + 1, sizeof *volumes.items)};
+    struct paused_volumes volumes = {.items = xcalloc(pause->count, sizeof *volumes.items)};
     int status = open_volumes(pause, &volumes, err);
     pause->consistency = "";
     pause->was_needed = status == STATUS_OK && is_any_in_use(&volumes);

@@ -1,5 +1,5 @@
-/* Pauses an instance and all other writers of its volumes while the backups of a set read them in place. That is the
- * only way to one instant if the pools have no space for temporary copies. Any thread; blocks. */
+/* Pauses an instance and all other writers of its volumes while they are read in place, for backups or for another
+ * server. That is the only way to one instant without temporary copies. Any thread; blocks. */
 #ifndef COVEY_SERVER_AGENT_TRANSFER_BACKUP_PAUSE_H
 #define COVEY_SERVER_AGENT_TRANSFER_BACKUP_PAUSE_H
 
@@ -7,7 +7,8 @@
 
 struct backup_pause {
     struct host *host;
-    const Covey__Internal__V1__MakeBackupRequest *request; /* with `others` */
+    const VolumeSpec **volumes; /* the root, and then custom volumes; NULL entries are refused */
+    size_t count;
     int (*use)(void *ud, struct error *err);
     void *ud;
 

@@ -19,6 +19,7 @@
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/worker.h"
+#include "server/model/backups/carried.h"
 #include "server/model/instances/instance_type.h"
 #include <stdlib.h>
 #include <unistd.h>
@@ -58,6 +59,11 @@ json_t *backups__owners(const json_t *index, const struct unpacking *in)
 
 char *backups__archive_path(const struct unpacking *in, const char *snapshot, const char *suffix)
 {
+    if (in->carried > 0) {
+        return str_empty(snapshot)
+                   ? xasprintf(CARRIED_DIRECTORY "%u/volume%s", in->carried, suffix)
+                   : xasprintf(CARRIED_DIRECTORY "%u/volume-snapshots/%s%s", in->carried, snapshot, suffix);
+    }
     /* A custom volume from the backup of a machine is its root disk. */
     const bool machine =
         in->machine || (in->custom && instance_type_is_machine(json_string_value(json_object_get(in->index, "type"))));
@@ -99,8 +105,9 @@ static struct archive_span span_of(const struct unpacking *in)
 static int measure_disk(void *ud, int64_t *disk_bytes, struct error *err)
 {
     const struct unpacking *in = ud;
-    *disk_bytes =
-        in->snapshot != NULL ? span_of(in).disk_bytes : json_integer_value(json_object_get(in->index, "disk_bytes"));
+    *disk_bytes = in->snapshot != NULL || in->carried > 0
+                      ? span_of(in).disk_bytes
+                      : json_integer_value(json_object_get(in->index, "disk_bytes"));
     return STATUS_OK;
 }
 
@@ -120,6 +127,9 @@ static int read_from_pass(const struct unpacking *in, json_t *request, struct er
 {
     struct backup_pass *pass = in->pass;
     const struct archive_span span = span_of(in);
+    if (span.end == 0 && in->snapshot == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The backup lacks the volume's data");
+    }
     if (span.end == 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The backup lacks snapshot \"%.64s\"", in->snapshot);
     }
@@ -382,7 +392,7 @@ static int restore_volumes(const struct unpacking *backup, const Request *reques
         in->disk = one->target != NULL && one->target->block;
         in->machine = one->target != NULL && one->target->machine;
         in->snapshot = str_empty(one->snapshot) ? NULL : one->snapshot;
-        in->pass = has_layout && in->snapshot != NULL ? &pass : NULL;
+        in->pass = has_layout && (in->snapshot != NULL || in->carried > 0) ? &pass : NULL;
         targets[i].start = span_of(in).start;
     }
     qsort(targets, count, sizeof *targets, compare_starts);
@@ -393,6 +403,19 @@ static int restore_volumes(const struct unpacking *backup, const Request *reques
     end_pass(&pass);
     free(targets);
     return status;
+}
+
+static int restore_carried(struct unpacking backup, const Request *request, struct error *err)
+{
+    const json_t *entry = json_array_get(json_object_get(backup.index, CARRIED_KEY), request->carried - 1);
+    json_auto_t *index = json_pack("{s:O, s:O}", "config", json_object_get(entry, "config"), "layout",
+                                   json_object_get(backup.index, "layout"));
+    if (index == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The backup's index.yaml lacks the volume");
+    }
+    backup.index = index;
+    backup.carried = request->carried;
+    return restore_volumes(&backup, request, err);
 }
 
 int backups__restore_volume(struct host *host, const Request *request, unsigned *omitted, struct error *err)
@@ -407,7 +430,7 @@ int backups__restore_volume(struct host *host, const Request *request, unsigned 
         struct unpacking backup = {
             .host = host, .id = request->id, .custom = request->custom, .file = file, .index = index};
         backup.omitted = omitted;
-        status = restore_volumes(&backup, request, err);
+        status = request->carried > 0 ? restore_carried(backup, request, err) : restore_volumes(&backup, request, err);
     }
     json_decref(index);
     free(file);

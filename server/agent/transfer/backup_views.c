@@ -54,5 +54,8 @@ size_t backup_views_stack_bytes(const Covey__Internal__V1__MakeBackupRequest *re
     for (size_t i = 0; i < request->n_others; i++) {
         count = request->others[i]->n_volumes > count ? request->others[i]->n_volumes : count;
     }
+    for (size_t i = 0; i < request->n_carried; i++) {
+        count += request->carried[i]->n_volumes + 1;
+    }
     return count * VOLUME_STACK_BYTES;
 }

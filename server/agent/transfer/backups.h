@@ -16,6 +16,7 @@ struct unpacking { /* one volume of a backup */
     const Covey__Internal__V1__VolumeSpec *volume; /* the target, unless it is a root */
     const char *file;                              /* the backup's path */
     const json_t *index;
+    unsigned carried; /* see UnpackBackupRequest; `index` is then that volume's entry, with the backup's layout */
     struct backup_pass *pass; /* shared by snapshots that are unpacked together; NULL reads the file separately */
     const char *base;         /* the path of the volume whose clone is being updated; NULL if the target is empty */
     const char *base_id;

@@ -2,9 +2,11 @@
  * abandoned. Runs on the calls' threads; the watcher thread expires idle sessions. */
 #include "migrate.h"
 
+#include "backup_pause.h"
 #include "custom_transfer.h"
 #include "disk_stream.h"
 #include "machine_import.h"
+#include "proto/core/hint.h"
 #include "proto/core/secret.h"
 #include "received_owners.h"
 #include "rsync.h"
@@ -23,10 +25,12 @@
 #include "server/lib/migration/index.h"
 #include "server/lib/migration/offer.h"
 #include "server/lib/migration/watch.h"
+#include "server/model/backups/consistency.h"
 #include "server/model/instances/instance_type.h"
 #include "server/model/storage/omissions.h"
 #include "transfers_state.h"
 #include "volume_copies.h"
+#include "writers.h"
 #include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
@@ -35,6 +39,7 @@
 
 typedef Covey__Internal__V1__MigrationSession Request;
 typedef Covey__Internal__V1__MigrationSnapshot Snapshot;
+typedef Covey__Internal__V1__SendMigrationRequest SendRequest;
 
 enum { CONTROL, FS, STREAMS, IDLE_MS_MAX = 60000, SESSIONS_MAX = 64 };
 static const char *const names[STREAMS] = {"control", "fs"};
@@ -306,11 +311,21 @@ static int run_rsync(struct host *host, const struct migration_session *session,
     return rsync__exchange(host, &job, &lane, err);
 }
 
+/* Replaces the session's offer. A carried volume uses "fs", because the watch is reading "control" by then. */
+static int receive_offer(struct migration_session *session, int stream, struct error *err)
+{
+    json_decref(session->offer.ids);
+    return migration_offer_receive(session->streams[stream], &session->arena, &session->offer, err);
+}
+
 /* ---- sending ---- */
 
 struct migration_sender {
     struct host *host;
     struct migration_session *session;
+    const SendRequest *request;
+    Covey__Internal__V1__SendMigrationResponse *response; /* NULL for a carried volume */
+    bool is_paused;                                       /* with all writers, so volumes are read in place */
     json_t *ids;
     json_t *inner; /* the nested volumes, for migration_index_send() */
     const PoolSpec *pool;
@@ -398,11 +413,28 @@ static bool is_wanted(const struct migration_offer *answer, const char *snapshot
     return named;
 }
 
-static int send_all(struct migration_sender *in, const Covey__Internal__V1__SendMigrationRequest *request,
-                    struct error *err)
+static struct migration_sender sender_of(struct host *host, struct migration_session *session,
+                                         const SendRequest *request)
 {
-    struct migration_session *session = in->session;
-    struct migration_stream *control = session->streams[CONTROL];
+    return (struct migration_sender){.host = host,
+                                     .session = session,
+                                     .request = request,
+                                     .inner = json_object(),
+                                     .pool = request->volume->pool,
+                                     .name = "",
+                                     .custom = request->custom,
+                                     .machine = request->volume->machine};
+}
+
+static void sender_free(struct migration_sender *in)
+{
+    json_decref(in->ids);
+    json_decref(in->inner);
+}
+
+static int exchange_offers(struct migration_sender *in, int stream, struct error *err)
+{
+    const SendRequest *request = in->request;
     if ((request->volume->machine ? volumes__read_live : volumes__read)(in->host, request->volume, inspect_volume, in,
                                                                         err) != STATUS_OK) {
         return err->code;
@@ -424,15 +456,21 @@ static int send_all(struct migration_sender *in, const Covey__Internal__V1__Send
                                     .disk = in->machine, /* earlier versions expect rsync for a block volume */
                                     .extents = has_disk,
                                     .size = has_disk ? in->disk_bytes : 0,
-                                    .identity = request->identity};
+                                    .identity = request->identity,
+                                    .carried_list = request->carried_list};
     if (in->machine) {
         decline_features(&offer);
     }
-    if (migration_offer_send(control, &offer, err) != STATUS_OK ||
-        migration_offer_receive(control, &session->arena, &session->offer, err) != STATUS_OK ||
-        migration_watch_begin(&session->watch, control, session->streams[FS], true, err) != STATUS_OK) {
+    if (migration_offer_send(in->session->streams[stream], &offer, err) != STATUS_OK) {
         return err->code;
     }
+    return receive_offer(in->session, stream, err);
+}
+
+static int send_snapshots(struct migration_sender *in, struct error *err)
+{
+    const SendRequest *request = in->request;
+    const struct migration_session *session = in->session;
     if (session->offer.index && migration_index_send(session->streams[FS], request->settings, request->snapshots,
                                                      request->n_snapshots, in->inner, err) != STATUS_OK) {
         return err->code;
@@ -443,31 +481,116 @@ static int send_all(struct migration_sender *in, const Covey__Internal__V1__Send
             return err->code;
         }
     }
-    /* A container is frozen while it is read. A custom volume is sent from a temporary copy where possible. */
-    return in->custom ? volumes__still(in->host, request->volume, send_folder, in, err)
-                      : volumes__read_stable(in->host, request->volume, send_folder, in, err);
+    return STATUS_OK;
 }
 
-int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, struct error *err)
+/* A container is frozen while it is read. A custom volume is sent from a temporary copy where possible. */
+static int send_volume(struct migration_sender *in, struct error *err)
 {
-    struct migration_sender in = {.host = host, .name = "", .custom = request->custom};
+    const VolumeSpec *volume = in->request->volume;
+    if (in->is_paused) {
+        return volumes__read_live(in->host, volume, send_folder, in, err);
+    }
+    return in->custom ? volumes__still(in->host, volume, send_folder, in, err)
+                      : volumes__read_stable(in->host, volume, send_folder, in, err);
+}
+
+/* Any other receiver would attach its own volumes of the same names, or none. */
+static int take_choice(const struct migration_sender *in, struct arena *arena, struct error *err)
+{
+    const struct migration_offer *answer = &in->session->offer;
+    Covey__Internal__V1__SendMigrationResponse *out = in->response;
+    if (in->request->n_carried > 0 && !answer->chooses_carried) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "The destination cannot receive the instance's own volumes with it");
+        return error_hint(err, "stop the instance and copy its volumes first; then add --share-volumes, or set "
+                               "volumes.follow=false on it");
+    }
+    out->carried = arena_alloc(arena, (in->request->n_carried + 1) * sizeof *out->carried);
+    for (size_t i = 0; i < answer->wanted_carried_count; i++) {
+        const uint32_t position = answer->wanted_carried[i];
+        if (position >= in->request->n_carried || (i > 0 && position <= out->carried[i - 1]) ||
+            in->request->carried[position]->volume == NULL) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "The other server wants a volume that was not offered");
+        }
+        out->carried[out->n_carried++] = position;
+    }
+    return STATUS_OK;
+}
+
+static int send_with_carried(struct migration_sender *root, struct error *err)
+{
+    int status = send_volume(root, err);
+    for (size_t i = 0; i < root->response->n_carried && status == STATUS_OK; i++) {
+        struct migration_sender in =
+            sender_of(root->host, root->session, root->request->carried[root->response->carried[i]]);
+        in.is_paused = root->is_paused;
+        const bool is_sent = exchange_offers(&in, FS, err) == STATUS_OK && send_snapshots(&in, err) == STATUS_OK &&
+                             send_volume(&in, err) == STATUS_OK;
+        status = is_sent ? STATUS_OK : (int)err->code;
+        sender_free(&in);
+    }
+    return status;
+}
+
+static int send_paused(void *ud, struct error *err)
+{
+    struct migration_sender *root = ud;
+    root->is_paused = true;
+    return send_with_carried(root, err);
+}
+
+/* Without hidden snapshots, only a pause gives the root and the volumes of a running instance one instant. */
+static int send_one_instant(struct migration_sender *in, struct error *err)
+{
+    const size_t count = in->response->n_carried;
+    if (count == 0 || !volume__is_root(in->request->volume)) {
+        return send_with_carried(in, err);
+    }
+    struct backup_pause pause = {.host = in->host, .count = count + 1, .use = send_paused, .ud = in};
+    pause.volumes = (const VolumeSpec **)arena_alloc(&in->session->arena, pause.count * sizeof(void *));
+    for (size_t i = 0; i < pause.count; i++) {
+        pause.volumes[i] = (i == 0 ? in->request : in->request->carried[in->response->carried[i - 1]])->volume;
+    }
+    if (backup_pause_run(&pause, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!pause.was_needed) {
+        return send_with_carried(in, err);
+    }
+    return str_eq(pause.consistency, CONSISTENCY_NONE) ? writers__refuse(err) : STATUS_OK;
+}
+
+static int send_all(struct migration_sender *in, struct arena *arena, struct error *err)
+{
+    struct migration_session *session = in->session;
+    if (exchange_offers(in, CONTROL, err) != STATUS_OK || take_choice(in, arena, err) != STATUS_OK ||
+        migration_watch_begin(&session->watch, session->streams[CONTROL], session->streams[FS], true, err) !=
+            STATUS_OK ||
+        send_snapshots(in, err) != STATUS_OK) {
+        return err->code;
+    }
+    return send_one_instant(in, err);
+}
+
+int migrate__send(struct host *host, const SendRequest *request, struct arena *arena,
+                  Covey__Internal__V1__SendMigrationResponse *out, struct error *err)
+{
     if (request->session == NULL || request->volume == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no session or no volume");
     }
-    in.pool = request->volume->pool;
-    in.machine = request->volume->machine;
-    in.session = request->session->sends ? session_claim(host, request->session->operation) : NULL;
-    if (in.session == NULL && session_open(host, request->session, &in.session, err) != STATUS_OK) {
+    struct migration_session *session =
+        request->session->sends ? session_claim(host, request->session->operation) : NULL;
+    if (session == NULL && session_open(host, request->session, &session, err) != STATUS_OK) {
         return err->code;
     }
-    in.inner = json_object();
-    int status = send_all(&in, request, err);
+    struct migration_sender in = sender_of(host, session, request);
+    in.response = out;
+    int status = send_all(&in, arena, err);
     if (status != STATUS_OK) {
         migration_outcome_send(in.session->streams[CONTROL], err, ERROR_IGNORED);
     }
     status = migration_watch_end(&in.session->watch, status, err);
-    json_decref(in.ids);
-    json_decref(in.inner);
+    sender_free(&in);
     session_end(host, in.session);
     return status;
 }
@@ -481,8 +604,7 @@ int migrate__open(struct host *host, const Request *request, struct arena *arena
     if (session_open(host, request, &session, err) != STATUS_OK) {
         return err->code;
     }
-    if (!request->sends &&
-        migration_offer_receive(session->streams[CONTROL], &session->arena, &session->offer, err) != STATUS_OK) {
+    if (!request->sends && receive_offer(session, CONTROL, err) != STATUS_OK) {
         session_end(host, session);
         return err->code;
     }
@@ -490,6 +612,7 @@ int migrate__open(struct host *host, const Request *request, struct arena *arena
     offer.snapshots = session->offer.snapshots;
     offer.n_snapshots = session->offer.count;
     offer.identity = session->offer.identity != NULL ? session->offer.identity : "";
+    offer.carried_list = session->offer.carried_list != NULL ? session->offer.carried_list : "";
     *out = (Covey__Internal__V1__MigrationOffer *)codec_copy(&offer.base, arena);
     session_leave(host, session);
     return STATUS_OK;
@@ -702,8 +825,9 @@ static int check_offered_type(const struct migration_receiver *in, struct error 
 static int negotiate_and_receive(struct migration_receiver *in, struct error *err)
 {
     const Covey__Internal__V1__TakeMigrationRequest *request = in->request;
-    struct migration_stream *control = in->session->streams[CONTROL];
-    if (check_offered_type(in, err) != STATUS_OK) {
+    struct migration_stream *control = in->session->streams[CONTROL], *fs = in->session->streams[FS];
+    if ((request->is_carried && receive_offer(in->session, FS, err) != STATUS_OK) ||
+        check_offered_type(in, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* Compression is slower than most networks: it is declined unless the sender does not negotiate. */
@@ -728,6 +852,9 @@ static int negotiate_and_receive(struct migration_receiver *in, struct error *er
                                      .checksums = in->session->offer.checksums,
                                      .index = in->session->offer.index,
                                      .disk = in->session->offer.disk,
+                                     .chooses_carried = request->chooses_carried,
+                                     .wanted_carried = request->wanted_carried,
+                                     .wanted_carried_count = request->n_wanted_carried,
                                      .unprivileged = request->volume == NULL &&
                                                      !config__bool(request->spec, "security.privileged")};
     answer.snapshots = arena_alloc(&in->session->arena, (request->n_snapshots + 1) * sizeof(void *));
@@ -745,10 +872,10 @@ static int negotiate_and_receive(struct migration_receiver *in, struct error *er
     const ProtobufCBinaryData *links = &request->hard_links;
     if ((links->len > 0 && hard_links__unpack(links->data, links->len, &in->hard_links, err) != STATUS_OK) ||
         id_ranges_read(in->session->offer.ids, &in->ids, err) != STATUS_OK ||
-        migration_watch_begin(&in->session->watch, control, in->session->streams[FS], false, err) != STATUS_OK ||
-        migration_offer_send(control, &answer, err) != STATUS_OK ||
-        (answer.index && migration_index_receive(in->session->streams[FS], request->like != NULL, &in->session->arena,
-                                                 in->taken, &in->inner, err) != STATUS_OK)) {
+        (!request->is_carried && migration_watch_begin(&in->session->watch, control, fs, false, err) != STATUS_OK) ||
+        migration_offer_send(request->is_carried ? fs : control, &answer, err) != STATUS_OK ||
+        (answer.index && migration_index_receive(fs, request->like != NULL, &in->session->arena, in->taken, &in->inner,
+                                                 err) != STATUS_OK)) {
         return err->code;
     }
     return request->like != NULL ? volumes__read(in->host, request->like, create_from_former, in, err)

@@ -7,7 +7,8 @@
 
 /* These implement the methods in agent.proto, and block. */
 /* Refuses a volume with metadata that LXD's protocol cannot carry. */
-int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, struct error *err);
+int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, struct arena *arena,
+                  Covey__Internal__V1__SendMigrationResponse *out, struct error *err);
 int migrate__open(struct host *host, const Covey__Internal__V1__MigrationSession *request, struct arena *arena,
                   Covey__Internal__V1__MigrationOffer **out, struct error *err);
 int migrate__take(struct host *host, const Covey__Internal__V1__TakeMigrationRequest *request, struct arena *arena,

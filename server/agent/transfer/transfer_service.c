@@ -247,7 +247,7 @@ static int send_migration(struct rpc_call *call, const Covey__Internal__V1__Send
 {
     *response = arena_alloc(rpc_arena(call), sizeof **response);
     covey__internal__v1__send_migration_response__init(*response);
-    return migrate__send(ud, request, err);
+    return migrate__send(ud, request, rpc_arena(call), *response, err);
 }
 
 static int open_migration(struct rpc_call *call, const Covey__Internal__V1__MigrationSession *request,

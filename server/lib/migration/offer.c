@@ -63,6 +63,7 @@ static SnapshotOffer *offer_snapshot(const Snapshot *from, struct arena *arena)
     PRESENT(out, stateful, LXD(SNAPSHOT_OFFER___STATEFUL_STATEFUL), false);
     PRESENT(out, created_at, LXD(SNAPSHOT_OFFER___CREATED_AT_CREATED_AT), from->created_at / SECOND_NS);
     PRESENT(out, expires_at, LXD(SNAPSHOT_OFFER___EXPIRES_AT_EXPIRES_AT), from->expires_at / SECOND_NS);
+    PRESENT(out, created_ns, LXD(SNAPSHOT_OFFER___CREATED_NS_CREATED_NS), from->created_at);
     out->profiles = was->profiles;
     out->n_profiles = was->n_profiles;
     out->config = arena_alloc(arena, (was->n_config + 1) * sizeof(void *));
@@ -124,6 +125,14 @@ int migration_offer_send(struct migration_stream *control, const struct migratio
     if (!str_empty(offer->identity)) {
         PRESENT(&header, identity, LXD(HEADER___IDENTITY_IDENTITY), offer->identity);
     }
+    if (!str_empty(offer->carried_list)) {
+        PRESENT(&header, carried_list, LXD(HEADER___CARRIED_LIST_CARRIED_LIST), offer->carried_list);
+    }
+    if (offer->chooses_carried) {
+        PRESENT(&header, chooses_carried, LXD(HEADER___CHOOSES_CARRIED_CHOOSES_CARRIED), true);
+    }
+    header.wanted_carried = offer->wanted_carried;
+    header.n_wanted_carried = offer->wanted_carried_count;
     if (offer->index) {
         PRESENT(&header, index, LXD(HEADER___INDEX_INDEX), INDEX_VERSION);
     }
@@ -225,6 +234,10 @@ int migration_offer_receive(struct migration_stream *control, struct arena *aren
     out->extents = header->extents;
     out->size = header->size;
     out->identity = text_of(header->identity);
+    out->carried_list = text_of(header->carried_list);
+    out->chooses_carried = header->chooses_carried;
+    out->wanted_carried = header->wanted_carried;
+    out->wanted_carried_count = header->n_wanted_carried;
     out->xattrs = header->rsync == NULL || header->rsync->xattrs;
     out->compress = header->rsync != NULL && header->rsync->compress;
     out->no_delete = header->rsync != NULL && !header->rsync->delete_;
@@ -238,7 +251,7 @@ int migration_offer_receive(struct migration_stream *control, struct arena *aren
         Snapshot *one = arena_alloc(arena, sizeof *one);
         covey__internal__v1__migration_snapshot__init(one);
         one->name = text_of(snapshot->name);
-        one->created_at = nanoseconds(snapshot->created_at);
+        one->created_at = snapshot->created_ns > 0 ? snapshot->created_ns : nanoseconds(snapshot->created_at);
         one->expires_at = nanoseconds(snapshot->expires_at);
         one->was = read_was(snapshot, arena);
         out->snapshots[out->count++] = one;

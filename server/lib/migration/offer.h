@@ -23,6 +23,11 @@ struct migration_offer {
     bool extents;      /* both ends can leave out the holes of disks */
     int64_t size;      /* of the disk; 0 for files */
     char *identity;    /* of the source; NULL or empty if it is unknown */
+    /* An instance's own volumes, between servers of covey; see lxd_migration.proto. */
+    char *carried_list; /* NULL or empty if there are none */
+    bool chooses_carried;
+    uint32_t *wanted_carried;
+    size_t wanted_carried_count;
 };
 
 int migration_offer_send(struct migration_stream *control, const struct migration_offer *offer, struct error *err);

@@ -3,16 +3,13 @@
 #define COVEY_SERVER_BACKUPS_ABOUT_H
 
 #include "server/services/instances/read/snapshots.h"
-#include "server/services/volumes/volumes.h"
+#include "server/services/volumes/about.h"
 #include <jansson.h>
 
 /* Inside a transaction. Has the keys "container", "snapshots", "pool", "volume" and "volume_snapshots". The caller owns
  * the result. */
 json_t *about_instance(struct sql *sql, const struct instance *instance, const Covey__Internal__V1__PoolSpec *pool,
                        const struct snapshot *snapshots, size_t count, struct arena *arena);
-/* Has the keys "volume" and "volume_snapshots". */
-json_t *about_volume(const struct volume *volume, const struct volume_snapshot *snapshots, size_t count,
-                     struct arena *arena);
 json_t *about_pool(const Covey__Internal__V1__PoolSpec *pool);
 
 #endif

@@ -331,6 +331,7 @@ static int request_restore(struct rpc_call *call, const char *method, const Prot
     restore.project = (char *)project_or_default(codec_get_string(request, "project"));
     restore.member = daemon_id(the_daemon);
     restore.targeted = !str_empty(codec_get_string(request, "target"));
+    restore.share_volumes = codec_get_int(request, "share_volumes") != 0;
     restore.pool = (char *)requested_pool(request);
     restore.name = (char *)codec_get_string(request, "name");
     restore.index = index != NULL ? json_dumps(index, JSON_COMPACT) : xstrdup("");

@@ -135,14 +135,13 @@ static int insert_backup(struct sql *sql, struct backup_request *in, const char 
 static int insert_set(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     struct backup_request *in = ud;
-    const Covey__V1__BackupUpload *upload = backup_upload_of(in->request);
+    const char *target = backup_set_is_one_file(in->request) ? NULL : backup_upload_of(in->request)->name;
     if (insert_backup(sql, in, uuid, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct instance *instance = in->owner.instance;
-    if (instance != NULL && upload != NULL && !str_empty(upload->name) &&
-        codec_get_int(in->request, "without_volumes") == 0 &&
-        backup_set_add_volumes(sql, instance, uuid, upload->name, in->arena, err) != STATUS_OK) {
+    if (instance != NULL && backup_set_has_volumes(in->request) &&
+        backup_set_add_volumes(sql, instance, uuid, target, in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     return instance != NULL

@@ -3,7 +3,6 @@
 #include "backups.h"
 
 #include "server/core/base/timestamp.h"
-#include "server/model/backups/consistency.h"
 #include "server/services/instances/read/pending_items.h"
 #include "server/services/pools/pools.h"
 #include <jansson.h>
@@ -13,19 +12,10 @@
 /* The UID/GID map of the files on disk. In the archive, they have the IDs that the instance sees. */
 #define DISK_IDS "volatile.last_state.idmap"
 
-static json_t *as_json(const ProtobufCMessage *message)
-{
-    struct buf text = {0};
-    codec_to_json(message, &text);
-    json_t *out = json_loadb(text.data, text.len, 0, NULL);
-    buf_free(&text);
-    return out;
-}
-
 /* `message` is an instance or a snapshot of one. */
 static json_t *describe_instance(const ProtobufCMessage *message, enum instance_type type)
 {
-    json_t *out = as_json(message);
+    json_t *out = about_message(message);
     if (type == INSTANCE_TYPE_MACHINE) {
         return out;
     }
@@ -75,32 +65,6 @@ static int serialize_index(const char *type, const char *name, const struct back
     json_decref(index);
     free(text);
     return *out != NULL ? STATUS_OK : error_set(err, STATUS_INTERNAL, "Failed to encode the backup's index");
-}
-
-static json_t *describe_volume_snapshot(const struct volume *volume, const struct volume_snapshot *snapshot,
-                                        struct arena *arena)
-{
-    Covey__V1__StorageVolumeSnapshot out = COVEY__V1__STORAGE_VOLUME_SNAPSHOT__INIT;
-    out.name = (char *)snapshot->name;
-    out.description = (char *)snapshot->description;
-    out.consistency = (char *)consistency_named(snapshot->consistency);
-    out.content_type = (char *)volume_content(volume);
-    out.config = settings_to_map(&snapshot->config, &covey__v1__storage_volume_snapshot__config_entry__descriptor,
-                                 &out.n_config, arena);
-    out.created_at = timestamp_make(snapshot->created_ns, arena);
-    out.expires_at = timestamp_make(snapshot->expires_ns, arena);
-    return as_json(&out.base);
-}
-
-json_t *about_volume(const struct volume *volume, const struct volume_snapshot *snapshots, size_t count,
-                     struct arena *arena)
-{
-    json_t *were = json_array();
-    for (size_t i = 0; i < count; i++) {
-        json_array_append_new(were, describe_volume_snapshot(volume, &snapshots[i], arena));
-    }
-    return json_pack("{s:o, s:o}", "volume", as_json(&volume_show(volume, NULL, 0, arena)->base), "volume_snapshots",
-                     were);
 }
 
 int backup_volume_index(struct sql *sql, const struct volume *volume, const struct backup *backup,

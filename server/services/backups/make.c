@@ -12,9 +12,11 @@
 #include "server/core/warnings/warnings.h"
 #include "server/model/backups/consistency.h"
 #include "server/model/storage/omissions.h"
+#include "server/services/instances/create/carried_volumes.h"
 #include "server/services/transfer/route.h"
 #include "server/services/transfer/transfer.h"
 #include "server/services/volumes/nfs.h"
+#include "server/services/volumes/remote.h"
 
 enum { MAKE_ATTEMPTS_MAX = 3 }; /* for an instance whose volumes keep being replaced */
 
@@ -83,7 +85,11 @@ static int write_made(struct sql *sql, void *ud, struct buf *result, struct erro
     if (run->upload != NULL) {
         return backup_set_drop(sql, op_uuid(run->op), err);
     }
-    if (backup_store_consistency(sql, &part->row, err) != STATUS_OK) {
+    /* The rows of carried volumes have no files. */
+    if (sql_exec(sql, err, "DELETE FROM backups WHERE operation = ?1 AND id <> ?2", "si", op_uuid(run->op),
+                 part->row.id) != STATUS_OK ||
+        copies_give_up(sql, op_uuid(run->op), err) != STATUS_OK ||
+        backup_store_consistency(sql, &part->row, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = sql_exec(sql, err, "UPDATE backups SET operation = '', size = ?2 WHERE operation = ?1", "si",
@@ -103,7 +109,7 @@ static int write_missed(struct sql *sql, void *ud, struct buf *result, struct er
 static int write_followed(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct backup_run *run = ud;
-    return backup_set_follow(sql, op_uuid(run->op), run->arena, err);
+    return backup_set_follow(sql, op_uuid(run->op), !has_named_target(run), run->arena, err);
 }
 
 /* ---- one part ---- */
@@ -365,6 +371,9 @@ static int attempt_set(struct backup_run *run, struct error *err)
 {
     struct backup_part *last = last_part(run);
     run->is_missing = false;
+    if (!has_named_target(run) && capture(run, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (run->upload == NULL) {
         const int status = backup_part_write(run->op, last, &last->row.size, err);
         run->is_missing = status == STATUS_NOT_FOUND;
@@ -385,6 +394,19 @@ static int attempt_set(struct backup_run *run, struct error *err)
     return send_to_target(run, last, err);
 }
 
+/* For a caller that has a job on the instance. One member writes the file, so it needs the volumes of shared pools. */
+static int reload_set(struct backup_run *run, struct error *err)
+{
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_set, run, NULL, err);
+    for (size_t i = 0; i + 1 < run->set.count && !has_named_target(run) && status == STATUS_OK; i++) {
+        const struct backup_part *part = &run->set.parts[i];
+        if (part->is_elsewhere) {
+            status = remote_volume_bring(part->row.volume, part->row.member, run->arena, err);
+        }
+    }
+    return status;
+}
+
 /* A backup holds no claim, so its owner may be moved, rebuilt or renamed between reading the rows and reading the
  * volumes. A new leader also resumes all such operations at once. This waits for them and reads the rows again. */
 static int follow_owner(struct backup_run *run, struct error *err)
@@ -402,7 +424,7 @@ static int follow_owner(struct backup_run *run, struct error *err)
     if (op_write(run->op, step, write_followed, run, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return daemon_read(the_daemon, DB_LINEARIZABLE, read_set, run, NULL, err);
+    return reload_set(run, err);
 }
 
 struct move_check {
@@ -435,7 +457,7 @@ static int begin_reading(struct backup_run *run, int64_t instance, struct error 
     if (job_begin_one(JOB_READ_DATA, instance, JOB_WAIT_USER, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return daemon_read(the_daemon, DB_LINEARIZABLE, read_set, run, NULL, err);
+    return reload_set(run, err);
 }
 
 static int create_set(struct backup_run *run, struct error *err)
@@ -474,8 +496,18 @@ static void report_keys(const struct backup_run *run)
     }
 }
 
+static int read_omitted_volumes(struct sql *sql, void *ud, struct error *err)
+{
+    const struct backup_run *run = ud;
+    return carried_volumes_report_others(sql, last_part(run)->owner.instance, "The backup", run->op, err);
+}
+
 static int complete_set(struct backup_run *run, struct error *err)
 {
+    if (!has_named_target(run) && run->set.attached_count >= run->set.count && backup_set_has_volumes(run->asked) &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_omitted_volumes, run, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (!str_empty(last_part(run)->row.consistency)) {
         op_set_metadata(run->op, "consistency", json_string(last_part(run)->row.consistency));
     }
@@ -512,7 +544,7 @@ static void give_up(const struct backup_run *run, const struct error *failure)
     const struct backup_part *last = last_part(run);
     struct error why = ERROR_INIT;
     for (const struct backup_part *part = run->set.parts; part <= last; part++) {
-        const bool is_missing = run->upload != NULL && (part == last || part->row.size == 0);
+        const bool is_missing = run->upload != NULL && (part == last || (has_named_target(run) && part->row.size == 0));
         if (is_missing && part->row.scheduled) {
             backup_watch_failure(run->upload->name, part->name.kind, part->name.id, failure);
         } else if (is_missing && !op_cancelled(run->op)) {
@@ -521,7 +553,8 @@ static void give_up(const struct backup_run *run, const struct error *failure)
         if (part->is_read_with_others && part->name.restic && part->row.size == 0) {
             restic_abandon(&run->bucket, stored_key(&part->name, run->arena));
         }
-        if (part != last && part->row.size == 0 && member_online(the_daemon, part->row.member)) {
+        if (has_named_target(run) && part != last && part->row.size == 0 &&
+            member_online(the_daemon, part->row.member)) {
             remove_file(run, part); /* no row names the file of a volume that was deleted meanwhile */
         }
     }
@@ -544,6 +577,9 @@ static void finish_local(const struct backup_run *run)
     }
     if (part->row.scheduled) {
         copies_remove_later(part->owner.uuid);
+    }
+    if (run->set.count > 1 || run->set.capture != NULL) {
+        copies_remove(op_uuid(run->op));
     }
 }
 

@@ -7,6 +7,7 @@
 #include "proto/core/json_text.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/backups/carried.h"
 #include "server/services/instances/create/disk_source.h"
 #include <jansson.h>
 #include <stdcountof.h>
@@ -266,6 +267,20 @@ static int read_pool(struct sql *sql, void *ud, struct error *err)
     return backup_instance_choose_pool(sql, &in->instance, in->request->project, in->request->pool, err);
 }
 
+static int read_import(json_t *index, struct arena *arena, struct backup_instance *out, struct error *err)
+{
+    const json_t *list = json_object_get(index, CARRIED_KEY);
+    if (backup_instance_read(index, arena, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (carried_volumes_read(list, arena, &out->from.carried, err) != STATUS_OK) {
+        return error_prefix(err, "The backup's index.yaml");
+    }
+    out->from.is_import = true;
+    out->from.carried_list = list != NULL ? carried_json_text(list, arena) : NULL;
+    return STATUS_OK;
+}
+
 int restore_instance(struct rpc_call *call, const Covey__Internal__V1__RestoreInstanceRequest *request,
                      Covey__V1__Operation **response, struct error *err, void *ud)
 {
@@ -277,7 +292,7 @@ int restore_instance(struct rpc_call *call, const Covey__Internal__V1__RestoreIn
     }
     json_t *index = json_loads(request->index, 0, NULL);
     const int status = json_is_object(index)
-                           ? backup_instance_read(index, rpc_arena(call), &in.instance, err)
+                           ? read_import(index, rpc_arena(call), &in.instance, err)
                            : error_set(err, STATUS_INVALID_ARGUMENT, "The backup's index.yaml is not a map");
     json_decref(index);
     if (status != STATUS_OK || daemon_read(the_daemon, DB_LINEARIZABLE, read_pool, &in, NULL, err) != STATUS_OK) {
@@ -288,6 +303,7 @@ int restore_instance(struct rpc_call *call, const Covey__Internal__V1__RestoreIn
     from->member = request->member;
     from->file_bytes = request->file_bytes;
     from->targeted = request->targeted;
+    from->shares_volumes = request->share_volumes;
     from->overrides = request->overrides;
     return create_from_backup(call, backup_instance_request(&in.instance, request->project, request->name), from,
                               response, err);

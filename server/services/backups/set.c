@@ -6,8 +6,10 @@
 #include "policy.h"
 #include "proto/core/time_units.h"
 #include "server/core/base/daemon.h"
+#include "server/model/backups/carried.h"
 #include "server/model/keys/key_table.h"
 #include "server/model/storage/compression.h"
+#include "server/services/instances/create/carried_volumes.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/nfs.h"
@@ -45,6 +47,17 @@ int backup_accepts_inconsistent(struct sql *sql, const struct backup_owner *owne
     return STATUS_OK;
 }
 
+bool backup_set_has_volumes(const ProtobufCMessage *asked)
+{
+    return codec_get_int(asked, "without_volumes") == 0 && codec_get_int(asked, "root_only") == 0;
+}
+
+bool backup_set_is_one_file(const ProtobufCMessage *asked)
+{
+    const Covey__V1__BackupUpload *upload = backup_upload_of(asked);
+    return upload == NULL || str_empty(upload->name);
+}
+
 /* The ID of a part's temporary snapshot. */
 static const char *view_id(const struct backup *row, struct arena *arena)
 {
@@ -59,6 +72,18 @@ static int has_view(struct sql *sql, const struct backup *row, struct arena *are
                     view_id(row, arena), row->operation);
     *has = count > 0;
     return status;
+}
+
+/* In a shared pool, the row says which member reads the volume. */
+static int load_row_volume(struct sql *sql, const struct backup *row, struct arena *arena, struct volume **out,
+                           bool *is_elsewhere, struct error *err)
+{
+    if (volume_load(sql, row->volume, arena, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *is_elsewhere = (*out)->remote && (*out)->member != row->member;
+    (*out)->member = *is_elsewhere ? row->member : (*out)->member;
+    return STATUS_OK;
 }
 
 /* ---- planning ---- */
@@ -145,7 +170,7 @@ static int plan_capture(struct sql *sql, const char *operation, struct arena *ar
     }
     for (size_t i = 1; i < count; i++) {
         struct volume *volume = NULL;
-        if (volume_load(sql, rows[i].volume, arena, &volume, err) != STATUS_OK ||
+        if (load_row_volume(sql, &rows[i], arena, &volume, &(bool){false}, err) != STATUS_OK ||
             can_capture(sql, instance, volume, freezes, arena, &can, err) != STATUS_OK ||
             (can && record_view(sql, &rows[i], volume->pool_id, arena, err) != STATUS_OK)) {
             return (int)err->code;
@@ -156,17 +181,39 @@ static int plan_capture(struct sql *sql, const char *operation, struct arena *ar
 }
 
 static int add_volume_row(struct sql *sql, const struct backup *first, const struct volume_policy *policy,
-                          struct error *err)
+                          bool is_carried, struct error *err)
 {
     const struct volume *volume = policy->volume;
+    const bool is_scheduled = first->scheduled && !is_carried;
     char file[37];
     uuid_new(file);
     return sql_exec(sql, err,
                     "INSERT INTO backups (storage_volume_id, node_id, file, name, creation_date, without_snapshots,"
                     " optimized_storage, scheduled, operation) VALUES (?1, ?2, ?3, ?3, ?4, ?5, 0, ?6, ?7)",
-                    "iisioos", volume->id, (int64_t)volume->member, file, first->created_ns,
-                    first->scheduled ? policy->plan.without_snapshots : first->without_snapshots, first->scheduled,
-                    first->operation);
+                    "iisioos", volume->id, (int64_t)(is_carried ? first->member : volume->member), file,
+                    first->created_ns, is_scheduled ? policy->plan.without_snapshots : first->without_snapshots,
+                    is_scheduled, first->operation);
+}
+
+/* Only @never keeps an own volume out of a scheduled file. */
+static int add_carried_rows(struct sql *sql, const struct instance *instance, const struct backup *first,
+                            const struct backup_policy *policy, struct arena *arena, struct error *err)
+{
+    struct volume *own = NULL;
+    size_t count = 0;
+    if (carried_volumes_find(sql, instance, arena, &own, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < policy->volume_count; i++) {
+        const struct volume_policy *one = &policy->volumes[i];
+        const bool is_excluded =
+            first->scheduled && str_eq(settings_get(&one->volume->config, "backups.schedule"), "@never");
+        if (!is_excluded && volumes_contain(own, count, one->volume->id) &&
+            add_volume_row(sql, first, one, true, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return plan_capture(sql, first->operation, arena, err);
 }
 
 int backup_set_add_volumes(struct sql *sql, const struct instance *instance, const char *operation, const char *target,
@@ -180,11 +227,14 @@ int backup_set_add_volumes(struct sql *sql, const struct instance *instance, con
         return (int)err->code;
     }
     covey_assert(rows == 1);
+    if (target == NULL) {
+        return add_carried_rows(sql, instance, first, &policy, arena, err);
+    }
     for (size_t i = 0; i < policy.volume_count; i++) {
         const struct volume_policy *volume = &policy.volumes[i];
         const bool is_library = volume_has_directory(volume->volume) && str_eq(volume->plan.schedule, "@never");
         const bool is_included = first->scheduled ? volume->in_set && str_eq(volume->plan.target, target) : !is_library;
-        if (is_included && add_volume_row(sql, first, volume, err) != STATUS_OK) {
+        if (is_included && add_volume_row(sql, first, volume, false, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -232,13 +282,19 @@ static int begin_again(struct sql *sql, const char *operation, struct arena *are
     return STATUS_OK;
 }
 
-int backup_set_follow(struct sql *sql, const char *operation, struct arena *arena, struct error *err)
+int backup_set_follow(struct sql *sql, const char *operation, bool is_one_file, struct arena *arena, struct error *err)
 {
     bool has_moved = false;
     if (backup_set_has_moved(sql, operation, &has_moved, err) != STATUS_OK ||
         (has_moved && begin_again(sql, operation, arena, err) != STATUS_OK) ||
         sql_exec(sql, err, "UPDATE backups SET node_id = " OWNER_MEMBER " WHERE operation = ?1", "s", operation) !=
             STATUS_OK) {
+        return (int)err->code;
+    }
+    if (is_one_file && sql_exec(sql, err,
+                                "UPDATE backups SET node_id = (SELECT node_id FROM backups WHERE operation = ?1"
+                                " ORDER BY id LIMIT 1) WHERE operation = ?1",
+                                "s", operation) != STATUS_OK) {
         return (int)err->code;
     }
     return has_moved ? plan_capture(sql, operation, arena, err) : STATUS_OK;
@@ -266,9 +322,25 @@ static void add_to_request(struct backup_part *part, VolumeSpec *volume, const c
     request->volumes[request->n_volumes++] = one;
 }
 
-/* Sets *view to the temporary snapshot that the part would have. */
-static int load_volume(struct sql *sql, struct backup_part *part, struct arena *arena, VolumeSpec **view,
-                       struct error *err)
+struct carrier { /* an instance whose file has its own volumes too */
+    struct backup_part *part;
+    json_t *list; /* for its index */
+};
+
+/* Makes the volume a part of the instance's file, and returns its directory there. */
+static const char *carry_volume(const struct carrier *carrier, struct backup_part *part, json_t *entry,
+                                struct arena *arena)
+{
+    Covey__Internal__V1__MakeBackupRequest *request = &carrier->part->request;
+    json_array_append_new(carrier->list, entry);
+    request->carried = arena_grow(arena, request->carried, request->n_carried, sizeof(void *));
+    request->carried[request->n_carried++] = &part->request;
+    return arena_printf(arena, CARRIED_DIRECTORY "%zu", request->n_carried);
+}
+
+/* Sets *view to the temporary snapshot that the part would have. `carrier` is NULL if the part has its own file. */
+static int load_volume(struct sql *sql, struct backup_part *part, const struct carrier *carrier, struct arena *arena,
+                       VolumeSpec **view, struct error *err)
 {
     const struct volume_snapshot_filter all = {.volume = part->row.volume, .operation = ""};
     struct volume_snapshot *snapshots = NULL;
@@ -276,7 +348,7 @@ static int load_volume(struct sql *sql, struct backup_part *part, struct arena *
     VolumeSpec *spec = NULL;
     const char *index = NULL;
     size_t count = 0;
-    if (volume_load(sql, part->row.volume, arena, &volume, err) != STATUS_OK ||
+    if (load_row_volume(sql, &part->row, arena, &volume, &part->is_elsewhere, err) != STATUS_OK ||
         volume_spec(sql, volume, arena, &spec, err) != STATUS_OK ||
         (!part->row.without_snapshots &&
          volume_snapshots_load(sql, &all, arena, &snapshots, &count, err) != STATUS_OK) ||
@@ -288,12 +360,18 @@ static int load_volume(struct sql *sql, struct backup_part *part, struct arena *
                                         .volume = volume,
                                         .member = volume->member,
                                         .uuid = volume->volume};
+    const char *directory = "backup";
+    if (carrier != NULL) {
+        json_t *entry = carried_volume_describe(carrier->part->owner.instance, volume, snapshots, count, arena);
+        directory = carry_volume(carrier, part, entry, arena);
+    } else {
+        part->request.index = (char *)index;
+    }
     for (size_t i = 0; i < count; i++) {
         add_to_request(part, volume_snapshot_spec(&snapshots[i], spec, arena),
-                       arena_printf(arena, "backup/volume-snapshots/%s", snapshots[i].name), arena);
+                       arena_printf(arena, "%s/volume-snapshots/%s", directory, snapshots[i].name), arena);
     }
-    add_to_request(part, spec, "backup/volume", arena);
-    part->request.index = (char *)index;
+    add_to_request(part, spec, arena_printf(arena, "%s/volume", directory), arena);
     *view = volume_snapshot_spec(
         &(struct volume_snapshot){.volume = view_id(&part->row, arena), .config = volume->config}, spec, arena);
     return STATUS_OK;
@@ -382,8 +460,8 @@ static int apply_freeze_key(struct sql *sql, struct backup_set *set, struct aren
     return STATUS_OK;
 }
 
-static int load_part(struct sql *sql, struct backup_set *set, struct backup_part *part, const ProtobufCMessage *asked,
-                     struct arena *arena, struct error *err)
+static int load_part(struct sql *sql, struct backup_set *set, struct backup_part *part, const struct carrier *carrier,
+                     const ProtobufCMessage *asked, struct arena *arena, struct error *err)
 {
     const struct backup *row = &part->row;
     VolumeSpec *view = NULL;
@@ -392,7 +470,8 @@ static int load_part(struct sql *sql, struct backup_set *set, struct backup_part
     part->request.id = (char *)row->file;
     part->request.compression = arena_printf(arena, "%s%s", row->optimized ? BACKUP_AS_STREAMS : "",
                                              codec_get_string(asked, "compression_algorithm"));
-    if ((row->volume != 0 ? load_volume : load_instance)(sql, part, arena, &view, err) != STATUS_OK ||
+    if ((row->volume != 0 ? load_volume(sql, part, carrier, arena, &view, err)
+                          : load_instance(sql, part, arena, &view, err)) != STATUS_OK ||
         backup_plan_of(sql, &part->owner, arena, &part->plan, err) != STATUS_OK ||
         has_view(sql, row, arena, &is_captured, err) != STATUS_OK) {
         return (int)err->code;
@@ -423,13 +502,21 @@ int backup_set_load(struct sql *sql, const char *operation, const ProtobufCMessa
         return status;
     }
     out->parts = arena_alloc(arena, count * sizeof *out->parts);
+    json_auto_t *carried_list = json_array();
+    const bool is_one_file = count > 1 && backup_set_is_one_file(asked);
+    const struct carrier carrier = {&out->parts[count - 1], carried_list};
     for (size_t i = 0; i < count; i++) {
         struct backup_part *part = &out->parts[(i + count - 1) % count];
         part->row = rows[i];
         part->is_of_instance = i > 0;
-        if (load_part(sql, out, part, asked, arena, err) != STATUS_OK) {
+        if (load_part(sql, out, part, is_one_file ? &carrier : NULL, asked, arena, err) != STATUS_OK) {
             return (int)err->code;
         }
+    }
+    if (is_one_file) {
+        json_auto_t *index = json_loads(carrier.part->request.index, 0, NULL);
+        json_object_set(index, CARRIED_KEY, carried_list);
+        carrier.part->request.index = carried_json_text(index, arena);
     }
     out->count = count;
     if (apply_freeze_key(sql, out, arena, err) != STATUS_OK) {

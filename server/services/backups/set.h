@@ -1,6 +1,7 @@
 /* A set: the backups that one operation creates. That is an instance with the custom volumes that it attaches, or one
  * instance or volume alone. Each part has a row in `backups`. All rows have one creation time, which no other set has,
- * so the keys in a target show which backups belong together. Everything that is loaded lives in the given arena. */
+ * so the keys in a target show which backups belong together. Without a named target, the set has only the instance's
+ * own volumes, and the instance's file carries them. Everything that is loaded lives in the given arena. */
 #ifndef COVEY_SERVER_BACKUPS_SET_H
 #define COVEY_SERVER_BACKUPS_SET_H
 
@@ -17,6 +18,7 @@ struct backup_part {
     bool is_read_with_others;  /* the request of another part may have written its file */
     bool is_of_instance;       /* it is a volume in the set of an instance */
     bool is_captured;          /* it is read from a temporary snapshot */
+    bool is_elsewhere;         /* it is in a shared pool, and another member than the row's had it last */
     const char *disk_owner;    /* the ID of its own volume if that has a disk, or else NULL */
     /* Its last volume is the owner's own, or the temporary snapshot that stands for it. */
     Covey__Internal__V1__MakeBackupRequest request;
@@ -33,19 +35,22 @@ struct backup_set {
 
 /* ---- set.c: inside transactions ---- */
 
+/* Whether the request for an instance's backup wants its volumes, and whether it names no target. Pure. */
+bool backup_set_has_volumes(const ProtobufCMessage *asked);
+bool backup_set_is_one_file(const ProtobufCMessage *asked);
 /* Whether the member can take a snapshot in the pool without copying the volume. */
 int backup_pool_has_snapshots(struct sql *sql, int64_t pool, uint64_t member, struct arena *arena, bool *has,
                               struct error *err);
 /* Moves *created_ns to a millisecond that no running backup has. */
 int backup_set_choose_time(struct sql *sql, int64_t *created_ns, struct error *err);
 /* After the instance's row was inserted for `operation`: adds the rows of its volumes. Those are all that it attaches,
- * or for a scheduled backup, those that follow its schedule to this target. */
+ * or for a scheduled backup, those that follow its schedule to this target. Without a target, they are its own. */
 int backup_set_add_volumes(struct sql *sql, const struct instance *instance, const char *operation, const char *target,
                            struct arena *arena, struct error *err);
 /* Whether the requested instance or volume is no longer on the member that was to read it. */
 int backup_set_has_moved(struct sql *sql, const char *operation, bool *has_moved, struct error *err);
 /* Assigns the parts to the members that have them now. A set that has moved begins again. */
-int backup_set_follow(struct sql *sql, const char *operation, struct arena *arena, struct error *err);
+int backup_set_follow(struct sql *sql, const char *operation, bool is_one_file, struct arena *arena, struct error *err);
 /* The set is empty if the operation has no rows any more, or if its instance was deleted. `asked` is its request. */
 int backup_set_load(struct sql *sql, const char *operation, const ProtobufCMessage *asked, struct arena *arena,
                     struct backup_set *out, struct error *err);

@@ -83,6 +83,7 @@ static Covey__Internal__V1__UnpackBackupRequest *unpack_request(const struct tra
     covey__internal__v1__unpack_backup_request__init(request);
     request->id = (char *)transfer->upload;
     request->custom = transfer->instance == NULL;
+    request->carried = transfer->carried;
     request->snapshot = (char *)(part->name != NULL ? part->name : "");
     request->target = part->target;
     request->target->allows_privileged = transfer->volume.target->allows_privileged;

@@ -9,6 +9,7 @@
 
 typedef Covey__Internal__V1__MigrationSession MigrationSession;
 typedef Covey__Internal__V1__MigrationSnapshot MigrationSnapshot;
+typedef Covey__Internal__V1__SendMigrationRequest SendRequest;
 typedef Covey__Internal__V1__VolumeSettings VolumeSettings;
 
 enum { IDENTITY_BYTES_MAX = 255 };
@@ -187,6 +188,10 @@ static int receive_all(struct transfer *transfer, struct error *err)
     request.ids = (char *)transfer->sender_id_map;
     request.hard_links = transfer->hard_links;
     request.waits = true;
+    request.is_carried = transfer->carried > 0;
+    request.chooses_carried = transfer->chooses_carried;
+    request.wanted_carried = transfer->wanted_carried;
+    request.n_wanted_carried = transfer->wanted_carried_count;
     request.snapshots = arena_alloc(arena, (transfer->snapshot_count + 1) * sizeof(void *));
     for (size_t i = 0; i < transfer->snapshot_count; i++) {
         const struct transfer_part *part = &transfer->snapshots[i];
@@ -208,23 +213,30 @@ static void report_outcome(struct transfer *transfer, bool stored)
     }
 }
 
+static const struct transfer_source other_server = {
+    .fetch_volume = receive_all, .finish = report_outcome, .times_in_seconds = true};
+
 int transfer_from_server(struct transfer *transfer, uint64_t member, const struct migration_peer *peer,
                          struct error *err)
 {
-    static const struct transfer_source source = {
-        .fetch_volume = receive_all, .finish = report_outcome, .times_in_seconds = true};
     Covey__Internal__V1__MigrationOffer *answer = NULL;
     const MigrationSession *session = new_session(transfer->op, member, peer);
     if (agent_open_migration(to_agent_as_leader(member, op_arena(transfer->op), OPEN_MS), session, &answer, err) !=
         STATUS_OK) {
         return (int)err->code;
     }
-    transfer->source = &source;
+    transfer->source = &other_server;
     transfer->member = member;
     transfer->offer = answer;
     adopt_identity(transfer, answer->identity);
     transfer->peer_waits = true;
     return STATUS_OK;
+}
+
+void transfer_from_session(struct transfer *transfer, unsigned carried)
+{
+    transfer->source = &other_server;
+    transfer->carried = carried;
 }
 
 void transfer_add_offered(struct transfer *transfer)
@@ -282,20 +294,50 @@ static MigrationSnapshot *offer_snapshot(const struct transfer_part *part, struc
     return snapshot;
 }
 
+static SendRequest *describe_sending(const struct transfer *transfer, bool custom, struct arena *arena)
+{
+    SendRequest *request = arena_alloc(arena, sizeof *request);
+    covey__internal__v1__send_migration_request__init(request);
+    request->custom = custom;
+    request->identity = transfer->identity != NULL ? (char *)transfer->identity : "";
+    request->volume = transfer->volume.source;
+    request->settings = settings_of(&transfer->volume, arena);
+    request->snapshots = arena_alloc(arena, (transfer->snapshot_count + 1) * sizeof(void *));
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        request->snapshots[request->n_snapshots++] = offer_snapshot(&transfer->snapshots[i], arena);
+    }
+    return request;
+}
+
+static int send_request(const struct transfer *transfer, const Covey__V1__MigrationTarget *target, SendRequest *request,
+                        Covey__Internal__V1__SendMigrationResponse **response, struct error *err)
+{
+    request->session = new_sending_session(transfer, target);
+    return agent_send_migration(transfer__route_to(transfer, transfer->from, transfer->freezes_source), request,
+                                response, err);
+}
+
 int migration_send(const struct transfer *transfer, const Covey__V1__MigrationTarget *target, bool custom,
                    struct error *err)
 {
-    struct arena *arena = op_arena(transfer->op);
-    Covey__Internal__V1__SendMigrationRequest request = COVEY__INTERNAL__V1__SEND_MIGRATION_REQUEST__INIT;
-    request.session = new_sending_session(transfer, target);
-    request.custom = custom;
-    request.identity = transfer->identity != NULL ? (char *)transfer->identity : "";
-    request.volume = transfer->volume.source;
-    request.settings = settings_of(&transfer->volume, arena);
-    request.snapshots = arena_alloc(arena, (transfer->snapshot_count + 1) * sizeof(void *));
-    for (size_t i = 0; i < transfer->snapshot_count; i++) {
-        request.snapshots[request.n_snapshots++] = offer_snapshot(&transfer->snapshots[i], arena);
+    return send_request(transfer, target, describe_sending(transfer, custom, op_arena(transfer->op)), NULL, err);
+}
+
+int migration_send_instance(const struct transfer *root, const Covey__V1__MigrationTarget *target,
+                            struct migration_carried *carried, struct error *err)
+{
+    struct arena *arena = op_arena(root->op);
+    SendRequest *request = describe_sending(root, false, arena);
+    Covey__Internal__V1__SendMigrationResponse *response = NULL;
+    request->carried_list = carried->count > 0 ? (char *)carried->list : "";
+    request->carried = arena_alloc(arena, (carried->count + 1) * sizeof(void *));
+    for (size_t i = 0; i < carried->count; i++) {
+        request->carried[request->n_carried++] = describe_sending(carried->volumes[i], true, arena);
     }
-    return agent_send_migration(transfer__route_to(transfer, transfer->from, transfer->freezes_source), &request, NULL,
-                                err);
+    if (send_request(root, target, request, &response, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    carried->sent = response->carried;
+    carried->sent_count = response->n_carried;
+    return STATUS_OK;
 }

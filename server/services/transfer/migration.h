@@ -32,6 +32,9 @@ Covey__V1__MigrationTarget *migration_target(Covey__V1__MigrationTarget *push, c
  * waits a minute for transfer_run(). Blocks. */
 int transfer_from_server(struct transfer *transfer, uint64_t member, const struct migration_peer *peer,
                          struct error *err);
+/* The source is a custom volume that follows an instance in its session. `carried` is its number in the offer's list.
+ * Run such transfers in that order, after the root's. Only the root's needs transfer_finish(). */
+void transfer_from_session(struct transfer *transfer, unsigned carried);
 /* Adds all snapshots of the offer. Call it after setting the destination. */
 void transfer_add_offered(struct transfer *transfer);
 
@@ -44,6 +47,19 @@ int migration_await_receiver(struct transfer *transfer, const Covey__V1__Migrati
 /* Sends the volume and its snapshots to that receiver. */
 int migration_send(const struct transfer *transfer, const Covey__V1__MigrationTarget *target, bool custom,
                    struct error *err);
+
+struct migration_carried { /* the own volumes of an instance */
+    struct transfer **volumes;
+    size_t count;
+    const char *list; /* see SendMigrationRequest */
+
+    /* The result: the positions of those that the receiver has taken. */
+    const uint32_t *sent;
+    size_t sent_count;
+};
+/* The same for an instance. Refuses a receiver that does not know such volumes, if there are any. */
+int migration_send_instance(const struct transfer *root, const Covey__V1__MigrationTarget *target,
+                            struct migration_carried *carried, struct error *err);
 
 /* ---- both directions ---- */
 

@@ -217,29 +217,35 @@ static int load_request(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
+int volume_import_plan(struct sql *sql, const struct volume_import *import, const struct volume *next,
+                       struct transfer *transfer, struct error *err)
+{
+    struct arena *arena = op_arena(transfer->op);
+    Covey__Internal__V1__VolumeSpec *configured = NULL, *target = transfer->volume.target;
+    if (volume_spec(sql, next, arena, &configured, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    target->pool = configured->pool; /* with the volume's own keys for the driver */
+    target->unmapped = volume_flag(&import->config, VOLUME_UNMAPPED);
+    for (size_t i = 0; i < import->snapshot_count; i++) {
+        struct volume_snapshot snapshot = import->snapshots[i];
+        struct transfer_part *part = transfer_add_snapshot(transfer, volume_task_snapshot(&snapshot, NULL, arena));
+        snapshot.volume = part->target->id;
+        part->target = volume_snapshot_spec(&snapshot, target, arena);
+    }
+    return STATUS_OK;
+}
+
 static int plan_import(struct sql *sql, struct volume_task *task, struct error *err)
 {
     const struct import_run *run = task->ud;
     struct transfer *transfer = &task->transfer;
-    Covey__Internal__V1__VolumeSpec *configured = NULL, *target = transfer->volume.target;
-    if (volume_spec(sql, &run->next.volume, task->arena, &configured, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    target->pool = configured->pool; /* with the volume's own keys for the driver */
-    target->unmapped = volume_flag(&run->import->config, VOLUME_UNMAPPED);
     if (run->import->disk != NULL) {
         transfer_from_uploaded_disk(transfer, run->import->upload, run->import->disk);
     } else {
         (run->import->raw ? transfer_from_raw_upload : transfer_from_backup)(transfer, run->import->upload);
     }
-    for (size_t i = 0; i < run->import->snapshot_count; i++) {
-        struct volume_snapshot snapshot = run->import->snapshots[i];
-        struct transfer_part *part =
-            transfer_add_snapshot(transfer, volume_task_snapshot(&snapshot, NULL, task->arena));
-        snapshot.volume = part->target->id;
-        part->target = volume_snapshot_spec(&snapshot, target, task->arena);
-    }
-    return STATUS_OK;
+    return volume_import_plan(sql, run->import, &run->next.volume, transfer, err);
 }
 
 /* Earlier versions created the volume first, with a request of their own, and then filled it. The keys of their writes

@@ -37,6 +37,11 @@ int volume_import_prepare(struct sql *sql, const struct volume_import *import, c
 int volume_import_compose(struct sql *sql, struct volume_import *import, struct arena *arena, struct volume *out,
                           struct error *err);
 
+struct transfer;
+/* Inside a transaction: completes the destination of the transfer that creates `next`, and adds the snapshots. */
+int volume_import_plan(struct sql *sql, const struct volume_import *import, const struct volume *next,
+                       struct transfer *transfer, struct error *err);
+
 /* The run of the operation. */
 int volume_import_run(struct op *op, struct volume_import *import, struct error *err);
 

@@ -296,7 +296,7 @@ int new_volumes_record(struct sql *sql, const struct new_volumes *set, struct er
 {
     for (size_t i = 0; i < set->count; i++) {
         struct volume_task *task = &set->items[i]->task;
-        if ((task->source == NULL && volume_task_admit_snapshots(sql, task, err) != STATUS_OK) ||
+        if ((task->source == NULL && !set->from_backup && volume_task_admit_snapshots(sql, task, err) != STATUS_OK) ||
             transfer_record(sql, &task->transfer, err) != STATUS_OK) {
             return name_failure(set->items[i], err);
         }

@@ -39,7 +39,7 @@ def check_shared_snapshots(member):
     covey(member, "config device add a data disk pool=default source=ad")
     content = disks.scribble(disk)
     for command in (f"snapshot a w {ALL}", f"copy a b {SHARE}", f"copy a c --target-project sharing {SHARE}",
-                    f"export a {backup}", f"import {backup} imported {SHARE}", f"copy a deleted {SHARE}",
+                    f"export a {backup}", f"import {backup} imported -d data,source=ad", f"copy a deleted {SHARE}",
                     "delete deleted",
                     f"delete c/w {ALL} --project sharing", "delete c --project sharing",
                     f"delete imported/w {ALL}", "delete imported", "config device remove b data"):
@@ -70,9 +70,14 @@ def check_incomplete_snapshots(member, other):
 
     for command in ("init i --empty --vm -d root,size=8MiB", "storage volume create default id --type=block size=4MiB",
                     "config device add i data disk pool=default source=id", f"snapshot i w {ALL}",
-                    "storage volume copy default/id other:default/id", "copy i other:i"):
+                    "copy i other:i", f"export i {foreign.path_of('i.tar')}"):
         covey(member, command)
-    check_refused(other)
+    covey(other, f"import {foreign.path_of('i.tar')} imported")
+    for name, volume in (("i", "id"), ("imported", "imported-data")):
+        content = disks.digest(disks.volume_disk(other, volume))
+        disks.scribble(disks.volume_disk(other, volume))
+        covey(other, f"restore {name} w {ALL}")
+        assert disks.digest(disks.volume_disk(other, volume)) == content
     member.rest.put(f"{VOLUMES}/id/snapshots/snap0", {"expires_at": "2020-01-01T00:00:00Z"})
     wait_until(lambda: not member.rest.get(f"{VOLUMES}/id/snapshots"), 60, "the expiry")
     covey(member, "storage volume snapshot default id snap0")

@@ -140,7 +140,8 @@ def check_archive(subject: LockedSubject, wanted: State) -> None:
     for command in (f"storage volume export own data {file}-data.tar.gz", f"export c1 {file}.tar.gz",
                     f"storage volume import own {file}-data.tar.gz imported", f"import {file}.tar.gz imported"):
         said = member.covey(*command.split()).stderr
-        assert said.count("Warning") == said.count("does not contain the instance's custom volumes"), (command, said)
+        assert "Warning" not in said, (command, said)
+    subject.check_copy(wanted, "imported", "imported-data")
     subject.check_copy(wanted, "imported", "imported")
     check_restricted_import(member, f"{file}-data.tar.gz")
     result = member.covey(*f"storage volume export own data {file}.bin --optimized-storage".split(), check=False)

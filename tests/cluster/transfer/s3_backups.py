@@ -105,7 +105,7 @@ def check_round_trip(cluster, server, digest):
     member.rest.patch("/1.0", {"config": server.config("other", encryption_key=OTHER_KEY)})
     fails(member, "another key", "backup", "import", "other", key, "c2")
     member.covey("backup", "target", "remove", "other")
-    member.covey("backup", "import", "off", key, "c2", "--target", cluster[2].name)
+    member.covey("backup", "import", "off", key, "c2", "--target", cluster[2].name, "-d", "data,source=data")
     assert hashlib.sha256(member.rest.request("GET", "/1.0/instances/c2/files?path=/root/data").body).digest() == digest
     member.covey("delete", "c2")
 

@@ -107,7 +107,7 @@ static void offers_arrive_whole(void **state)
     assert_int_equal(heard.count, 1);
     const Covey__Internal__V1__MigrationSnapshot *came = heard.snapshots[0];
     assert_string_equal(came->name, "s0");
-    assert_true(came->created_at == 1700000000000000000 && came->expires_at == 0); /* whole seconds */
+    assert_true(came->created_at == 1700000000123456789 && came->expires_at == 0);
     assert_string_equal(came->was->config[0]->key, "user.colour");
     assert_string_equal(came->was->config[0]->value, "");
     assert_string_equal(came->was->devices[0]->value->options[0]->value, "default");

@@ -10,7 +10,6 @@
 #include "client/cli/core/terminal.h"
 #include "covey/v1/backup.pb-c.h"
 #include "covey/v1/image.pb-c.h"
-#include "server/model/devices/volume_source.h"
 #include "server/model/instances/foreign_note_rank.h"
 #include "server/model/instances/oci_rules.h"
 
@@ -129,6 +128,9 @@ static int export_backup(struct cli *cli, struct covey_client *client, const str
     if (cli_switch(cli, "instance-only")) {
         json_object_set_new(request, "instance_only", json_true());
     }
+    if (cli_switch(cli, "backup-no-volumes")) {
+        json_object_set_new(request, "without_volumes", json_true());
+    }
     if (cli_switch(cli, "volume-only")) {
         json_object_set_new(request, "volume_only", json_true());
     }
@@ -161,61 +163,6 @@ static int export_backup(struct cli *cli, struct covey_client *client, const str
     return status;
 }
 
-/* Returns the command that exports the volume of a disk device. The caller frees it. */
-static char *volume_export_command(const struct cli *cli, const json_t *device, const char *location)
-{
-    const char *colon = strchr(cli->argv[0], ':'), *project = cli_flag(cli, "project");
-    const char *pool = json_text(device, "pool"), *source = json_text(device, "source");
-    const int remote_len = colon != NULL ? (int)(colon - cli->argv[0]) + 1 : 0;
-    const int name_len = (int)(volume_source_subpath(source) - source);
-    json_t *words =
-        json_pack("[s, s, s, s, o, o, o]", "covey", "storage", "volume", "export",
-                  json_sprintf("%.*s%s", remote_len, cli->argv[0], pool), json_sprintf("%.*s", name_len, source),
-                  json_sprintf("volume-%s-%.*s.tar.gz", pool, name_len, source));
-    if (project != NULL) {
-        json_array_append_new(words, json_sprintf("--project=%s", project));
-    }
-    if (*location != '\0' && !str_eq(location, "none")) {
-        json_array_append_new(words, json_sprintf("--target=%s", location));
-    }
-    char *command = command_join(words, 0);
-    json_decref(words);
-    return command;
-}
-
-static void warn_of_custom_volumes(const struct cli *cli, struct covey_client *client, const char *name)
-{
-    json_t *instance = NULL, *device = NULL;
-    struct error why = ERROR_INIT;
-    if (client_call(client, "Instances/GetInstance",
-                    json_pack("{s:s, s:s}", "project", cli_project(cli, client), "name", name), &instance,
-                    &why) != STATUS_OK) {
-        line_fprintf(stderr,
-                     "Warning: the file contains no custom volumes, and those of the instance are unknown: %s\n",
-                     why.text);
-        return;
-    }
-    json_t *commands = json_object(); /* several devices can attach one volume */
-    const char *key = NULL;
-    json_object_foreach(json_object_get(instance, "expanded_devices"), key, device)
-    {
-        if (str_eq(json_text(device, "type"), "disk") && *json_text(device, "pool") != '\0' &&
-            *json_text(device, "source") != '\0') {
-            char *command = volume_export_command(cli, device, json_text(instance, "location"));
-            json_object_set_new(commands, command, json_true());
-            free(command);
-        }
-    }
-    if (json_object_size(commands) > 0) {
-        fprintf(stderr, "Warning: the file does not contain the instance's custom volumes. To save them too, run:\n");
-    }
-    for (void *at = json_object_iter(commands); at != NULL; at = json_object_iter_next(commands, at)) {
-        line_fprintf(stderr, "  %s\n", json_object_iter_key(at));
-    }
-    json_decref(commands);
-    json_decref(instance);
-}
-
 int run_export(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
@@ -225,9 +172,6 @@ int run_export(struct cli *cli, struct error *err)
     }
     json_t *object = json_pack("{s:s}", "instance", name);
     const int status = export_backup(cli, client, &of_instances, object, cli->argc > 1 ? cli->argv[1] : NULL, err);
-    if (status == STATUS_OK) {
-        warn_of_custom_volumes(cli, client, name);
-    }
     free(name);
     return status;
 }
@@ -363,6 +307,9 @@ int run_import(struct cli *cli, struct error *err)
     }
     json_t *header = json_pack("{s:s, s:s}", "name", cli->argc > first + 1 ? cli->argv[first + 1] : "", "pool",
                                pool != NULL ? pool : "");
+    if (cli_switch(cli, "share-volumes")) {
+        json_object_set_new(header, "share_volumes", json_string("true"));
+    }
     if (add_import_overrides(cli, header, err) != STATUS_OK) {
         json_decref(header);
         return (int)err->code;

@@ -468,7 +468,7 @@ static int copy_within_server(struct cli *cli, struct covey_client *client, cons
 }
 
 int copy_instance(struct cli *cli, struct covey_client *from, const char *source, struct covey_client *to,
-                  const char *name, struct error *err)
+                  const char *name, json_t **out, struct error *err)
 {
     json_t *request = NULL, *operation = NULL;
     if (transfer_check_mode(cli, err) != STATUS_OK || cli_check_refresh(cli, err) != STATUS_OK)
@@ -491,6 +491,9 @@ int copy_instance(struct cli *cli, struct covey_client *from, const char *source
         cli_say(cli, "Instance name is: %s\n", made);
         free(made);
     }
+    if (out != NULL) {
+        *out = json_incref(operation);
+    }
     json_decref(operation);
     json_decref(request);
     return status;
@@ -511,7 +514,7 @@ int run_copy(struct cli *cli, struct error *err)
     if (!status)
         status = mistake_check_new_name(cli, to, source, name, err);
     if (!status)
-        status = copy_instance(cli, from, source, to, name, err);
+        status = copy_instance(cli, from, source, to, name, NULL, err);
     free(name);
     free(source);
     return status;

@@ -30,18 +30,20 @@ static int start_sending(struct cli *cli, const struct transfer_side *side, json
                          struct error *err)
 {
     const char *name = side->ud, *slash = strchr(name, '/'), *project = cli_project(cli, side->client);
-    if (slash != NULL) {
+    const bool shares = cli_switch(cli, "share-volumes");
+    if (slash != NULL && !shares) {
         return client_call(side->client, "Instances/RenameInstanceSnapshot",
                            json_pack("{s:s%, s:s, s:s, s:b, s:o*}", "instance", name, (size_t)(slash - name),
                                      "old_name", slash + 1, "project", project, "migration", 1, "push", peer),
                            operation, err);
     }
-    return client_call(
-        side->client, "Instances/RenameInstance",
-        json_pack("{s:s, s:s, s:s, s:b, s:b, s:b, s:b, s:b, s:o*}", "old_name", name, "name", name, "project", project,
-                  "migration", 1, "live", 0, "instance_only", cli_switch(cli, "instance-only"), "allow_inconsistent",
-                  cli_switch(cli, "allow-inconsistent"), "keeps_source", cli->command->run == run_copy, "push", peer),
-        operation, err);
+    return client_call(side->client, "Instances/RenameInstance",
+                       json_pack("{s:s, s:s, s:s, s:b, s:b, s:b, s:b, s:b, s:b, s:o*}", "old_name", name, "name", name,
+                                 "project", project, "migration", 1, "live", 0, "instance_only",
+                                 cli_switch(cli, "instance-only"), "allow_inconsistent",
+                                 cli_switch(cli, "allow-inconsistent"), "keeps_source", cli->command->run == run_copy,
+                                 "share_volumes", shares, "push", peer),
+                       operation, err);
 }
 
 static int start_receiving(struct cli *cli, const struct transfer_side *side, json_t *peer, json_t **operation,
@@ -52,6 +54,9 @@ static int start_receiving(struct cli *cli, const struct transfer_side *side, js
                         json_pack("{s:s, s:b, s:b, s:b}", "type", "migration", "instance_only",
                                   cli_switch(cli, "instance-only"), "refresh", cli_switch(cli, "refresh"),
                                   "refresh_exclude_older", cli_switch(cli, "refresh-exclude-older")));
+    if (cli_switch(cli, "share-volumes")) {
+        json_object_set_new(json_object_get(request, "source"), "share_volumes", json_true());
+    }
     cli_add_replace(cli, json_object_get(request, "source"));
     transfer_set_source(request, peer);
     return cli_call(cli, side->client, "Instances/CreateInstance", request, operation, err);
@@ -87,6 +92,13 @@ int transfer_instance(struct cli *cli, struct covey_client *from, const char *na
     if (inherit_type(cli, from, name, request, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return transfer_run(cli, &(struct transfer_side){from, start_sending, name},
-                        &(struct transfer_side){to, start_receiving, request}, received, err);
+    if (transfer_run(cli, &(struct transfer_side){from, start_sending, name},
+                     &(struct transfer_side){to, start_receiving, request}, received, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const json_t *notes = json_object_get(json_object_get(*received, "metadata"), "notes");
+    for (size_t i = 0; i < json_array_size(notes); i++) {
+        cli_say(cli, "%s\n", json_string_value(json_array_get(notes, i)));
+    }
+    return STATUS_OK;
 }

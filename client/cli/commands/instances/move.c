@@ -2,6 +2,7 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/copies/snapshot.h"
 #include "client/cli/commands/instance.h"
+#include "client/cli/commands/instances/transfer.h"
 #include "client/cli/commands/mistakes.h"
 #include "client/cli/commands/noun.h"
 #include "client/cli/core/call.h"
@@ -175,11 +176,44 @@ static int carry_changes(struct cli *cli, const struct move *move, const json_t 
                        : STATUS_OK;
 }
 
+static int delete_unused_volume(struct cli *cli, struct covey_client *client, const json_t *sent, struct error *err)
+{
+    const char *pool = json_text(sent, "pool"), *name = json_text(sent, "name"), *member = json_text(sent, "location");
+    json_auto_t *volume = NULL;
+    json_auto_t *request =
+        json_pack("{s:s, s:s, s:s, s:s, s:s}", "pool", pool, "type", "custom", "name", name, "project",
+                  cli_project(cli, client), "target", str_eq(member, "none") ? "" : member);
+    if (client_call(client, "StorageVolumes/GetStorageVolume", json_incref(request), &volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (json_array_size(json_object_get(volume, "used_by")) > 0) {
+        cli_say(cli, "Storage volume %s/%s also stays on this server, because a profile or an instance uses it\n", pool,
+                name);
+        return STATUS_OK;
+    }
+    return client_call(client, "StorageVolumes/DeleteStorageVolume", json_incref(request), NULL, err);
+}
+
+/* Only those that the other server has taken. */
+static int delete_sent_volumes(struct cli *cli, const struct move *move, const json_t *operation, struct error *err)
+{
+    const json_t *metadata = json_object_get(json_object_get(operation, TRANSFER_SENDER), "metadata");
+    const json_t *sent = json_object_get(metadata, "volumes");
+    for (size_t i = 0; i < json_array_size(sent); i++) {
+        if (delete_unused_volume(cli, move->from, json_array_get(sent, i), err) != STATUS_OK) {
+            return error_prefix(err, "The instance has moved, but its former volume \"%s\" was not deleted",
+                                json_text(json_array_get(sent, i), "name"));
+        }
+    }
+    return STATUS_OK;
+}
+
 /* Copies the instance and deletes the original. A running instance is started again, at the source if the copy fails.
  */
 static int move_to_server(struct cli *cli, const struct move *move, const char *new_name, struct error *err)
 {
     bool stopped = false;
+    json_auto_t *operation = NULL;
     json_auto_t *instance = NULL; /* stays NULL for a snapshot */
     if (strchr(move->name, '/') == NULL &&
         (noun_get_named(cli, &noun_instances, move->from, move->name, &instance, NULL, err) != STATUS_OK ||
@@ -187,7 +221,7 @@ static int move_to_server(struct cli *cli, const struct move *move, const char *
          stop_for_move(cli, move, instance, &stopped, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    if (copy_instance(cli, move->from, move->name, move->to, new_name, err) != STATUS_OK) {
+    if (copy_instance(cli, move->from, move->name, move->to, new_name, &operation, err) != STATUS_OK) {
         if (stopped) { /* the failed copy is the error to report */
             (void)cli_change_and_wait(cli, move->from, move->name, "start", -1, false, ERROR_IGNORED);
         }
@@ -200,7 +234,10 @@ static int move_to_server(struct cli *cli, const struct move *move, const char *
     if (cli_delete_instance(cli, cli->argv[0], false, err) != STATUS_OK) {
         return error_prefix(err, "Failed to delete original instance after copying it");
     }
-    return stopped ? cli_change_and_wait(cli, move->to, new_name, "start", -1, false, err) : STATUS_OK;
+    if (stopped && cli_change_and_wait(cli, move->to, new_name, "start", -1, false, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instance != NULL ? delete_sent_volumes(cli, move, operation, err) : STATUS_OK;
 }
 
 /* With `default_remote`, a target without a remote is on the default remote instead of the source's. */

@@ -103,12 +103,18 @@ static int run_sides(struct cli *cli, const struct transfer_side *const sides[SI
     json_t *peer = NULL;
     if (start_waiting_side(cli, sides[0], &operations[0], relay == NULL ? &peer : NULL, err) != STATUS_OK ||
         sides[1]->start(cli, sides[1], peer, &operations[1], err) != STATUS_OK ||
-        (relay != NULL && relay_start(relay, clients, operations, err) != STATUS_OK) ||
-        cli_wait(cli, clients[1], operations[1], NULL, err) != STATUS_OK) {
+        (relay != NULL && relay_start(relay, clients, operations, err) != STATUS_OK)) {
         return (int)err->code;
     }
     /* A move may delete the source only after the sender has released it, so both sides must be finished. */
-    return cli_wait(cli, clients[0], operations[0], NULL, err);
+    for (size_t side = SIDES; side-- > 0;) {
+        json_auto_t *ended = NULL;
+        if (cli_wait(cli, clients[side], operations[side], &ended, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        json_object_set(operations[side], "metadata", json_object_get(ended, "metadata"));
+    }
+    return STATUS_OK;
 }
 
 int transfer_check_mode(const struct cli *cli, struct error *err)
@@ -135,6 +141,7 @@ int transfer_run(struct cli *cli, const struct transfer_side *sender, const stru
     }
     relay_stop(&relay);
     *received = operations[push ? 0 : 1];
+    json_object_set(*received, TRANSFER_SENDER, operations[push ? 1 : 0]);
     json_decref(operations[push ? 1 : 0]);
     return status;
 }

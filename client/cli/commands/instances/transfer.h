@@ -16,7 +16,8 @@ struct transfer_side {
 /* Validates --mode. */
 int transfer_check_mode(const struct cli *cli, struct error *err);
 /* Starts both sides in the order that --mode requires, and waits for both. The caller owns *received, the receiver's
- * operation, which may be set even after an error. */
+ * operation, which may be set even after an error. It has the sender's operation as TRANSFER_SENDER. */
+#define TRANSFER_SENDER "sender"
 int transfer_run(struct cli *cli, const struct transfer_side *sender, const struct transfer_side *receiver,
                  json_t **received, struct error *err);
 /* Completes the `source` of a creation request for a receiver's `start`. Takes `peer`. */

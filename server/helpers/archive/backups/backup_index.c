@@ -6,6 +6,7 @@
 #include "server/helpers/archive/compression.h"
 #include "server/helpers/archive/foreign/vzdump.h"
 #include "server/lib/yaml/yaml_json.h"
+#include "server/model/backups/carried.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdcountof.h>
@@ -27,8 +28,9 @@ struct scan {
     bool head; /* the file may end after index.yaml */
     json_t *index, *config, *header;
     char config_digest[65];
-    int64_t disk_bytes; /* of a machine; 0 until its disk is found */
-    /* the path of each snapshot, and of each snapshot's disk -> [start, end] in the uncompressed archive, and the
+    int64_t disk_bytes;   /* of a machine; 0 until its disk is found */
+    size_t carried_count; /* of the instance's own volumes and their snapshots, as the index lists them */
+    /* the path of each snapshot and own volume, and of their disks -> [start, end] in the uncompressed archive, and the
      * size of the first entry */
     json_t *layout;
     json_t *current; /* the span of the last entry, borrowed; NULL if it was not in a snapshot */
@@ -104,6 +106,18 @@ static void prune_config(json_t *config)
 
 /* ---- the layout ---- */
 
+/* The length of the path of an own volume of the instance, or of its snapshot, at the start of `path`, or 0. */
+static size_t carried_prefix_length(const char *path)
+{
+    static const char snapshots[] = "volume-snapshots/";
+    const char *rest = strchr(path + strlen(CARRIED_DIRECTORY), '/');
+    if (rest == NULL || !str_prefix(++rest, "volume") || str_eq(rest, "volume-snapshots")) {
+        return 0;
+    }
+    rest += str_prefix(rest, snapshots) ? strlen(snapshots) : 0;
+    return (size_t)(rest - path) + strcspn(rest, "/");
+}
+
 /* The length of "backup/snapshots/NAME", or its counterpart for other volumes, at the start of `path`, or 0. */
 static size_t snapshot_prefix_length(const char *path)
 {
@@ -113,7 +127,7 @@ static size_t snapshot_prefix_length(const char *path)
             return strlen(parents[i]) + strcspn(path + strlen(parents[i]), "/");
         }
     }
-    return 0;
+    return str_prefix(path, CARRIED_DIRECTORY) ? carried_prefix_length(path) : 0;
 }
 
 /* An entry ends where the next header, or the end of the archive, was found. */
@@ -134,7 +148,10 @@ static int begin_entry(struct scan *scan, const char *path, json_int_t size, str
     if (!*prefix || scan->current) {
         return STATUS_OK;
     }
-    if (json_object_size(scan->layout) > (size_t)SNAPSHOTS_MAX * (str_prefix(path, MACHINE) ? 2 : 1)) {
+    if (json_object_size(scan->layout) >
+        (size_t)SNAPSHOTS_MAX *
+                (str_eq(helper__text(scan->index, "type"), "virtual-machine") || str_prefix(path, MACHINE) ? 2 : 1) +
+            scan->carried_count) {
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The backup has more than %d snapshots", SNAPSHOTS_MAX);
     }
     json_object_set_new(scan->layout, prefix, json_pack("[I, I, I]", position, position, size));
@@ -155,9 +172,22 @@ static bool has_disks(const struct scan *scan)
     return index_has_value(scan, "type", "virtual-machine") && !index_has_value(scan, "optimized", "true");
 }
 
-/* With a single snapshot, finding it takes as long as unpacking it. */
+static void count_carried(struct scan *scan)
+{
+    const json_t *one;
+    size_t i;
+    json_array_foreach(json_object_get(scan->index, CARRIED_KEY), i, one)
+    {
+        scan->carried_count += 1 + json_array_size(json_object_get(json_object_get(one, "config"), "volume_snapshots"));
+    }
+}
+
+/* With a single snapshot, finding it takes as long as unpacking it. A missing volume must not become an empty one. */
 static bool needs_layout(const struct scan *scan)
 {
+    if (scan->carried_count > 0) {
+        return true;
+    }
     return json_array_size(json_object_get(scan->index, "snapshots")) > (has_disks(scan) ? 0 : 1) &&
            !index_has_value(scan, "optimized", "true");
 }
@@ -188,7 +218,9 @@ static int read_entry(struct scan *scan, struct archive_entry *entry, struct err
         return error_set(err, STATUS_INVALID_ARGUMENT, "The file is the backup of a container of Proxmox VE");
     }
     if (!scan->index && str_eq(path, BACKUP_INDEX)) {
-        return read_yaml(scan, entry, path, &scan->index, NULL, err);
+        const int status = read_yaml(scan, entry, path, &scan->index, NULL, err);
+        count_carried(scan);
+        return status;
     }
     if (!scan->header && str_eq(path, HEADER)) {
         return read_yaml(scan, entry, path, &scan->header, NULL, err);

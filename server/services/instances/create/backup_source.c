@@ -2,7 +2,11 @@
  * (server/services/transfer/copies.h), so it is removed however the operation ends. */
 #include "backup_source.h"
 
+#include "carried_arrival.h"
+#include "covey/v1/backup.pb-c.h"
 #include "create.h"
+#include "import_overrides.h"
+#include "proto/core/hint.h"
 #include "proto/core/size.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/devices/device_options.h"
@@ -12,7 +16,12 @@
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/instances/rules.h"
-#include "server/services/volumes/volumes.h"
+#include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
+
+/* In the configuration of the stored request. */
+#define STORED_LIST "carried"
+#define STORED_CHOSEN "chosen." /* followed by a device */
 
 static void set_pool(struct device_set *devices, const char *name, const struct settings *options, const char *pool,
                      struct arena *arena)
@@ -71,6 +80,52 @@ static int place_root_disk(struct sql *sql, struct creation *creation, struct er
     return STATUS_OK;
 }
 
+/* Such a disk attaches what the request says, also if the file has its volume. */
+static bool is_chosen(const struct backup_source *from, const char *device)
+{
+    return import_overrides_have_any_option(from->overrides, device, "source type");
+}
+
+struct settings backup_source_stored(const struct backup_source *from, struct arena *arena)
+{
+    struct settings out = {0};
+    settings_set(&out, STORED_LIST, from->carried_list, arena);
+    for (size_t i = 0; from->overrides != NULL && i < from->overrides->n_devices; i++) {
+        const char *device = from->overrides->devices[i]->key;
+        settings_set(&out, arena_printf(arena, STORED_CHOSEN "%s", device), is_chosen(from, device) ? "true" : NULL,
+                     arena);
+    }
+    return out;
+}
+
+static int plan_volumes(struct sql *sql, struct creation *creation, struct error *err)
+{
+    const struct backup_source *from = creation->backup;
+    for (size_t i = 0; i < from->carried.count; i++) {
+        const struct carried_volume *volume = &from->carried.items[i];
+        struct device_set disks = carried_arrival_disks(volume, &creation->own.devices, creation->arena);
+        size_t kept = 0;
+        for (size_t k = 0; k < disks.count; k++) {
+            struct device_settings *disk = &disks.items[k];
+            const char *pool = import_overrides_option(from->overrides, disk->name, "pool");
+            if (!str_empty(pool)) {
+                settings_set(&disk->options, "pool", pool, creation->arena);
+            }
+            if (!is_chosen(from, disk->name)) {
+                disks.items[kept++] = *disk;
+            }
+        }
+        disks.count = kept;
+        /* A pool that the request names counts even if it is the former one. */
+        const bool has_pool = kept > 0 && import_overrides_have_any_option(from->overrides, disks.items->name, "pool");
+        if (kept > 0 && carried_arrival_add(sql, &creation->volumes, volume, &disks, has_pool ? NULL : from->pool,
+                                            &creation->own.devices, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 /* The instance gets a new volatile.uuid, but licenses in its guest may be bound to the former one. */
 static int adjust_settings(struct sql *sql, struct creation *creation, struct error *err)
 {
@@ -78,7 +133,7 @@ static int adjust_settings(struct sql *sql, struct creation *creation, struct er
         smbios_uuid_inherit(sql, &creation->backup->was, &creation->own.config, creation->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return place_root_disk(sql, creation, err);
+    return place_root_disk(sql, creation, err) == STATUS_OK ? plan_volumes(sql, creation, err) : (int)err->code;
 }
 
 static void keep_identity(struct sql *sql, struct creation *creation)
@@ -114,16 +169,41 @@ static int insert_snapshot(struct sql *sql, Covey__V1__InstanceSnapshot *was, in
     return status;
 }
 
+static int check_namesakes(struct sql *sql, const struct creation *creation, struct error *err)
+{
+    const struct device_set *all = &creation->expanded.devices;
+    for (size_t i = 0; i < all->count; i++) {
+        const struct device_set one = {.items = &all->items[i], .count = 1};
+        if (is_chosen(creation->backup, one.items->name)) {
+            continue;
+        }
+        const int status = carried_arrival_check_namesakes(sql, creation->project_id, creation->place.member, &one,
+                                                           creation->arena, err);
+        if (status == STATUS_FAILED_PRECONDITION) {
+            return error_hint(err,
+                              "to attach it to both, add --share-volumes, or set " VOLUMES_FOLLOW "=false on that "
+                              "instance; to attach another volume, add -d %s,source=VOLUME",
+                              one.items->name);
+        }
+        if (status != STATUS_OK) {
+            return status;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int insert_rows(struct sql *sql, struct creation *creation, int64_t id, const char *operation, struct error *err)
 {
     const struct backup_source *from = creation->backup;
     const struct copy_owner owner = {settings_get(&creation->own.config, "volatile.uuid"), creation->project,
                                      creation->name, creation->pool_id};
-    if (copy_add(sql, owner, VOLUME_BACKUP, from->member, from->file, operation, err) != STATUS_OK) {
+    if ((from->is_import && !from->shares_volumes && check_namesakes(sql, creation, err) != STATUS_OK) ||
+        copy_add(sql, owner, VOLUME_BACKUP, from->member, from->file, operation, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < from->count; i++) {
-        if (insert_snapshot(sql, from->snapshots[i], id, operation, err) != STATUS_OK) {
+        if (insert_snapshot(sql, carried_arrival_map(&creation->volumes, from->snapshots[i]), id, operation, err) !=
+            STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -133,6 +213,89 @@ static int insert_rows(struct sql *sql, struct creation *creation, int64_t id, c
             return (int)err->code;
         }
     }
+    return STATUS_OK;
+}
+
+struct unpacking {
+    struct transfer *root;
+    const struct instance *instance;
+    struct carried_volumes carried;
+};
+
+/* The disks of a planned volume have its new name, and are not bound yet. */
+static const struct device_settings *find_planned_disk(const struct instance *instance,
+                                                       const struct carried_volume *volume)
+{
+    for (size_t i = 0; i < volume->disks.count; i++) {
+        const struct device_settings *disk = devices_find(&instance->expanded.devices, volume->disks.items[i].name);
+        if (disk_volume(disk) == DISK_GONE) {
+            return disk;
+        }
+    }
+    return NULL;
+}
+
+static int write_volumes(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct unpacking *in = ud;
+    struct new_volumes *set = creation_volumes(in->root);
+    set->count = 0;
+    for (size_t i = 0; i < in->carried.count; i++) {
+        const struct carried_volume *volume = &in->carried.items[i];
+        const struct device_settings *disk = find_planned_disk(in->instance, volume);
+        struct new_volume *added = NULL;
+        if (disk == NULL) {
+            continue;
+        }
+        if (new_volumes_add(sql, set, &volume->former, settings_get(&disk->options, "pool"), &added, err) !=
+            STATUS_OK) {
+            return (int)err->code;
+        }
+        added->request.name = (char *)volume_of_device(disk, set->arena);
+        if (carried_arrival_begin(sql, set, added, volume, in->root, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        transfer_from_backup(&added->task.transfer, in->root->upload);
+        added->task.transfer.carried = volume->number;
+    }
+    if (transfer_give_up(sql, in->root, err) != STATUS_OK) { /* the volumes of earlier attempts */
+        return (int)err->code;
+    }
+    return new_volumes_record(sql, set, err);
+}
+
+static void report_namesakes(struct op *op, const struct instance *instance, const struct settings *stored)
+{
+    const struct device_set *all = &instance->expanded.devices;
+    for (size_t i = 0; i < all->count; i++) {
+        const char *key = arena_printf(op_arena(op), STORED_CHOSEN "%s", all->items[i].name);
+        if (disk_volume(&all->items[i]) > 0 && settings_get(stored, key) == NULL) {
+            carried_arrival_report_namesakes(op, &(struct device_set){.items = &all->items[i], .count = 1},
+                                             "The backup");
+        }
+    }
+}
+
+static int unpack_carried(struct transfer *root, const struct instance *instance, struct error *err)
+{
+    struct unpacking in = {.root = root, .instance = instance};
+    struct settings stored = {0};
+    const Covey__V1__CreateInstanceRequest *request = (const Covey__V1__CreateInstanceRequest *)op_request(
+        root->op, &covey__v1__create_instance_request__descriptor, err);
+    if (request == NULL) {
+        return (int)err->code;
+    }
+    settings_from_map(&stored, request->config, request->n_config, op_arena(root->op));
+    if (carried_volumes_parse(settings_get(&stored, STORED_LIST), op_arena(root->op), &in.carried, err) != STATUS_OK ||
+        (in.carried.count > 0 && transfer_write(root, "volumes", write_volumes, &in, err) != STATUS_OK) ||
+        new_volumes_run(creation_volumes(root), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in.carried.count > 0) {
+        crash_point("import:volumes");
+    }
+    carried_arrival_report(root->op, creation_volumes(root));
+    report_namesakes(root->op, instance, &stored);
     return STATUS_OK;
 }
 
@@ -150,7 +313,12 @@ static int unpack_volumes(struct transfer *transfer, const struct instance *inst
             snapshot_volume(rows[i].volume, transfer->instance, op_arena(transfer->op));
         transfer_add_snapshot(transfer, (struct transfer_part){.name = rows[i].name, .target = target});
     }
-    return transfer_run(transfer, err);
+    return unpack_carried(transfer, instance, err) == STATUS_OK ? transfer_run(transfer, err) : (int)err->code;
+}
+
+static int bind_snapshots(struct sql *sql, const struct transfer *transfer, int64_t id, struct error *err)
+{
+    return references_bind_disks(sql, id, err);
 }
 
 const struct instance_source source_backup = {.has_original = true,
@@ -159,4 +327,5 @@ const struct instance_source source_backup = {.has_original = true,
                                               .adjust = adjust_settings,
                                               .keep_volatile = keep_identity,
                                               .insert = insert_rows,
-                                              .fill = unpack_volumes};
+                                              .fill = unpack_volumes,
+                                              .complete = bind_snapshots};

@@ -2,6 +2,7 @@
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_CREATE_BACKUP_SOURCE_H
 #define COVEY_SERVER_SERVICES_INSTANCES_CREATE_BACKUP_SOURCE_H
 
+#include "carried_volumes.h"
 #include "server/services/instances/read/snapshots.h"
 
 struct backup_volume_settings {
@@ -25,7 +26,16 @@ struct backup_source {
     size_t count;
     struct backup_volume_settings *volumes; /* only those that have settings */
     size_t volume_count;
+
+    /* Only for an import. A recovery from a target finds the custom volumes itself. */
+    bool is_import;
+    bool shares_volumes; /* see ImportInstanceRequest */
+    const char *carried_list;
+    struct carried_volumes carried; /* the same, read */
 };
+
+/* Returns what the operation of an import needs in the configuration of its stored request. */
+struct settings backup_source_stored(const struct backup_source *from, struct arena *arena);
 
 /* Puts the root disk into from->pool, with a device in `own` if the profiles say otherwise. */
 void backup_source_place_root(const struct backup_source *from, const struct device_set *expanded,

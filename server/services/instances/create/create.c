@@ -309,6 +309,14 @@ int create_from_backup(struct rpc_call *call, const Covey__V1__CreateInstanceReq
     }
     source.type = SOURCE_BACKUP;
     source.source = (char *)from->file;
+    Covey__V1__CreateInstanceRequest stored = COVEY__V1__CREATE_INSTANCE_REQUEST__INIT;
+    const struct settings volumes = backup_source_stored(from, work.arena);
+    stored.config = settings_to_map(&volumes, &covey__v1__create_instance_request__config_entry__descriptor,
+                                    &stored.n_config, work.arena);
+    stored.name = work.name;
+    stored.project = (char *)work.project;
+    stored.source = &source;
+    work.stored = &stored.base;
     return start_creation(call, &work, &instance_restore_kind, &source, out, err);
 }
 

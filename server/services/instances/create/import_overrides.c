@@ -51,6 +51,17 @@ bool import_overrides_have_any_option(const Covey__V1__ImportOverrides *override
     return false;
 }
 
+const char *import_overrides_option(const Covey__V1__ImportOverrides *overrides, const char *name, const char *option)
+{
+    const Covey__V1__ImportOverrides__DevicesEntry *device = find_device(overrides, name);
+    for (size_t i = 0; device != NULL && device->value != NULL && i < device->value->n_options; i++) {
+        if (str_eq(option, device->value->options[i]->key)) {
+            return device->value->options[i]->value;
+        }
+    }
+    return NULL;
+}
+
 static const char *value_or_null(const char *value)
 {
     return str_empty(value) ? NULL : value;

@@ -14,6 +14,8 @@ int import_overrides_apply_addresses(struct sql *sql, struct creation *creation,
 /* What the user has asked for. `overrides` may be NULL. Pure. */
 bool import_overrides_have_key(const Covey__V1__ImportOverrides *overrides, const char *key);
 bool import_overrides_have_device(const Covey__V1__ImportOverrides *overrides, const char *name);
+/* NULL unless the request sets that option of the device. */
+const char *import_overrides_option(const Covey__V1__ImportOverrides *overrides, const char *name, const char *option);
 /* `options` is a list that is separated by spaces. */
 bool import_overrides_have_any_option(const Covey__V1__ImportOverrides *overrides, const char *name,
                                       const char *options);

@@ -1,5 +1,6 @@
 /* Another server as the source of a new instance. */
 #include "create.h"
+#include "migration_volumes.h"
 #include "server/core/base/timestamp.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/move/root_transfer.h"
@@ -109,15 +110,31 @@ static int store_identity(struct sql *sql, struct creation *creation, int64_t id
     return sql_exec(sql, err, "UPDATE instances SET last_use_date = ?2 WHERE id = ?1", "ii", id, last_used_ns);
 }
 
+static int adjust_settings(struct sql *sql, struct creation *creation, struct error *err)
+{
+    return drop_sender_state(sql, creation, err) == STATUS_OK ? migration_volumes_await(sql, creation, err)
+                                                              : (int)err->code;
+}
+
+static int insert_rows(struct sql *sql, struct creation *creation, int64_t id, const char *operation, struct error *err)
+{
+    return store_identity(sql, creation, id, operation, err) == STATUS_OK
+               ? migration_volumes_insert(sql, creation, id, err)
+               : (int)err->code;
+}
+
 struct arrival {
-    const struct transfer *transfer;
+    struct migration_volumes volumes;
     const struct instance *instance;
 };
 
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct arrival *arrival = ud;
-    return root_transfer_begin(sql, arrival->transfer, arrival->instance, err);
+    struct arrival *arrival = ud;
+    if (root_transfer_begin(sql, arrival->volumes.root, arrival->instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return migration_volumes_begin(sql, &arrival->volumes, arrival->instance->id, err);
 }
 
 static int receive_volumes(struct transfer *transfer, const struct instance *instance,
@@ -129,10 +146,13 @@ static int receive_volumes(struct transfer *transfer, const struct instance *ins
     if (source_has_snapshots(source)) {
         transfer_add_offered(transfer);
     }
-    if (transfer_write(transfer, "coming", write_begin, &(struct arrival){transfer, instance}, err) != STATUS_OK) {
+    struct arrival arrival = {{transfer, source}, instance};
+    if (migration_volumes_read(&arrival.volumes, err) != STATUS_OK ||
+        transfer_write(transfer, "coming", write_begin, &arrival, err) != STATUS_OK ||
+        transfer_run(transfer, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return transfer_run(transfer, err);
+    return migration_volumes_run(&arrival.volumes, err);
 }
 
 static void confirm_to_sender(struct op *op, const struct instance *instance)
@@ -144,9 +164,9 @@ const struct instance_source source_migration = {.has_original = true,
                                                  .links_snapshots = true,
                                                  .trigger = "copy",
                                                  .check = check_migration,
-                                                 .adjust = drop_sender_state,
+                                                 .adjust = adjust_settings,
                                                  .keep_volatile = keep_sender_identity,
-                                                 .insert = store_identity,
+                                                 .insert = insert_rows,
                                                  .fill = receive_volumes,
                                                  .resume_created = confirm_to_sender};
 

@@ -11,6 +11,7 @@
 
 #include "copy_source.h"
 #include "copy_volumes.h"
+#include "migration_volumes.h"
 #include "refresh_volumes.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
@@ -41,7 +42,8 @@ struct refresh {
     size_t present_count;
     struct copy_source from; /* in this cluster */
     struct refresh_volumes volumes;
-    int64_t disk_bytes; /* of a machine's new disk, if its root device is smaller; or 0 */
+    struct migration_volumes offered; /* by another server */
+    int64_t disk_bytes;               /* of a machine's new disk, if its root device is smaller; or 0 */
 };
 
 static int read_target(struct sql *sql, void *ud, struct error *err)
@@ -119,7 +121,8 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
          disk_size_follow(sql, in->now->id, in->disk_bytes, false, in->arena, err) != STATUS_OK) ||
         root_transfer_begin(sql, &in->transfer, in->now, err) != STATUS_OK ||
         new_volumes_record(sql, &in->volumes.set, err) != STATUS_OK ||
-        copy_volumes_keep(sql, &in->volumes.set, op_uuid(in->transfer.op), err) != STATUS_OK ||
+        (in->from.instance != NULL &&
+         copy_volumes_keep(sql, &in->volumes.set, op_uuid(in->transfer.op), err) != STATUS_OK) ||
         config_put(sql, in->now->id, MACHINE_GENERATION_KEY, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -225,7 +228,10 @@ static int transfer_and_switch(struct refresh *in, struct error *err)
         return (int)err->code;
     }
     crash_point("refresh:begun");
-    if (new_volumes_run(&in->volumes.set, err) != STATUS_OK || transfer_run(transfer, err) != STATUS_OK ||
+    const bool is_root_first = in->from.instance == NULL; /* another server sends it first */
+    if ((!is_root_first && new_volumes_run(&in->volumes.set, err) != STATUS_OK) ||
+        transfer_run(transfer, err) != STATUS_OK ||
+        (is_root_first && new_volumes_run(&in->volumes.set, err) != STATUS_OK) ||
         root_transfer_discard_state(transfer, in->now, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -252,6 +258,27 @@ static const char *sent_uuid(const Covey__V1__CreateInstanceRequest *request, st
     return settings_get(&sent, UUID_KEY);
 }
 
+static int read_offered_volumes(struct sql *sql, void *ud, struct error *err)
+{
+    struct refresh *in = ud;
+    return migration_volumes_pair(sql, &in->offered, &in->volumes, in->now, err);
+}
+
+/* The volumes are planned again once they are held, because a job before may have replaced their content. */
+static int hold_offered_volumes(struct refresh *in, struct job **job, struct error *err)
+{
+    in->offered = (struct migration_volumes){&in->transfer, in->request->source};
+    const int status = migration_volumes_read(&in->offered, err);
+    if (status != STATUS_OK || in->offered.offered.count == 0) {
+        return status;
+    }
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_offered_volumes, in, NULL, err) != STATUS_OK ||
+        refresh_volumes_hold(&in->volumes, in->now->member, job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_offered_volumes, in, NULL, err);
+}
+
 static int refresh_from_server(struct refresh *in, struct error *err)
 {
     in->transfer.identity = sent_uuid(in->request, in->arena);
@@ -261,7 +288,9 @@ static int refresh_from_server(struct refresh *in, struct error *err)
     if (source_has_snapshots(in->request->source)) {
         transfer_add_offered(&in->transfer);
     }
-    const int status = transfer_and_switch(in, err);
+    AUTO(job_end) struct job *volumes = NULL;
+    const int status =
+        hold_offered_volumes(in, &volumes, err) == STATUS_OK ? transfer_and_switch(in, err) : (int)err->code;
     transfer_finish(&in->transfer, status == STATUS_OK);
     return status;
 }

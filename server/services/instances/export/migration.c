@@ -1,6 +1,7 @@
 /* See migration.h. */
 #include "migration.h"
 
+#include "sent_volumes.h"
 #include "server/core/base/project.h"
 #include "server/services/instances/create/copy_source.h"
 #include "server/services/instances/move/root_transfer.h"
@@ -44,11 +45,15 @@ static int shorten_claim(struct sending *in, struct source_claim *claim, struct 
     if (op_write(in->transfer.op, "keep", write_kept, in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (in->from.snapshot != NULL || (in->keeps_source && in->from.instance->type != INSTANCE_TYPE_MACHINE)) {
+    const bool is_machine = in->from.instance->type == INSTANCE_TYPE_MACHINE;
+    if (in->from.snapshot != NULL || (in->keeps_source && !is_machine)) {
+        return source_claim_shorten(claim, err);
+    }
+    const bool runs = code_alive(instance_live_status(in->from.instance, in->from.spec, op_arena(in->transfer.op)));
+    if (runs && is_machine && claim->volume_count > 0) { /* its member would copy only the root by itself */
         return source_claim_shorten(claim, err);
     }
     in->transfer.freezes_source = true;
-    const bool runs = code_alive(instance_live_status(in->from.instance, in->from.spec, op_arena(in->transfer.op)));
     const bool admits_changes = runs ? source_claim_admits_changes(claim) : in->keeps_source;
     return admits_changes ? job_enter_phase(claim->job, JOB_PHASE_COPY, claim->id, err) : STATUS_OK;
 }
@@ -73,13 +78,29 @@ static int claim_and_send(struct sending *in, const Covey__V1__RenameInstanceReq
     for (size_t i = 0; i < in->from.other_count; i++) {
         transfer_add_snapshot(&in->transfer, root_transfer_snapshot(&in->from.others[i], in->from.spec, arena));
     }
-    AUTO(source_claim_end)
-    struct source_claim claim = {&in->transfer, job, JOB_SEND, in->from.instance->id, in->from.instance->pool_id};
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_volume_settings, in, NULL, err) != STATUS_OK ||
-        shorten_claim(in, &claim, err) != STATUS_OK) {
+    struct sent_volumes sent = {&in->transfer, &in->from, !source.instance_only};
+    AUTO(job_end) struct job *volume_job = NULL;
+    if (!request->share_volumes && sent_volumes_open(&sent, &volume_job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return migration_send(&in->transfer, request->push, false, err);
+    /* Without hidden snapshots, the member pauses the instance while it sends the root and the volumes. */
+    AUTO(source_claim_end)
+    struct source_claim claim = {&in->transfer,
+                                 job,
+                                 JOB_SEND,
+                                 in->from.instance->id,
+                                 in->from.instance->pool_id,
+                                 .volumes = sent.carried.volumes,
+                                 .volume_count = sent.carried.count,
+                                 .volume_job = volume_job,
+                                 .accepts_inconsistent = true};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_volume_settings, in, NULL, err) != STATUS_OK ||
+        shorten_claim(in, &claim, err) != STATUS_OK ||
+        migration_send_instance(&in->transfer, request->push, &sent.carried, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    sent_volumes_report(&sent);
+    return STATUS_OK;
 }
 
 static int send_run(struct op *op, struct error *err)
@@ -152,6 +173,7 @@ int instance_send(struct rpc_call *call, const Covey__V1__RenameInstanceRequest 
     stored.instance_only = request->instance_only;
     stored.container_only = request->container_only;
     stored.keeps_source = request->keeps_source;
+    stored.share_volumes = request->share_volumes;
     stored.push = migration_target(request->push, &op.metadata_json, arena, err);
     if (stored.push == NULL) {
         return (int)err->code;

@@ -48,13 +48,14 @@ export function ImportNotesCard({ instance }: { instance: Instance }): JSX.Eleme
 export async function importInstance(
   project: string,
   archive: Blob,
-  { name, pool = "", target }: { name: string; pool?: string; target?: string },
+  { name, pool = "", target, shares }: { name: string; pool?: string; target?: string; shares?: string },
 ): Promise<void> {
   if (/[^ -~]/.test(name)) {
     throw new Error("The name may contain only letters, digits and hyphens"); // a header cannot carry the others
   }
   const headers = { "X-LXD-name": name, "X-LXD-pool": pool };
-  const operation = await change("POST", apiUrl("/instances", { project, target }), archive, headers);
+  const url = apiUrl("/instances", { project, target, share_volumes: shares });
+  const operation = await change("POST", url, archive, headers);
   navigate("instances", project, name || createdInstance(operation));
   const notes = (operation.metadata?.notes ?? []) as string[];
   if (notes.length > 0) {
@@ -78,7 +79,7 @@ function ImportDialog(): JSX.Element {
   const project = useProject();
   const pools = usePools().filter(takesDisks);
   const [file, setFile] = useState<File>();
-  const [options, setOptions] = useState({ name: "", pool: "", target: "" });
+  const [options, setOptions] = useState({ name: "", pool: "", target: "", shares: "" });
   const memberField = useMemberField();
   return (
     <Dialog
@@ -105,6 +106,16 @@ function ImportDialog(): JSX.Element {
         choices={[["", "As in the backup, or the default"], ...pools.map((pool) => pool.name)]}
         value={options.pool}
         onChange={(pool) => setOptions({ ...options, pool })}
+      />
+      <Field
+        label="Volumes of other instances"
+        hint="A disk whose volume the file lacks attaches the existing volume of that name."
+        choices={[
+          ["", "Refuse one that another instance owns"],
+          ["true", "Share it with that instance"],
+        ]}
+        value={options.shares}
+        onChange={(shares) => setOptions({ ...options, shares })}
       />
       {memberField && (
         <Field {...memberField} value={options.target} onChange={(target) => setOptions({ ...options, target })} />

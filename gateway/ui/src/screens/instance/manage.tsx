@@ -115,12 +115,6 @@ async function exportInstance(instance: Instance): Promise<void> {
   anchor.download = "";
   anchor.click();
   notify(`The download has started. The backup ${name} is deleted after a day.`);
-  const volumes = Object.values(instance.expanded_devices)
-    .filter((device) => device.type === "disk" && device.pool && device.source)
-    .map((device) => `${device.pool}/${device.source}`);
-  if (volumes.length > 0) {
-    notify(`The file does not contain the custom volumes ${volumes.join(", ")}. Back them up separately.`, "warn");
-  }
 }
 
 export function ManageActions({ instance }: Props): JSX.Element {
