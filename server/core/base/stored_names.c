@@ -194,8 +194,8 @@ int stored_names_audit(struct sql *sql, int64_t project, struct error *err)
         error_set(err, STATUS_INVALID_ARGUMENT, "%.128s names a storage pool that does not exist", sql_text(row, 0));
     } else {
         error_set(err, STATUS_INVALID_ARGUMENT,
-                  "%s is \"%.200s\". The entries that begin with missing/ named nothing at the upgrade, and grant "
-                  "nothing; without any entry, the key would have its default",
+                  "%s (%.200s) has entries that named nothing at the upgrade, and grant nothing; replace them, because "
+                  "an unset key may allow everything",
                   sql_text(row, 0), sql_text(row, 1));
     }
     sql_done(row, ERROR_IGNORED);

@@ -2,9 +2,10 @@
 import pathlib
 import sqlite3
 
+from crashes import allow_crashes, crash_during
 from exact_copies import sql
 from grants import holder
-from harness import Member, main, needs_covey, refused, test, wait_until
+from harness import HostPath, Member, main, needs_covey, refused, test, wait_until
 from host_cluster import HostCluster
 from namespaces import inside
 from ovn_lab import UPLINK, OvnCluster
@@ -207,6 +208,31 @@ def tenants_leave_former_dns_names_alone() -> None:
         tenant.patch("/1.0/instances/web?project=team", {"config": {"user.note": "an administrator has assigned it"}})
         sql(member, "UPDATE networks_former_names SET released_date = released_date - 31 * 86400 * 1000000000")
         tenant.patch("/1.0/instances/db?project=team", nic("br0"))
+
+
+@test(240)
+def accepted_requests_reach_no_namesake() -> None:
+    member = HostCluster(1)[1]
+    volumes = "/1.0/storage-pools/default/volumes/custom"
+    run(member, "storage volume create default data", "init --empty web", "init --empty other")
+    offer = member.rest.request("POST", f"{volumes}/data", {"name": "data", "migration": True}).json["metadata"]
+    run(member, "storage volume rename default data former", "storage volume create default data")
+    refused(412, "offer of the volume", member.rest.post, volumes, {"name": "copy", "source": {
+        "type": "migration", "mode": "pull", "operation": f"https://{member.address}/1.0/operations/{offer['id']}",
+        "secrets": offer["metadata"]}})
+
+    def root(name: str) -> str:
+        return sql(member, f"SELECT volume FROM instances WHERE name = '{name}'")[0][0]
+    untouched = root("other")
+    member.stop()
+    allow_crashes(member).start()
+    crash_during(member, "rebuild:made", member.rest.post, "/1.0/instances/web/rebuild", {"source": {"type": "none"}})
+    (HostPath(member.dir) / "database/patch.global.sql").write_text(
+        "UPDATE instances SET name = 'former' WHERE name = 'web';"
+        " UPDATE instances SET name = 'web' WHERE name = 'other';")
+    member.start()
+    wait_until(lambda: not {"pending", "running"} & set(member.rest.get("/1.0/operations")), 60, "the rebuild's end")
+    assert root("web") == untouched
 
 
 @test(60)

@@ -128,7 +128,7 @@ export function PowerActions({ targets, shouldRun, deleted }: Props): JSX.Elemen
         title={`Delete ${describeTargets(targets)}?`}
         disabled={targets.length === 0}
         danger
-        text="Running instances are stopped first. Their files, snapshots and exposed ports are deleted. This cannot be undone."
+        text="Running instances are stopped. Their files, snapshots and exposed ports are deleted permanently."
         submit={() => forAll(targets, stopAndDelete).then(deleted)}
       />
     </>
