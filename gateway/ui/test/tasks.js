@@ -200,6 +200,7 @@ async function restoreInPlace(page) {
 /** One instance cannot move, which does not stop the others. */
 async function bulkMove(page) {
   await covey("storage", "volume", "attach", "default", "elsewhere", "web2", "/x");
+  await covey("config", "set", "web2", "volumes.follow=false");
   await follow(page, "Instances");
   for (const name of ["db", "web1", "web2"]) {
     await field(page, `Select ${name}`).check();

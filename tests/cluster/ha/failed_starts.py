@@ -43,7 +43,7 @@ class Lab:
 
     def write(self, name, text, snapshot):
         shell(self.member, name, f"echo {text} | tee /order >/data/order; sync")
-        self.member.covey("snapshot", "create", name, snapshot)
+        self.member.covey("snapshot", "create", name, snapshot, "--disk-volumes=root")
         self.member.covey("storage", "volume", "snapshot", "default", name, snapshot)
 
     def contents(self, name):
