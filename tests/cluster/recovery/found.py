@@ -37,7 +37,7 @@ def volumes_found_again():
     first.lxc("launch", "busybox", "c1", "--target", "node1", "-c", "user.note=kept")
     first.lxc("storage", "volume", "attach", "default", "data", "c1", "data", "/data")
     first.covey("exec", "c1", "--", "sh", "-c", "echo inside >/data/text")
-    first.lxc("snapshot", "c1", "s0")
+    first.covey("snapshot", "c1", "s0", "--disk-volumes=root")
     first.lxc("storage", "volume", "snapshot", "default", "data", "d0")
     first.lxc("init", "busybox", "c2", "--target", "node2", "--project", "other")
     assert about(second, "other_c2"), "a new instance does not say what it is"
@@ -112,7 +112,7 @@ def volumes_found_again():
 
     # An instance was being created when the backup was taken, and its operation is not resumed.
     first.lxc("stop", "-f", "c1")
-    first.lxc("snapshot", "c1", "s1")
+    first.covey("snapshot", "c1", "s1", "--disk-volumes=root")
     kept = first.rest.get("/1.0/instances/c1/snapshots")
     # Each statement is a transaction of its own. In this order, no sweep acts before the last one.
     first.admin("sql", "global", "UPDATE instances SET phase = 1, operation = '' WHERE name = 'c1';"
