@@ -29,7 +29,7 @@ def launch(home, name, holder, pool="default"):
 
 
 def snapshot(member, name, label, pool="default"):
-    member.covey("snapshot", name, label)
+    member.covey("snapshot", name, label, "--disk-volumes=root")
     member.covey("storage", "volume", "snapshot", pool, f"{name}-data", label)
 
 

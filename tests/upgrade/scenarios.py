@@ -355,6 +355,33 @@ def read_if_there(path):
         return None
 
 
+@test()
+def earlier_snapshots_keep_their_objects():
+    """The earlier version has given the name of a deleted volume to another instance's."""
+    member = Hosts(1)[1]
+
+    def run(*lines):
+        return "".join(member.covey(*line.split(), stdin="").stderr for line in lines)
+
+    def disks(snapshot):
+        return [(one["name"], one["rolls_back"])
+                for one in member.rest.get(f"/1.0/instances/db/snapshots/{snapshot}")["volumes"]]
+    run("profile create extra", "init --empty db -p default -p extra", "init --empty other")
+    for volume in "data", "logs":
+        run(f"storage volume create default {volume}", f"storage volume attach default {volume} db /{volume}")
+    run("snapshot db root", "snapshot db all --disk-volumes=all-exclusive", "config device remove db logs",
+        "storage volume delete default logs", "storage volume create default logs",
+        "storage volume attach default logs other /logs")
+    member.upgrade()
+
+    run("storage volume rename default data orders", "profile rename extra renamed")
+    assert (disks("root"), disks("all")) == ([("orders", False), ("logs", False)], [("orders", True), ("logs", False)])
+    assert '"orders" (the snapshot was taken without it)' in run("restore db root")
+    assert "Device logs is left out" in run("restore db all")
+    restored = member.rest.get("/1.0/instances/db")
+    assert (list(restored["devices"]), restored["profiles"]) == (["data"], ["default", "renamed"]), restored
+
+
 @test(600)
 def block_volumes_reach_a_machine():
     """The earlier version stores a block volume with a snapshot and a backup. A machine then reads all three."""

@@ -197,6 +197,18 @@ async function restoreInPlace(page) {
   assert.equal(await inside("db", "cat /root/file /data/file"), "root-monday\nvolume-monday");
 }
 
+async function rollBack(page) {
+  await write("friday");
+  await covey("stop", "--force", "db");
+  await showInstance(page, "db", "Snapshots");
+  await button(row(page, "monday"), "Restore").click();
+  await sees(page.locator("dialog"), "These volumes roll back with the root disk: data");
+  await fillDialog(page);
+  await closed(page);
+  await covey("start", "db");
+  assert.equal(await inside("db", "cat /root/file /data/file"), "root-monday\nvolume-monday");
+}
+
 /** One instance cannot move, which does not stop the others. */
 async function bulkMove(page) {
   await covey("storage", "volume", "attach", "default", "elsewhere", "web2", "/x");
@@ -224,7 +236,8 @@ async function bulkMove(page) {
 await inBrowser(async (open) => {
   const page = await open(await loginLink("node1"));
   acceptFailedRequests(/\/instances\/db\/(state|protection|history)\?/); // polls overlap the restarts
-  for (const step of [launch, attachVolumes, schedules, bulkCopies, copiesFromSnapshots, restoreInPlace, bulkMove]) {
+  const copies = [bulkCopies, copiesFromSnapshots, restoreInPlace, rollBack];
+  for (const step of [launch, attachVolumes, schedules, ...copies, bulkMove]) {
     await step(page);
   }
 });

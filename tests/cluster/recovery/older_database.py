@@ -238,10 +238,10 @@ def older_database_lists_the_snapshots_that_exist():
     first.covey("delete", "web/before")
     first.covey("storage", "volume", "delete", "default", "web-data/before")
     first.covey("rename", "web/reused", "web/renamed")
-    first.covey("snapshot", "web", "reused")
+    first.covey("snapshot", "web", "reused", "--disk-volumes=root")
     sums["since"] = write(first, "web")
     first.covey("storage", "volume", "snapshot", "default", "web-data", "since")
-    first.covey("snapshot", "web", "since")
+    first.covey("snapshot", "web", "since", "--disk-volumes=root")
     await_description(home, "web", '"since"')
     restore(cluster, file, first, home, holder)
 

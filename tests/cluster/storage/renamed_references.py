@@ -2,7 +2,8 @@
 import re
 
 from exact_copies import sql
-from harness import HostPath, main, test, wait_until
+from forming import Command
+from harness import HostPath, main, program, test, wait_until
 from host_cluster import HostCluster
 from ovn_lab import OvnCluster
 
@@ -118,6 +119,26 @@ def restore_of_a_copy_keeps_its_volumes():
     run(member, "delete c1/s0", "restore original s0")
     assert content(member, "data") == "before"
     assert not member.rest.get("/1.0/storage-pools/default/volumes/custom/twin/snapshots")
+
+
+@test(120)
+def restore_of_volumes_asks_on_a_terminal():
+    member = HostCluster(1, formed=False)[1]
+    run(member, "storage create default dir", "init --empty c1 -s default", "snapshot c1 bare",
+        "storage volume create default data", "storage volume attach default data c1 /data")
+    content(member, "data", "before")
+    run(member, "snapshot c1 s0")
+    content(member, "data", "after")
+
+    def restore(*arguments):
+        return Command(member, [program("covey"), "snapshot", "restore", "c1", *arguments], terminal=True)
+    restore("s0").expect("Continue?").type("no").ends(1, "volume default/data (disk data): rolls back")
+    restore("s0", "--disk-volumes=root").ends(0)
+    restore("bare").ends(0)
+    assert content(member, "data") == "after"
+    restore("s0").expect("Continue?").type("yes").ends(0)
+    assert content(member, "data") == "before"
+    restore("s0", "--yes").ends(0)
 
 
 @test(240)
