@@ -1,7 +1,7 @@
 /* The companions of a snapshot: snapshots of other objects that were taken at the same instant, as those of an
  * instance's custom volumes. Otherwise they are ordinary snapshots. They get the same creation time and expiry, and are
- * deleted and restored together unless a request says otherwise. A copy of a snapshot has the same companions as its original. On the
- * leader. */
+ * deleted and restored together unless a request says otherwise. A copy of a snapshot has the companions of its
+ * original, or those of the copied volumes. On the leader. */
 #ifndef COVEY_SERVER_SNAPSHOTS_COMPANIONS_H
 #define COVEY_SERVER_SNAPSHOTS_COMPANIONS_H
 

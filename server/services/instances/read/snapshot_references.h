@@ -25,7 +25,7 @@ struct snapshot_references {
  * instance attaches, because a record that arrives from elsewhere may name any volume of its own past. */
 int references_store(struct sql *sql, int64_t snapshot, int64_t instance, const Covey__V1__InstanceSnapshot *record,
                      struct error *err);
-/* Loads the references, and writes the present names into the record. An object that is gone keeps its recorded name. */
+/* Loads the references, and writes the present names into the record. A deleted object keeps its recorded name. */
 int references_load(struct sql *sql, int64_t snapshot, Covey__V1__InstanceSnapshot *record, struct arena *arena,
                     struct snapshot_references *out, struct error *err);
 /* NULL if there is none. Pure. */
