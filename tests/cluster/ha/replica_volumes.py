@@ -168,6 +168,9 @@ def attached_volume_counts(member, home):
     rest.post(f"/1.0/instances?target={home.name}", reader)
     rest.post("/1.0/projects", {"name": "guest", "config": {"features.storage.volumes": "false"}})
     used = disk_usage(member)
+    # As an earlier version stored it: a new limit is refused, because the pool of `logs` cannot enforce sizes.
+    member.admin("sql", "global",
+                 "INSERT INTO projects_config (project_id, key, value) VALUES (1, 'limits.disk', '1TB')")
     member.covey("project", "set", "default", f"limits.disk={used + 60 * MIB - 1}")
     for path in (url, "/1.0/profiles/reader"):
         refused(400, "limits.disk", rest.patch, path, {"devices": lost})
