@@ -206,8 +206,7 @@ def copy_back_with_volume(peer, member):
     peer.client("delete", "-f", "with-volume")
     result = peer.client("copy", f"covey:{peer.kind}-push", "stale", check=False)
     assert result.returncode != 0 and "own volumes" in result.stderr, result
-    member.lxc("config", "set", f"{peer.kind}-push", "volumes.follow=false")
-    peer.client("copy", f"covey:{peer.kind}-push", "shared", "-c", "volumes.follow=")
+    member.lxc("storage", "volume", "detach", "default", "ledger", f"{peer.kind}-push")
 
 
 def converse(peer, tool, answers):

@@ -1,4 +1,4 @@
-/* Describes a custom volume with its snapshots as LXD's backups do. import.h reads that. The caller owns the results. */
+/* Describes a custom volume and its snapshots as LXD's backups do, for import.h. The caller owns the results. */
 #ifndef COVEY_SERVER_SERVICES_VOLUMES_ABOUT_H
 #define COVEY_SERVER_SERVICES_VOLUMES_ABOUT_H
 

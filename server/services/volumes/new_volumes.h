@@ -68,8 +68,8 @@ int new_volumes_admit(struct sql *sql, const struct new_volumes *set, uint64_t m
  * cluster. `root` is the transfer of the instance's root, with its destination. A transaction may repeat this. */
 int new_volume_begin(struct sql *sql, const struct new_volumes *set, struct new_volume *volume,
                      const struct transfer *root, struct error *err);
-/* Inside a write: admits the snapshots that another server offers, and records what will be created. Call it after transfer_give_up()
- * or root_transfer_begin() for the root, which give up the volumes of earlier attempts too. */
+/* Inside a write: admits the snapshots that another server offers, and records what will be created. Call it after
+ * transfer_give_up() or root_transfer_begin() for the root, which give up the volumes of earlier attempts too. */
 int new_volumes_record(struct sql *sql, const struct new_volumes *set, struct error *err);
 /* Runs the transfers in order. Blocks. */
 int new_volumes_run(const struct new_volumes *set, struct error *err);

@@ -215,7 +215,10 @@ static int settle_other_disks(struct sql *sql, struct migration_volumes *plan, s
         return error_hint(err, "remove the disk and attach a volume afterwards, or set " VOLUMES_FOLLOW
                                "=false on that instance to share its volume");
     }
-    return status == STATUS_OK ? volumes_check_devices(sql, next->project_id, next->member, &waiting, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return volumes_check_devices(sql, next->project_id, next->member, &waiting, err);
 }
 
 int migration_volumes_begin(struct sql *sql, struct migration_volumes *plan, int64_t instance, struct error *err)
