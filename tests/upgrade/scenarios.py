@@ -481,4 +481,26 @@ def earlier_machines_keep_their_hardware():
     assert describe_guest(first, "runs")[0] == before["runs"][0]
 
 
+@test(300)
+def disks_keep_their_volumes():
+    """Two instances share a volume, and a third gets its namesake on another member from the same profile."""
+    first, second, _ = cluster = Hosts(3)
+    cluster.import_image()
+    for member in cluster:
+        first.covey("storage", "volume", "create", "default", "data", "--target", member.name)
+    first.covey("profile", "device", "add", "default", "data", "disk", "pool=default", "source=data", "path=/data")
+    homes = {"a": first, "b": first, "c": second}
+    for name, member in homes.items():
+        first.covey("launch", "busybox", name, "--target", member.name)
+        first.covey("exec", name, "--", "touch", f"/data/{name}")
+    first.upgrade()
+    assert second.covey("list", "--format=csv", "--columns=s").stdout.split() == ["RUNNING"] * len(homes)
+    upgrade_all(cluster)
+    first.covey("restart", "--force", *homes)
+    assert [first.covey("exec", name, "--", "ls", "/data").stdout.split() for name in homes] \
+        == [["a", "b"], ["a", "b"], ["c"]]
+    used_by = first.rest.get(f"/1.0/storage-pools/default/volumes/custom/data?target={first.name}")["used_by"]
+    assert sorted(used_by) == ["/1.0/instances/a", "/1.0/instances/b", "/1.0/profiles/default"], used_by
+
+
 main()
