@@ -306,6 +306,18 @@ static int relocate_instance(struct sql *sql, struct import *in, const struct fo
     return instance_nics_hook(sql, NIC_MOVE, now->id, err);
 }
 
+/* Their records have the names of the original's volumes. */
+static int bind_snapshots_of_copy(struct sql *sql, const struct import *in, const struct instance *copy,
+                                  struct error *err)
+{
+    const struct changed_volumes volumes = copies_on(in, copy->member, copy->id);
+    struct volume_map map = {};
+    for (size_t i = 0; i < volumes.followers.count; i++) {
+        volume_map_add(&map, volume_ref_of(&volumes.followers.volumes[i]), volume_ref_of(&volumes.left[i]), in->arena);
+    }
+    return references_bind_renamed_disks(sql, copy->id, &map, err);
+}
+
 static int import_instance(struct sql *sql, struct import *in, const struct found *one, int64_t pool, struct error *err)
 {
     const bool is_new = one->role == FOUND_NEW || one->role == FOUND_COPY;
@@ -319,8 +331,7 @@ static int import_instance(struct sql *sql, struct import *in, const struct foun
         return (int)err->code;
     }
     instance_event(is_new ? "instance-created" : "instance-updated", instance, NULL, NULL);
-    const struct changed_volumes volumes = copies_on(in, one->member, id);
-    return one->role == FOUND_COPY ? change_volumes_attach_in_snapshots(sql, &volumes, err) : STATUS_OK;
+    return one->role == FOUND_COPY ? bind_snapshots_of_copy(sql, in, instance, err) : STATUS_OK;
 }
 
 /* ---- custom volumes ---- */
