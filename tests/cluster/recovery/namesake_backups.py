@@ -40,9 +40,10 @@ def check_taken_name(member: Member) -> None:
     for flags in "", "--in-place":
         result = member.covey(*f"backup restore off a {flags}".split())
         assert "restored as a-data" in result.stderr, result
-        member.covey("storage", "volume", "file", "push", "-", "default", "a-data/owner", stdin="later")
-        run(member, "backup restore off a --in-place", "snapshot restore a early")
-        assert attached(member, "a") == [("a-data", "a")] and attached(member, "b") == [("data", "b")]
+        for rollback in "snapshot restore a early", "backup restore off a --in-place":
+            member.covey("storage", "volume", "file", "push", "-", "default", "a-data/owner", stdin="later")
+            run(member, rollback)
+            assert attached(member, "a") == [("a-data", "a")] and attached(member, "b") == [("data", "b")], rollback
         run(member, "delete a --volumes")
     for flags in "a --keep-volumes", "a --keep-volumes --in-place", "a copy --keep-volumes":
         result = member.covey(*f"backup restore off {flags}".split(), check=False)
@@ -102,13 +103,17 @@ def a_restore_without_the_host_passes_over_a_namesake() -> None:
     create(first, "db", "data", "--target", home.name)
     create(first, "other", "data", "--target", second.name)
     run(first, f"init --empty one --volume shared:/shared --target {home.name}",
-        f"init --empty two --volume shared:/shared --target {home.name}", "backup create off db one")
+        f"init --empty two --volume shared:/shared --target {home.name}",
+        f"init --empty late --volume late:/late --target {home.name}", "backup create off db one default/late")
     lose(first, home)
     for name in "db", "one":
         run(first, f"backup restore off {name} --in-place --host-is-off --target {second.name}")
     assert attached(first, "db") == [("db-data", "db")] and attached(first, "other") == [("data", "other")]
-    users = first.rest.get(f"/1.0/storage-pools/default/volumes/custom/shared?target={second.name}")["used_by"]
-    assert sorted(users) == ["/1.0/instances/one", "/1.0/instances/two"], users
+    run(first, f"cluster give-up {home.name} default/late --host-is-off --yes",
+        f"backup restore off default/late --target {second.name}")
+    for volume, names in ("shared", ["one", "two"]), ("late", ["late"]):
+        users = first.rest.get(f"/1.0/storage-pools/default/volumes/custom/{volume}?target={second.name}")["used_by"]
+        assert sorted(users) == [f"/1.0/instances/{name}" for name in names], users
     bring_back(first, home)
 
 

@@ -1,5 +1,7 @@
 """Which target a schedule uses, and that a reference never leads to a later target of the same name."""
+import contextlib
 import pathlib
+import sqlite3
 
 import harness
 from background import speed_up
@@ -95,6 +97,24 @@ def schedules_without_a_target_use_the_only_one() -> None:
     expect("db", "wal", "wal")
     result = member.covey("backup", "restore", "off", "db", "copy", "--dry-run", check=False)
     assert "default/wal gets its data from the instant of the instance's backup" in result.stderr, result
+
+
+@test(30)
+def upgrade_marks_references_to_removed_targets() -> None:
+    steps = sorted(pathlib.Path(harness.ROOT, "storage/schema").glob("[0-9]*.sql"))
+    marking = next(step for step in steps if step.name.endswith("_removed_targets.sql"))
+    with contextlib.closing(sqlite3.connect(":memory:")) as database:
+        for step in steps[:steps.index(marking)]:
+            database.executescript(step.read_text(encoding="utf-8"))
+        database.executescript("""
+            INSERT INTO config (key, value) VALUES ('backups.target.a.b.url', 'x'), ('backups.database.target', 'a');
+            INSERT INTO instances_config (instance_id, key, value) VALUES (1, 'backups.target', 'a.b');
+            INSERT INTO profiles_config (profile_id, key, value) VALUES (1, 'backups.target', 'b');
+            INSERT INTO storage_volumes_config (storage_volume_id, key, value) VALUES (1, 'backups.target', 'c');""")
+        database.executescript(marking.read_text(encoding="utf-8"))
+        values = [database.execute(f"SELECT value FROM {table} WHERE key LIKE 'backups%target'").fetchone()[0]
+                  for table in ("config", "instances_config", "profiles_config", "storage_volumes_config")]
+    assert values == ["a@removed", "a.b", "b@removed", "c@removed"], values
 
 
 main()

@@ -47,12 +47,10 @@ struct recovery_volume {
 
     /* The plan. */
     enum recovery_action action;
-    struct volume *present;  /* the existing one that stands for it, or NULL */
-    int64_t lost_id;         /* of the volume that is given up to free the place, or 0 */
-    bool had_contents;       /* that volume is in backup_contents */
-    struct lost_disk *disks; /* that were bound to it */
-    size_t disk_count;
-    struct volume next; /* with a new ID on disk */
+    struct volume *present; /* the existing one that stands for it, or NULL */
+    int64_t lost_id;        /* of the volume that is given up to free the place, or 0 */
+    bool had_contents;      /* that volume is in backup_contents */
+    struct volume next;     /* with a new ID on disk */
     Covey__Internal__V1__VolumeSpec *spec;
     struct transfer transfer;
 };
@@ -203,6 +201,9 @@ int recovery__save_identity(struct sql *sql, struct recovery *recovery, struct e
 int recovery__insert_volume(struct sql *sql, struct recovery_volume *part, struct error *err);
 int recovery__insert_instance(struct sql *sql, const struct recovery *recovery, const char *operation,
                               struct error *err);
+/* Gives a new volume back to the instances whose disks have lost it. */
+int recovery__bind_former_users(struct sql *sql, const struct recovery *recovery, const struct recovery_volume *part,
+                                struct error *err);
 
 /* ---- recover_volumes.c ---- */
 /* Inside a transaction: sets *out to the volume that stands for one of the instance's in the backup, or to NULL. While

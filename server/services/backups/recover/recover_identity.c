@@ -3,15 +3,11 @@
  * name. See recover.h. */
 #include "recover.h"
 
+#include "server/core/base/project.h"
 #include "server/services/instances/rules.h"
 
 struct former_address {
     int64_t network, ipv4;
-    const char *device;
-};
-
-struct lost_disk {
-    int64_t instance;
     const char *device;
 };
 
@@ -56,25 +52,11 @@ static int save_instance(struct sql *sql, struct recovery *recovery, struct erro
     return sql_done(row, err);
 }
 
-static int save_disks(struct sql *sql, struct recovery_volume *part, struct arena *arena, struct error *err)
-{
-    struct sql_stmt *row = sql_query(
-        sql, "SELECT instance_id, device FROM instances_disks WHERE storage_volume_id = ?1", "i", part->lost_id);
-    part->disks = NULL;
-    part->disk_count = 0;
-    while (sql_next(row)) {
-        part->disks = arena_grow(arena, part->disks, part->disk_count, sizeof *part->disks);
-        part->disks[part->disk_count++] = (struct lost_disk){sql_int(row, 0), arena_strdup(arena, sql_text(row, 1))};
-    }
-    return sql_done(row, err);
-}
-
 int recovery__save_identity(struct sql *sql, struct recovery *recovery, struct error *err)
 {
     for (size_t i = 0; i < recovery->volume_count; i++) {
         struct recovery_volume *part = &recovery->volumes[i];
-        if (read_contents(sql, 0, part->lost_id, &part->had_contents, err) != STATUS_OK ||
-            save_disks(sql, part, recovery->arena, err) != STATUS_OK) {
+        if (read_contents(sql, 0, part->lost_id, &part->had_contents, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -97,17 +79,61 @@ int recovery__insert_volume(struct sql *sql, struct recovery_volume *part, struc
                                         part->lost_id) != STATUS_OK)) {
         return (int)err->code;
     }
-    for (const struct lost_disk *disk = part->disks; disk < part->disks + part->disk_count; disk++) {
-        if (sql_exec(sql, err,
-                     "UPDATE instances_disks SET storage_volume_id = ?3"
-                     " WHERE instance_id = ?1 AND device = ?2 AND storage_volume_id IS NULL",
-                     "isi", disk->instance, disk->device, part->lost_id) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
     part->next.id = part->lost_id;
     part->next.created_ns = bare.created_ns;
     return volume_store_config(sql, part->next.id, &part->next.config, err);
+}
+
+static int bind_gone_disks(struct sql *sql, int64_t instance, const struct recovery_volume *part, struct arena *arena,
+                           struct error *err)
+{
+    const struct volume_ref named = {.pool = part->import.place.pool, .name = part->import.place.name};
+    struct spec own, expanded;
+    if (disks_load_settings(sql, instance, &own, &expanded, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < expanded.devices.count; i++) {
+        struct device_settings *disk = &expanded.devices.items[i];
+        if (disk_volume(disk) == DISK_GONE && disk_attaches(disk, named)) {
+            disk_set_volume(disk, part->next.id, arena);
+        }
+    }
+    return disks_store(sql, instance, &expanded.devices, err);
+}
+
+/* An instance on another member may have lost a namesake, so only those on the volume's former member count. */
+int recovery__bind_former_users(struct sql *sql, const struct recovery *recovery, const struct recovery_volume *part,
+                                struct error *err)
+{
+    struct user {
+        int64_t instance, project;
+    } *users = NULL;
+    size_t count = 0;
+    const struct volume *lost = recovery__lost_volume(recovery, part->lost_id);
+    const struct volume_filter *place = &part->import.place;
+    if (recovery->is_copy || !str_eq(place->pool, lost != NULL ? lost->pool : part->former_pool) ||
+        !str_eq(place->name, lost != NULL ? lost->name : part->former_name)) {
+        return STATUS_OK;
+    }
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT DISTINCT i.id, i.project_id FROM instances_disks d"
+                                     " JOIN instances i ON i.id = d.instance_id JOIN nodes n ON n.id = i.node_id"
+                                     " WHERE d.storage_volume_id IS NULL AND n.name = ?1",
+                                     "s", lost != NULL ? lost->member_name : recovery->former_member);
+    while (sql_next(row)) {
+        users = arena_grow(recovery->arena, users, count, sizeof *users);
+        users[count++] = (struct user){sql_int(row, 0), sql_int(row, 1)};
+    }
+    if (sql_done(row, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (project_of_feature(sql, users[i].project, "features.storage.volumes") == part->next.project_id &&
+            bind_gone_disks(sql, users[i].instance, part, recovery->arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
 /* ---- an instance ---- */

@@ -117,11 +117,12 @@ static int replace_volume(struct sql *sql, struct recovery *recovery, struct rec
 }
 
 /* Like an instance, it keeps its creation time, by which a later recovery in place recognizes it. */
-static int insert_volume(struct sql *sql, struct recovery_volume *part, const struct volume_admission *admission,
-                         struct error *err)
+static int insert_volume(struct sql *sql, const struct recovery *recovery, struct recovery_volume *part,
+                         const struct volume_admission *admission, struct error *err)
 {
     if (volume_name_free(sql, &part->next, err) != STATUS_OK || volume_admit(sql, admission, err) != STATUS_OK ||
-        recovery__insert_volume(sql, part, err) != STATUS_OK) {
+        recovery__insert_volume(sql, part, err) != STATUS_OK ||
+        recovery__bind_former_users(sql, recovery, part, err) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_exec(sql, err, "UPDATE storage_volumes SET creation_date = ?2 WHERE id = ?1 AND ?2 > 0", "ii",
@@ -144,7 +145,7 @@ static int store_volume(struct sql *sql, struct recovery *recovery, struct recov
     part->next.id = 0;
     if (backup_check_driver(sql, import->place.pool, part->driver, err) != STATUS_OK ||
         (part->action == RECOVERY_REPLACE ? replace_volume(sql, recovery, part, admission, err)
-                                          : insert_volume(sql, part, &admission, err)) != STATUS_OK) {
+                                          : insert_volume(sql, recovery, part, &admission, err)) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < import->snapshot_count; i++) {
