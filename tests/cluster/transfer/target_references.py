@@ -104,7 +104,7 @@ def upgrade_marks_references_to_removed_targets() -> None:
     steps = sorted(pathlib.Path(harness.ROOT, "storage/schema").glob("[0-9]*.sql"))
     marking = next(step for step in steps if step.name.endswith("_removed_targets.sql"))
     with contextlib.closing(sqlite3.connect(":memory:")) as database:
-        for step in steps[:steps.index(marking)]:
+        for step in steps[:64]:  # those of version 0.5
             database.executescript(step.read_text(encoding="utf-8"))
         database.executescript("""
             INSERT INTO config (key, value) VALUES ('backups.target.a.b.url', 'x'), ('backups.database.target', 'a');
