@@ -83,10 +83,11 @@
  .description = "The file is for \"covey import\", \"covey storage volume import\" or \"covey admin cluster restore\". "
                 "The file - is standard output.",
  .examples = "covey backup export offsite KEY cluster.backup"},
-{"backup import", "", "[<remote>:]<backup-target> <backup> [<name>]", 2, 3, "storage,target,config,device",
+{"backup import", "", "[<remote>:]<backup-target> <backup> [<name>]", 2, 3, "storage,target,config,device,share-volumes",
  "Create an instance or a volume from a backup in a target", run_backup_import,
- .description = "The result goes into the current project, and an instance attaches the same volumes as its original. "
-                "Its profiles, networks and volumes must exist. \"covey backup restore\" also restores the volumes.",
+ .description = "The result goes into the current project, and an instance attaches the existing volumes of the "
+                "same names. Its profiles, networks and volumes must exist, and a volume that another instance owns "
+                "needs --share-volumes. \"covey backup restore\" also restores the volumes.",
  .examples = "covey backup import offsite KEY web2"},
 {"backup restore", "", "[<remote>:]<backup-target> <name> [<new-name>]", 1, 3,
  "recover-in-place,recover-keep-volumes,recover-disk,recover-start,backup-before,backup-cluster,target,target-project,"

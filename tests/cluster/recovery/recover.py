@@ -176,7 +176,9 @@ def recover_with_crash(cluster, victim, point, request):
 
 def check_import(cluster, holder, key):
     asked = next(one for one in cluster if one is not holder)
-    assert "existing volume default/data" in asked.covey("backup", "import", "off", key, "imported").stderr
+    command = ("backup", "import", "off", key, "imported")
+    assert "--share-volumes" in asked.covey(*command, check=False).stderr
+    assert "existing volume default/data" in asked.covey(*command, "--share-volumes").stderr
     assert asked.rest.get("/1.0/instances/imported")["location"] == holder.name
     asked.covey("delete", "imported")
 

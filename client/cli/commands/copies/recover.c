@@ -200,27 +200,6 @@ int run_backup_recover(struct cli *cli, struct error *err)
 
 /* ---- import ---- */
 
-static void warn_of_attachments(struct covey_client *client, const char *project, const char *name)
-{
-    json_t *instance = NULL, *device = NULL;
-    const char *device_name = NULL;
-    if (client_call(client, "Instances/GetInstance", json_pack("{s:s, s:s}", "project", project, "name", name),
-                    &instance, ERROR_IGNORED) != STATUS_OK) {
-        return; /* the import has succeeded anyway */
-    }
-    json_object_foreach(json_object_get(instance, "expanded_devices"), device_name, device)
-    {
-        const char *pool = json_text(device, "pool"), *source = json_text(device, "source");
-        if (str_eq(json_text(device, "type"), "disk") && *pool != '\0' && *source != '\0') {
-            fprintf(stderr,
-                    "Warning: device %s attaches the existing volume %s/%s, with its present data. "
-                    "\"covey backup restore\" restores volumes too\n",
-                    device_name, pool, source);
-        }
-    }
-    json_decref(instance);
-}
-
 /* Shows the progress of the server's download. Consumes the request. The caller releases *operation. */
 static int start_import(struct cli *cli, struct covey_client *client, json_t *request, json_t **operation,
                         struct error *err)
@@ -270,6 +249,7 @@ int run_backup_import(struct cli *cli, struct error *err)
         json_decref(request);
         return (int)err->code;
     }
+    json_object_set_new(request, "share_volumes", json_boolean(cli_switch(cli, "share-volumes")));
     const char *project = cli_project(cli, client);
     struct stored_name backup = {0};
     struct arena arena;
@@ -282,9 +262,6 @@ int run_backup_import(struct cli *cli, struct error *err)
     }
     if (status == STATUS_OK) {
         status = cli_wait(cli, client, operation, NULL, err);
-    }
-    if (status == STATUS_OK && parsed && backup.kind == STORED_INSTANCE) {
-        warn_of_attachments(client, project, cli->argc > 2 ? cli->argv[2] : backup.name);
     }
     json_decref(operation);
     json_decref(request);
