@@ -90,7 +90,7 @@ const struct flag flag_table[] = {
     {"all", "all", 0, NULL, "Apply to all instances"},
     {"all-warnings", "all", 'a', NULL, "Include all warnings, also acknowledged and resolved ones"},
     {"disk-volumes", "disk-volumes", 0, "mode",
-     "root leaves out the instance's own custom volumes; the default is all-exclusive"},
+     "root leaves out the instance's own custom volumes; all-exclusive adds read-only and per-member ones"},
     {"stateful", "stateful", 0, NULL, "Include the memory and CPU state of a virtual machine"},
     {"tty", "force-interactive", 't', NULL, "Allocate a terminal"},
     {"no-tty", "force-noninteractive", 'T', NULL, "Do not allocate a terminal"},
@@ -246,6 +246,7 @@ const size_t flag_table_count = countof(flag_table);
 
 const struct flag_meaning flag_meanings[] = {
     {"volumes", "copy", "Copy the writable custom volumes that only this instance attaches; this is the default"},
+    {"share-volumes", "copy", "Attach the original's volumes instead of copying them; with --refresh, leave them alone"},
     {"share-volumes", "import", "Attach existing volumes that the file lacks, even if another instance owns them"},
     {"share-volumes", "move",
      "On another server, attach its volumes of the same names instead of sending the own ones"},

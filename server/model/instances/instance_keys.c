@@ -604,9 +604,9 @@ static const struct config_key rows[] = {
     {"snapshots.pattern", &any_string, "snap%d", KEY_LIVE, "Pattern for snapshot names."},
     {"snapshots.schedule", &snapshot_schedule, NULL, KEY_LIVE,
      "When to create snapshots: aliases such as `@daily` and `@startup`, or five-field cron expressions."},
-    {"snapshots.schedule.disk_volumes", &disk_volumes, "all-exclusive", KEY_LIVE,
-     "Volumes in scheduled snapshots. `all-exclusive` includes the instance's own volumes, and `root` leaves them "
-     "out."},
+    {"snapshots.schedule.disk_volumes", &disk_volumes, NULL, KEY_LIVE,
+     "Volumes in scheduled snapshots. By default, they have the instance's own custom volumes. `all-exclusive` adds "
+     "read-only and per-member ones, and `root` leaves all out."},
     {"snapshots.schedule.stopped", &boolean, "false", KEY_LIVE,
      "Create scheduled snapshots also while the instance is stopped."},
     {"user.meta-data", &any_lines, NULL, KEY_LIVE, "Additional metadata for cloud-init.", .secrecy = KEY_PRIVATE},
