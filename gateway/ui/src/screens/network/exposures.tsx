@@ -176,7 +176,7 @@ function target({ project, instance, instance_missing: missing }: Exposure): JSX
   return missing ? (
     <>
       {instance}
-      <small>Deleted. The port will lead to the next instance with this name.</small>
+      <small>Deleted. A port that was kept will lead to the next instance with this name.</small>
     </>
   ) : (
     <a href={link("instances", project, instance)}>{instance}</a>
