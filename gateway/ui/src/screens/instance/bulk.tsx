@@ -5,6 +5,7 @@ import { AskButton } from "../../components/dialog";
 import { notify } from "../../components/feedback";
 import { OPTIONAL_NAME, volumesField, volumesMode } from "../../components/saved_states";
 import { TargetInput } from "../../components/schedules";
+import { backupTargetOf } from "../../data/backup_targets";
 import { change, get } from "../../data/api";
 import { MACHINE, plural } from "../../data/format";
 import { type InstanceName, instanceUrl } from "../../data/instances";
@@ -25,7 +26,7 @@ export function backUp(instance: InstanceName, target: string): Promise<unknown>
 }
 
 async function backUpAll(targets: Instance[], chosen: string): Promise<void> {
-  const targetOf = (instance: Instance): string => chosen || (instance.expanded_config["backups.target"] ?? "");
+  const targetOf = (instance: Instance): string => chosen || backupTargetOf(instance.expanded_config);
   const without = targets.filter((instance) => !targetOf(instance));
   if (without.length > 0) {
     throw new Error(`Choose a backup target, because none is set for ${describeTargets(without)}`);

@@ -13,6 +13,7 @@ import {
   type ScheduleKeys,
 } from "../../components/schedules";
 import { Writable } from "../../components/writable";
+import { backupTargetOf, useOnlyTarget } from "../../data/backup_targets";
 import { change, get } from "../../data/api";
 import { MACHINE, formatDuration, formatTime } from "../../data/format";
 import { instanceUrl } from "../../data/instances";
@@ -121,7 +122,7 @@ function TargetBackups({ instance, target }: Props & { target: string }): JSX.El
 }
 
 export function BackupsTab({ instance }: Props): JSX.Element {
-  const target = instance.expanded_config["backups.target"];
+  const target = backupTargetOf(instance.expanded_config, useOnlyTarget());
   const attaches = attachesVolumes(instance.expanded_devices);
   const memberField = useMemberField(attaches ? instance.location : "");
   return (
