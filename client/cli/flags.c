@@ -246,8 +246,8 @@ const size_t flag_table_count = countof(flag_table);
 
 const struct flag_meaning flag_meanings[] = {
     {"volumes", "copy", "Copy the writable custom volumes that only this instance attaches; this is the default"},
-    {"share-volumes", "copy", "Attach the original's volumes instead of copying them; with --refresh, leave them alone"},
-    {"share-volumes", "import,backup import", "Attach existing volumes that the file lacks, even if another instance owns them"},
+    {"share-volumes", "copy", "Attach the original's volumes instead of copies; with --refresh, leave them alone"},
+    {"share-volumes", "import,backup import", "Attach existing volumes that the file lacks, even another instance's"},
     {"share-volumes", "move",
      "On another server, attach its volumes of the same names instead of sending the own ones"},
     {"force", "stop,restart", "Kill the instance's processes instead of shutting it down"},
